@@ -125,7 +125,7 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
         return self.method.upper() in ("", "GET", "HEAD") and not self.body
 
 
-class Finding(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class CheckFinding(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """What a probe or a report says of one named check."""
 
     check_id: str

@@ -153,7 +153,7 @@ class Clock(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class ProbeTarget:
     """One probe to be made: everything is resolved, nothing is looked up elsewhere."""
 
     kind: str
@@ -169,7 +169,7 @@ class Target:
     # The address that registered the check; empty if it is not known.
     origin: str = ""
     # Another probe at the same time. It is enough if one of the two passes.
-    alternative: "Target | None" = None
+    alternative: "ProbeTarget | None" = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +191,7 @@ class ProbeResult:
 class Prober(Protocol):
     """Makes probes of every kind."""
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Probe once. Ends within the target's time-out, and never raises."""
 
 

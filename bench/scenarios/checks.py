@@ -19,7 +19,7 @@ from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.node import garbage
 from registry.node.node import LoopClock
-from registry.ports import Applied, ClusterView, ProbeResult, Target
+from registry.ports import Applied, ClusterView, ProbeResult, ProbeTarget
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.consensus import LEADING
 from tests.support.fakes.context import replica_context
@@ -62,7 +62,7 @@ def run(stage: Stage) -> Outcome:
 class _Prober:
     made = 0
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Do nothing, in one turn of the loop."""
         self.made += 1
         await asyncio.sleep(0)

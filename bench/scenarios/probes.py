@@ -14,7 +14,7 @@ from bench.scenarios.checked import services
 from bench.scenarios.stage import Stage
 from registry.health.networks import NetworkRules
 from registry.health.probes.prober import TableProber, tls_context
-from registry.ports import Target
+from registry.ports import ProbeTarget
 from tests.support.processes.ports import LOOPBACK
 
 WORKLOAD = (
@@ -54,7 +54,7 @@ async def _turn(port: int, kind: str, probes: int, *, max_kept: int) -> float:
         tls=tls_context(verify=True, ca_file=""),
         max_kept=max_kept,
     )
-    target = Target(kind, LOOPBACK, port, "/health", 5.0)
+    target = ProbeTarget(kind, LOOPBACK, port, "/health", 5.0)
 
     async def some(count: int) -> None:
         for _ in range(count):

@@ -75,15 +75,15 @@ class AddressBook:
 
     def __init__(self, configured: Mapping[str, Address]) -> None:
         self._configured = configured
-        self._told: dict[str, Address] = {}
+        self._learned: dict[str, Address] = {}
         # The number of failures of each address without a name, the likeliest first.
         self._guesses: dict[str, dict[Address, int]] = {}
 
-    def tell(self, peer: str, text: str) -> None:
+    def learn(self, peer: str, text: str) -> None:
         """Keep the address from a peer's hello, unless it is invalid."""
         address = parse(text)
         if address is not None:
-            self._told[peer] = address
+            self._learned[peer] = address
 
     def at_host(self, peer: str, host: str) -> Address | None:
         """Return the address of a peer on ``host``, None if its port is unknown."""
@@ -123,7 +123,7 @@ class AddressBook:
         return list(dict.fromkeys((*self._names(peer), *self._guesses.get(peer, ()))))
 
     def _names(self, peer: str) -> list[Address]:
-        known = (self._told.get(peer), self._configured.get(peer))
+        known = (self._learned.get(peer), self._configured.get(peer))
         return [address for address in known if address is not None]
 
 

@@ -22,7 +22,7 @@ class Outcome:
 outcome: ContextVar[Outcome | None] = ContextVar("outcome", default=None)
 
 
-class TellingObject(ssl.SSLObject):
+class AlertingObject(ssl.SSLObject):
     """Reports a failed handshake as one that waits for the other side.
 
     The event loop then sends what is there, the alert, and the other side closes. If it

@@ -35,7 +35,7 @@ class Connection(asyncio.Protocol, ABC):
     ) -> None:
         self.remote = remote
         # Why the handshake failed; empty while it has not.
-        self.trouble = ""
+        self.problem = ""
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.established: Established | None = None
         self._loop = asyncio.get_running_loop()
@@ -117,7 +117,7 @@ class Connection(asyncio.Protocol, ABC):
             detail = "" if exc is None else str(exc)
             if self.established is None and not self._may_leave(exc):
                 if why := why_refused(exc):
-                    self.trouble = f"{OURS_REFUSED}: {why}"
+                    self.problem = f"{OURS_REFUSED}: {why}"
                 self._counters.reject(Reason.ENDED, self.remote, detail)
             elif self._reader.pending_bytes:
                 self._counters.reject(Reason.TRUNCATED, self.remote, detail)
@@ -139,7 +139,7 @@ class Connection(asyncio.Protocol, ABC):
         self.is_closing = True
         if reason is not None:
             if self.established is None:
-                self.trouble = str(HandshakeFailed(reason, detail))
+                self.problem = str(HandshakeFailed(reason, detail))
             self._counters.reject(reason, self.remote, detail)
         if self._transport is not None:
             self._transport.abort()
@@ -175,7 +175,7 @@ class Connection(asyncio.Protocol, ABC):
     def _fail(self, failed: HandshakeFailed) -> None:
         assert self._transport is not None
         self.is_closing = True
-        self.trouble = str(failed)
+        self.problem = str(failed)
         self._counters.reject(failed.reason, self.remote, failed.detail)
         if failed.peer_refusal is not None:
             self._on_refused(failed.peer_refusal)

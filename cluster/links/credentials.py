@@ -134,9 +134,9 @@ class Credentials:
         self._recheck_flaw_at_s = 0.0
         # True if the files were readable and valid when they were last read.
         self._is_readable = True
-        troubles = self._read(is_start=True)
-        if troubles:
-            raise ConfigError(troubles[0])
+        problems = self._read(is_start=True)
+        if problems:
+            raise ConfigError(problems[0])
 
     @property
     def lifetime(self) -> Lifetime | None:
@@ -217,10 +217,10 @@ class Credentials:
         is_due = again_at_s is not None and again_at_s <= time.time()
         if stamp != self._stamp or is_due:
             self._stamp, self._look_again_at_s = stamp, None
-            trouble = "; ".join(self._read())
+            problem = "; ".join(self._read())
             # Not ``accepts()``: it would look at the files again, and report a newer
             # change before this one.
-            self._on_read(trouble, self._accepts())
+            self._on_read(problem, self._accepts())
         return self
 
     def is_changed_unseen(self) -> bool:
@@ -252,17 +252,17 @@ class Credentials:
 
     def _read(self, *, is_start: bool = False) -> list[str]:
         """Use or offer what is valid, and return what is wrong with the rest."""
-        troubles: list[ConfigError] = []
+        problems: list[ConfigError] = []
         try:
             self._take_certificates(self._read_certificates())
         except ConfigError as error:
-            troubles.append(error)
+            problems.append(error)
         try:
             self._take_key(self._read_key(), is_start=is_start)
         except ConfigError as error:
-            troubles.append(error)
-        self._is_readable = all(isinstance(one, _Refused) for one in troubles)
-        return [str(error) for error in troubles]
+            problems.append(error)
+        self._is_readable = all(isinstance(one, _Refused) for one in problems)
+        return [str(error) for error in problems]
 
     def _take_certificates(self, new: _Certificates | None) -> None:
         """Use or offer new certificates. Raises ConfigError if peers would refuse."""

@@ -54,7 +54,7 @@ class Dialer:
         # Why the last connection uses the key instead of a certificate, if it does.
         self._setback = ""
         # Why the peer cannot be reached now, as text; empty if it can.
-        self.trouble = ""
+        self.problem = ""
 
     async def run(self) -> None:
         """Dial until cancelled, which also ends the present connection."""
@@ -69,8 +69,8 @@ class Dialer:
 
     def reached(self) -> None:
         """The handshake has succeeded."""
-        if self.trouble:
-            self.trouble = ""
+        if self.problem:
+            self.problem = ""
             self._report("peer is reached again", {"peer": self._peer})
 
     def hurry(self) -> None:
@@ -90,16 +90,16 @@ class Dialer:
             self._race = None
         if link is None:
             self._counters.dials_failed += 1
-            if race.trouble != self.trouble:
-                self.trouble = race.trouble
-                self._tell("cannot reach a peer", race.trouble)
+            if race.problem != self.problem:
+                self.problem = race.problem
+                self._log("cannot reach a peer", race.problem)
         elif race.setback != self._setback:
             self._setback = race.setback
             if race.setback:
-                self._tell("a peer is connected by the Raft key only", race.setback)
+                self._log("a peer is connected by the Raft key only", race.setback)
         return link
 
-    def _tell(self, event: str, reason: str) -> None:
+    def _log(self, event: str, reason: str) -> None:
         self._report(event, {"peer": self._peer, "reason": reason})
 
     async def _live(self, link: OutgoingLink) -> None:

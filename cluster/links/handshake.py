@@ -245,11 +245,11 @@ class Responder:
 
     def _check(self, offer: wire.Offer) -> None:
         if offer.mode != self._party.mode:
-            raise _told(Reason.OTHER_SECURITY, offer.initiator)
+            raise _with_alert(Reason.OTHER_SECURITY, offer.initiator)
         if offer.initiator == self._party.node_id:
-            raise _told(Reason.OWN_ID, offer.initiator)
+            raise _with_alert(Reason.OWN_ID, offer.initiator)
         if offer.responder != self._party.node_id:
-            raise _told(Reason.OTHER_NODE, f"the peer wanted {offer.responder!r}")
+            raise _with_alert(Reason.OTHER_NODE, f"the peer wanted {offer.responder!r}")
         tls = isinstance(self._party.security, Tls)
         if tls and offer.initiator not in self._names:
             raise _wrong_certificate(self._names, offer.initiator)
@@ -259,16 +259,16 @@ def _find(keys: SharedKeys, key_id: bytes) -> SharedKey:
     for key in keys.keys:
         if key.key_id == key_id:
             return key
-    raise _told(Reason.UNKNOWN_KEY, f"key id {key_id.hex()}")
+    raise _with_alert(Reason.UNKNOWN_KEY, f"key id {key_id.hex()}")
 
 
-def _told(reason: Reason, detail: str) -> HandshakeFailed:
+def _with_alert(reason: Reason, detail: str) -> HandshakeFailed:
     return HandshakeFailed(reason, detail, farewell=wire.encode_alert(reason))
 
 
 def _wrong_certificate(names: Collection[str], claimed: str) -> HandshakeFailed:
     listed = ", ".join(sorted(names)) or "no node"
-    return _told(
+    return _with_alert(
         Reason.WRONG_CERTIFICATE,
         f"the certificate is for {listed[:200]}, not for {claimed!r}",
     )

@@ -36,7 +36,7 @@ class IncomingLink(Connection):
         self._responder: Responder | None = None
         self._on_up = on_up
         self._on_down = on_down
-        self._tell_refused = on_refused
+        self._notify_refused = on_refused
         self._deliver = on_frame
         self._heard_at_s = 0.0
 
@@ -76,7 +76,7 @@ class IncomingLink(Connection):
 
     def _on_refused(self, reason: str) -> None:
         assert self._responder is not None
-        self._tell_refused(self._responder.claimed, reason)
+        self._notify_refused(self._responder.claimed, reason)
 
     def _on_lost(self) -> None:
         self._on_down(self)

@@ -6,7 +6,7 @@ from cluster.ports import LinkEvents
 class NoLinks:
     """Opens no port and dials no peer. Has the status of `TcpLinks`, too."""
 
-    files_trouble = unchecked = flaw = ""
+    files_error = unchecked = flaw = ""
 
     async def start(self, events: LinkEvents) -> None:
         """Do nothing."""
@@ -28,7 +28,7 @@ class NoLinks:
         """Return nothing: there are no peers."""
         return {}
 
-    def troubles(self) -> dict[str, str]:
+    def problems(self) -> dict[str, str]:
         """Return nothing: there are no peers."""
         return {}
 

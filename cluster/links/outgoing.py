@@ -47,7 +47,7 @@ class OutgoingLink(Connection):
         self._accepts = party.judge
         self._on_up = on_up
         self._on_down = on_down
-        self._tell_refused = on_refused
+        self._notify_refused = on_refused
         self._unsent: list[bytes] = []
         self._unsent_bytes = 0
         self._written_bytes = 0
@@ -112,7 +112,7 @@ class OutgoingLink(Connection):
         self.end(Reason.UNEXPECTED)
 
     def _on_refused(self, reason: str) -> None:
-        self._tell_refused(self.peer, reason)
+        self._notify_refused(self.peer, reason)
 
     def _on_lost(self) -> None:
         self._unsent.clear()

@@ -107,16 +107,16 @@ class Race:
         self._next_at_s = 0.0
         self._changed = asyncio.Event()
         # Why the attempts failed: whether there was an answer, and a text.
-        self._troubles: list[tuple[bool, str]] = []
+        self._problems: list[tuple[bool, str]] = []
         # Why it is secured by the key although we have a certificate.
         self.setback = ""
 
     @property
-    def trouble(self) -> str:
+    def problem(self) -> str:
         """Why the peer was not reached: an answer says more than the lack of one."""
-        if not self._troubles:
+        if not self._problems:
             return "it is not in our peer list, and has not sent its address"
-        return max(self._troubles, key=lambda one: one[0])[1]
+        return max(self._problems, key=lambda one: one[0])[1]
 
     async def run(self) -> OutgoingLink | None:
         """Return an established connection, or None if every attempt has failed."""
@@ -224,15 +224,15 @@ class Race:
             except OSError as error:  # also a TimeoutError
                 self._note(attempt, _system_text(error))
                 return False
-            trouble = await self._secure(attempt, sock, way)
-            if not trouble:
+            problem = await self._secure(attempt, sock, way)
+            if not problem:
                 # `trials` report a changed certificate that is refused.
                 is_by_key = way.context is None
                 self.setback = "; ".join(dict.fromkeys(texts)) if is_by_key else ""
                 return True
-            texts.append(_explained(trouble))
-            is_other = any(reason in trouble for reason in _ANOTHER_NODE)
-            if any(reason in trouble for reason in _FINAL):
+            texts.append(_explained(problem))
+            is_other = any(reason in problem for reason in _ANOTHER_NODE)
+            if any(reason in problem for reason in _FINAL):
                 break
         reasons = "; ".join(dict.fromkeys(texts))
         self._note(attempt, reasons, answered=True, is_other=is_other)
@@ -286,9 +286,9 @@ class Race:
         await link.decided.wait()
         if link.established is not None:
             return ""
-        if not link.trouble and way.context is not None:
+        if not link.problem and way.context is not None:
             return SILENTLY_REFUSED
-        return link.trouble or Reason.ENDED
+        return link.problem or Reason.ENDED
 
     def _note(
         self,
@@ -302,7 +302,7 @@ class Race:
         self._book.failed(self._peer, attempt.address, is_other=is_other)
         if is_other and attempt.address not in self._book.of(self._peer):
             return  # an address that is given up; another one has a better reason
-        self._troubles.append((answered, f"{render(attempt.address)}: {reason}"))
+        self._problems.append((answered, f"{render(attempt.address)}: {reason}"))
 
 
 def _system_text(error: OSError) -> str:
@@ -312,13 +312,13 @@ def _system_text(error: OSError) -> str:
     return (os.strerror(error.errno) if error.errno else str(error)).lower()
 
 
-def _explained(trouble: str) -> str:
+def _explained(problem: str) -> str:
     """Return the reason of a failed handshake as a sentence."""
-    if verdict := verdict_in(trouble):
+    if verdict := verdict_in(problem):
         return verdict
     for reason, text in _EXPLAINED.items():
-        if reason in trouble:
+        if reason in problem:
             return text
-    if trouble == Reason.ENDED:
+    if problem == Reason.ENDED:
         return "it closed the connection during the handshake"
-    return trouble
+    return problem

@@ -139,7 +139,7 @@ class TcpLinks:
 
     def reach(self, peer: str, address: str) -> None:
         """Dial ``peer`` from now on, also at the address from its hello."""
-        self._book.tell(peer, address)
+        self._book.learn(peer, address)
         if peer not in self._dials and self._events is not None and not self._closing:
             self._dial(self._events, peer)
 
@@ -222,7 +222,7 @@ class TcpLinks:
         return self._credentials.lifetime
 
     @property
-    def files_trouble(self) -> str:
+    def files_error(self) -> str:
         """Why the present files are not used; empty if they are, or may be soon.
 
         Their former content is used instead.
@@ -252,10 +252,10 @@ class TcpLinks:
         """Return, by peer, what authenticates our connection to it."""
         return {peer: name_of(link.security) for peer, link in self._outgoing.items()}
 
-    def troubles(self) -> dict[str, str]:
+    def problems(self) -> dict[str, str]:
         """Return why each peer cannot be reached now, or would refuse a new link."""
-        future = {p: t for p, t in self._trials.troubles.items() if p in self._outgoing}
-        now = {peer: d.trouble for peer, d in self._dialers.items() if d.trouble}
+        future = {p: t for p, t in self._trials.problems.items() if p in self._outgoing}
+        now = {peer: d.problem for peer, d in self._dialers.items() if d.problem}
         return future | now
 
     def _hello(self) -> bytes:
@@ -308,13 +308,13 @@ class TcpLinks:
             on_frame=events.on_frame,
         )
 
-    def _credentials_read(self, trouble: str, accepts: tuple[str, ...]) -> None:
+    def _credentials_read(self, problem: str, accepts: tuple[str, ...]) -> None:
         former, self._in_force = self._in_force, accepts
-        self._unusable = trouble
+        self._unusable = problem
         self._opinions = dict.fromkeys(self._credentials.offered, "")
         self._trials.hurry()
-        if trouble:
-            self._report(NOT_USED, {"reason": trouble})
+        if problem:
+            self._report(NOT_USED, {"reason": problem})
         elif KEY in former and KEY not in accepts:
             event = "the Raft key file is gone: new connections need a certificate"
             self._report(event, {"by": accepts})

@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from cluster.errors import ConfigError
-from cluster.links.alerts import TellingObject, outcome
+from cluster.links.alerts import AlertingObject, outcome
 from cluster.links.settings import Tls
 from cluster.links.verdicts import why_untrusted
 
@@ -119,7 +119,7 @@ def _context(protocol: int, tls: Tls, node_id: str) -> ssl.SSLContext:
     if protocol == ssl.PROTOCOL_TLS_SERVER:
         # Tickets are useless, as links last long.
         context.num_tickets = 0
-        context.sslobject_class = TellingObject
+        context.sslobject_class = AlertingObject
     _load(
         lambda: context.load_verify_locations(cafile=tls.ca_file),
         f"TLS CA file {tls.ca_file} does not hold PEM certificates",

@@ -77,7 +77,7 @@ class Trials:
         # Why peers refuse what is offered, by ``certificate`` or ``key``, then by peer.
         self._refusals: dict[str, dict[str, str]] = {}
         # By peer, why a new connection to it would fail.
-        self.troubles: dict[str, str] = {}
+        self.problems: dict[str, str] = {}
 
     def hurry(self) -> None:
         """Try soon: the files have changed."""
@@ -102,7 +102,7 @@ class Trials:
             except Exception as error:
                 # Links do not depend on trials.
                 self._report("could not try new connections", {"reason": repr(error)})
-            is_settled = not self.troubles and not self._credentials.offered
+            is_settled = not self.problems and not self._credentials.offered
             due_at_s = loop.time() + (limits.try_every_s if is_settled else retry_s)
             retry_s = min(2 * retry_s, RETRY_MAX_S)
 
@@ -110,12 +110,12 @@ class Trials:
         """Try all connected peers once, and settle what they accept."""
         ways = [way for way in self._credentials.ways() if name_of(way.security)]
         peers = self._addresses()
-        has_news = any(way.is_offered for way in ways)
+        has_offer = any(way.is_offered for way in ways)
         addresses = {
             peer: at
             for peer, at in peers.items()
             if at is not None
-            and (has_news or peer in self.troubles or self._knows_trials(peer))
+            and (has_offer or peer in self.problems or self._knows_trials(peer))
         }
         said = await asyncio.gather(
             *(self._try(peer, address, ways) for peer, address in addresses.items())
@@ -137,9 +137,9 @@ class Trials:
                 }
                 self._judge(name_of(way.security), answers)
 
-    def _note(self, troubles: dict[str, str]) -> None:
-        former, self.troubles = self.troubles, troubles
-        for peer, reason in troubles.items():
+    def _note(self, problems: dict[str, str]) -> None:
+        former, self.problems = self.problems, problems
+        for peer, reason in problems.items():
             if former.get(peer) != reason:
                 event = "a new connection to a peer would fail"
                 self._report(event, {"peer": peer, "reason": reason})

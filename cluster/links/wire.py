@@ -40,7 +40,7 @@ ALERTS = (
 )
 
 
-class Kind(IntEnum):
+class MessageKind(IntEnum):
     """The kind of a message."""
 
     OFFER = 1
@@ -71,7 +71,7 @@ class Offer:
         """Return the message."""
         ids = (self.initiator.encode(), self.responder.encode())
         named = b"".join(bytes([len(one)]) + one for one in ids)
-        head = _head(Kind.OFFER) + bytes([self.mode])
+        head = _head(MessageKind.OFFER) + bytes([self.mode])
         return head + named + self.key_id + self.nonce + self.point
 
 
@@ -84,7 +84,7 @@ class AnswerHead:
 
     def encode(self) -> bytes:
         """Return the head; the sealed hello goes after it."""
-        return _head(Kind.ANSWER) + self.nonce + self.point
+        return _head(MessageKind.ANSWER) + self.nonce + self.point
 
 
 class _Cursor:
@@ -109,7 +109,7 @@ class _Cursor:
         return self._data[self._at :]
 
 
-def _head(kind: Kind) -> bytes:
+def _head(kind: MessageKind) -> bytes:
     return MAGIC + bytes([VERSION, kind])
 
 
@@ -118,7 +118,7 @@ def _open_head(data: bytes) -> tuple[int, _Cursor]:
     if cursor.take(len(MAGIC)) != MAGIC:
         raise HandshakeFailed(Reason.GARBAGE)
     version, kind = cursor.take(2)
-    if version != VERSION and kind != Kind.ALERT:
+    if version != VERSION and kind != MessageKind.ALERT:
         raise HandshakeFailed(
             Reason.OTHER_VERSION,
             f"the peer speaks version {version}, we speak {VERSION}",
@@ -130,7 +130,7 @@ def _open_head(data: bytes) -> tuple[int, _Cursor]:
 def decode_offer(data: bytes) -> Offer:
     """Return the offer. Raises HandshakeFailed."""
     kind, cursor = _open_head(data)
-    if kind != Kind.OFFER:
+    if kind != MessageKind.OFFER:
         raise HandshakeFailed(Reason.GARBAGE, "not an offer")
     mode = cursor.take(1)[0]
     initiator, responder = cursor.name(), cursor.name()
@@ -146,11 +146,11 @@ def decode_answer(data: bytes, mode: Mode) -> tuple[AnswerHead, bytes]:
     alert.
     """
     kind, cursor = _open_head(data)
-    if kind == Kind.ALERT:
+    if kind == MessageKind.ALERT:
         code = cursor.take(1)[0]
         said = str(ALERTS[code]) if code < len(ALERTS) else f"code {code}"
         raise HandshakeFailed(Reason.ALERT, f"the other side says {said}")
-    if kind != Kind.ANSWER:
+    if kind != MessageKind.ANSWER:
         raise HandshakeFailed(Reason.GARBAGE, "not an answer")
     if mode != Mode.SHARED_KEY:
         return AnswerHead(), cursor.rest()
@@ -159,7 +159,7 @@ def decode_answer(data: bytes, mode: Mode) -> tuple[AnswerHead, bytes]:
 
 def encode_alert(reason: Reason) -> bytes:
     """Return the alert for one of ``ALERTS``."""
-    return _head(Kind.ALERT) + bytes([ALERTS.index(reason)])
+    return _head(MessageKind.ALERT) + bytes([ALERTS.index(reason)])
 
 
 def encode_yes(content: bytes = b"") -> bytes:

@@ -87,7 +87,7 @@ class RaftCore(LibraryCore):
         applied_index, self.applied_term = applied
         conf = library.SyncObjConf(
             autoTick=False,
-            appendEntriesUseBatch=True,  # `send_news` sends them
+            appendEntriesUseBatch=True,  # `send_updates` sends them
             appendEntriesPeriod=timing.append_period_s,
             raftMinTimeout=timing.election_min_s,
             raftMaxTimeout=timing.election_max_s,
@@ -178,7 +178,7 @@ class RaftCore(LibraryCore):
         commit = self.commit_index
         return min(commit, self._journal.durable_index) if self.is_leader else commit
 
-    def send_news(self) -> None:
+    def send_updates(self) -> None:
         """As leader, send new entries that the disk is taking, and a newer commit
         index.
 

@@ -114,12 +114,12 @@ class DiskRoom:
             self.free_bytes, self.free_inodes = free
             self._is_unknown = False
             self._scarce = self._judge()
-            self._tell()
+            self._report_change()
             self._hold_back()
 
         self._log_worker.submit(look, seen, self._look_failed)
 
-    def _tell(self) -> None:
+    def _report_change(self) -> None:
         codes = self.codes
         if codes != self._reported:
             self._reported = codes

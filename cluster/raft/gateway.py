@@ -41,14 +41,14 @@ _BEFORE_A_CLUSTER = (
     wire.Found,
 )
 # These messages say what a peer knows, and ask for nothing.
-_NEWS = (wire.KeepAlive, wire.LogEnd, wire.Condition)
+_STATUS_MESSAGES = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
 # Most of these messages leave no work for a turn.
 _ROUTINE = (
     wire.Append,
     wire.Ack,
     wire.ForwardAnswer,
-    *_NEWS,
+    *_STATUS_MESSAGES,
     wire.IndexQuery,
     wire.IndexAnswer,
 )
@@ -197,7 +197,7 @@ class Gateway:
             node.founding.on_cluster_seen(peer, seen)
             self._compare_logs(peer, said)
         elif reason == "left":  # The peer has a newer list, without us.
-            node.removal.told()
+            node.removal.notified()
         elif reason in (OTHER_CLUSTER, OTHER_HISTORY) or (
             reason is not None and node.identity.standing is Standing.EMPTY
         ):
@@ -235,15 +235,17 @@ class Gateway:
         """See LinkEvents."""
         self._refused_by(peer, reason)
         if reason == REMOVED:
-            self._node.removal.told()
+            self._node.removal.notified()
 
     def _refused_by(self, peer: str, reason: str) -> None:
         self.peers.refused_by(peer, reason)
         if reason == OTHER_CLUSTER and not self._node.leader_contact.caught_up:
-            self.peers.tell("data of another cluster", peer, other_cluster_text(peer))
+            self.peers.report_refusal(
+                "data of another cluster", peer, other_cluster_text(peer)
+            )
         elif reason == OTHER_HISTORY:
             text = other_history_text(peer)
-            self.peers.tell("a peer has another history", peer, text)
+            self.peers.report_refusal("a peer has another history", peer, text)
 
     def knows_trials(self, peer: str) -> bool:
         """See LinkEvents."""
@@ -280,7 +282,7 @@ class Gateway:
             return
         if standing is Standing.JOINING and kind in _OF_VOTERS:
             return  # We may have voted before our disk was lost: see `founding`.
-        if node.rollback.is_deaf and kind not in _NEWS:
+        if node.rollback.is_deaf and kind not in _STATUS_MESSAGES:
             return
         if isinstance(message, _OF_VOTERS):
             end = message.last_term, message.last_index

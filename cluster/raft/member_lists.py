@@ -44,13 +44,13 @@ class MemberLists:
         made = members.decode(memoryview(command)[1:])
         if made.epoch > self.committed.epoch:
             self._pending.append((index, made))
-            self._tell()
+            self._notify()
 
     def cut(self, from_index: int) -> None:
         """Forget the lists of truncated entries."""
         if self._pending and self._pending[-1][0] >= from_index:
             self._pending = [one for one in self._pending if one[0] < from_index]
-            self._tell()
+            self._notify()
 
     def applied(self, index: int) -> bool:
         """Note that ``index`` was applied; return True if that commits a newer list."""
@@ -64,7 +64,7 @@ class MemberLists:
         """
         if members.epoch >= self.committed.epoch:
             self.committed = members
-            self._tell()
+            self._notify()
 
     def learn(self, committed: Members) -> bool:
         """Take a committed list; return False if it is known already."""
@@ -73,10 +73,10 @@ class MemberLists:
         self.committed = committed
         later = [one for one in self._pending if one[1].epoch > committed.epoch]
         self._pending = later
-        self._tell()
+        self._notify()
         return True
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         present = self._pending[-1][1] if self._pending else self.committed
         if present != self.present:
             self.present = present

@@ -350,7 +350,7 @@ class RaftNode:
             self.core.tick()
             self.eligibility.after_tick()
             self.writer.write()
-            self.core.send_news()
+            self.core.send_updates()
         finally:
             self.outbox.end_tick()
 

@@ -8,9 +8,9 @@ from cluster.ports import Report
 from cluster.raft.hello import Hello, decode, refusal
 from cluster.status import OTHER_HISTORY, Condition, MemberView
 
-TELL_EVERY_S = 60.0
+REPORT_EVERY_S = 60.0
 # The most refusals to remember: the ids in them come from outside.
-MAX_TOLD = 1_000
+MAX_REPORTED = 1_000
 # A refusal is shown for this long: a replica that is refused dials every second.
 REFUSAL_COUNTS_S = 2.5
 # A peer that was heard within this time is alive; another process with its id is
@@ -64,7 +64,7 @@ class Peers:
         self._new_life = new_life
         self._contradicts = contradicts
         self._report = report
-        self._told: dict[tuple[str, str, str], float] = {}
+        self._reported: dict[tuple[str, str, str], float] = {}
         # The last refusal and its time, by id. Includes replicas that are no members.
         self._refusals: dict[str, tuple[str, float]] = {}
         # Hellos refused, for the metrics.
@@ -104,11 +104,11 @@ class Peers:
         else:
             self.refused += 1
             self._note_refusal(peer, reason)
-            self.tell("refused a peer", peer, reason)
+            self.report_refusal("refused a peer", peer, reason)
         return reason
 
     def _note_refusal(self, peer: str, reason: str) -> None:
-        if peer in self._refusals or len(self._refusals) < MAX_TOLD:
+        if peer in self._refusals or len(self._refusals) < MAX_REPORTED:
             self._refusals[peer] = reason, self._now_s()
 
     def refusal_of(self, peer: str) -> str:
@@ -132,12 +132,12 @@ class Peers:
         known.schema = hello.schema
         return None
 
-    def tell(self, event: str, peer: str, reason: str) -> None:
-        """Report a refusal, but each one only once in TELL_EVERY_S."""
+    def report_refusal(self, event: str, peer: str, reason: str) -> None:
+        """Report a refusal, but each one only once in REPORT_EVERY_S."""
         now_s = self._now_s()
         key = (event, peer, reason)
-        if now_s >= self._told.get(key, 0.0) and len(self._told) < MAX_TOLD:
-            self._told[key] = now_s + TELL_EVERY_S
+        if now_s >= self._reported.get(key, 0.0) and len(self._reported) < MAX_REPORTED:
+            self._reported[key] = now_s + REPORT_EVERY_S
             self._report(event, {"peer": peer, "reason": reason})
 
     def _is_live(self, peer: Peer) -> bool:
@@ -148,7 +148,7 @@ class Peers:
         if peer in self._peers:
             self._peers[peer].refused_us = reason
         self._note_refusal(peer, reason)
-        self.tell("refused by a peer", peer, reason)
+        self.report_refusal("refused by a peer", peer, reason)
 
     def let_in(self, peer: str) -> None:
         """A peer has accepted our hello, so frames can be sent to it."""

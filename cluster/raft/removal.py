@@ -62,7 +62,7 @@ class Removal:
         since_s = self._since_s
         return since_s is not None and library.now_s() - since_s > seconds
 
-    def told(self) -> None:
+    def notified(self) -> None:
         """A peer said that this replica is no member."""
         if self._since_s is None or not self.is_removed:
             self._begin()

@@ -14,7 +14,7 @@ import msgspec
 from registry.catalog.policy import Policy
 from registry.model import (
     BreakerState,
-    Finding,
+    CheckFinding,
     InstanceDescription,
     ServiceId,
     ServiceName,
@@ -153,7 +153,7 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     # way, though the status is the same.
     by_service: bool = False
     # Schema 7, with ``by_check``: what the probes of its named checks found.
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[CheckFinding, ...] = ()
     # Ignored before schema 9. With ``by_check``: the id of each failing check, and how
     # the body of its answer began. It replaces the bodies that are kept.
     bodies: tuple[tuple[str, str], ...] = ()
@@ -166,7 +166,7 @@ class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=Tr
     service_id: ServiceId
     # Only if it is of this service, as it was when that was permitted; empty: any.
     name: ServiceName = ServiceName("")
-    finding: Finding
+    finding: CheckFinding
     at_ms: int
 
 

@@ -379,11 +379,11 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
         and _is_overtaken(state, lease, command, when)
     ):
         return Outcome(Code.STALE_GENERATION)
-    has_news = by_check and _take_findings(state, registration, command, when)
+    has_changed = by_check and _take_findings(state, registration, command, when)
     if state.rules.check_bodies and (by_check or status is Status.HEALTHY):
         _keep_bodies(state, command)
     if is_same and not (is_proof_of_life and lease.expired):
-        if not has_news:
+        if not has_changed:
             return Outcome(Code.UNCHANGED)
         state.show(slot, when)
         return Outcome(Code.OK)

@@ -21,9 +21,9 @@ from registry.catalog.cause_kinds import (
 )
 from registry.catalog.records import Slot, When
 from registry.model import (
+    CheckFinding,
     CheckResult,
     CheckState,
-    Finding,
     NamedCheck,
     Registration,
     ServiceId,
@@ -156,7 +156,7 @@ def next_result(
 def with_findings(
     registration: Registration,
     results: Results,
-    findings: tuple[Finding, ...],
+    findings: tuple[CheckFinding, ...],
     when: When,
 ) -> Results:
     """Return the results after a probe. It is ``results`` if no state has changed."""
@@ -164,12 +164,12 @@ def with_findings(
     after = list(results)
     for place, check in enumerate(registration.checks):
         finding, former = found.get(check.id), results[place]
-        if finding is not None and not check.is_reported and is_news(finding, former):
+        if finding is not None and not check.is_reported and is_change(finding, former):
             after[place] = next_result(former, finding.state, finding.output, when)
     return results if after == list(results) else tuple(after)
 
 
-def is_news(finding: Finding, result: CheckResult) -> bool:
+def is_change(finding: CheckFinding, result: CheckResult) -> bool:
     """True if a finding is worth a command: another output alone is not."""
     return finding.state is not result.state or awaits_probe(result)
 

@@ -156,10 +156,10 @@ def _after(line: Transition, former: Outage | None, service: Service) -> Outage 
     """Return the new record of a service that lists nothing; None: no change."""
     new, reason, kind = idle_since(line), None, kind_of(line.cause)
     # A copy that fails to start changes only its cause.
-    is_news = line.after != line.before or kind in BY_SOURCE
+    is_change = line.after != line.before or kind in BY_SOURCE
     if not line.after and kind in LOSSES:
         reason = Reason.ENDED
-    elif is_news and _fails(line.after, line.cause):
+    elif is_change and _fails(line.after, line.cause):
         reason = Reason.FAILING
     if former is None or not former.position:
         ill = (i for i in service.shown.values() if _fails(i.status, i.cause))

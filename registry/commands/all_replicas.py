@@ -37,7 +37,7 @@ from registry.commands.replicas import (
 )
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
-from registry.services.trouble_rules import is_heard
+from registry.services.replica_rules import is_heard
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
@@ -275,10 +275,10 @@ def _namesakes(
     Replicas that run alone are all called `registry`. Several of them, on machines
     that were to be one cluster, must not be taken for one replica.
     """
-    told = {one.status.cluster_id for one in found.values() if one.status}
+    reported = {one.status.cluster_id for one in found.values() if one.status}
     for one in asked:
-        if one.status and one.status.cluster_id not in {*told, ""}:
-            told.add(one.status.cluster_id)
+        if one.status and one.status.cluster_id not in {*reported, ""}:
+            reported.add(one.status.cluster_id)
             yield one
 
 
@@ -512,10 +512,10 @@ def _url_like_own(own: Config, host: str, scheme: str = "") -> str:
     return f"{scheme}://{host_port(host, own.bind_address.port)}"
 
 
-def _known_url(told: object) -> str:
-    """Return the HTTP address of a member; empty if ``told`` is no valid address."""
+def _known_url(reported: object) -> str:
+    """Return the HTTP address of a member; empty if ``reported`` is not valid."""
     try:
-        return parse_advertise(told)
+        return parse_advertise(reported)
     except ValueError:
         return ""
 

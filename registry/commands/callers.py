@@ -17,7 +17,7 @@ from registry.commands.outages import (
     caller_names,
     callers_of,
     parsed,
-    say_trouble,
+    say_problem,
     some_of,
 )
 from registry.commands.output import (
@@ -59,7 +59,7 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         return
     found = parsed(answer, ServiceCallers)
     if found.outage:  # The table names the callers.
-        say_trouble(found.outage_lines()[:-1], err=False)
+        say_problem(found.outage_lines()[:-1], err=False)
     else:
         say(f"{name} {STATES.get(found.state, f'is {found.state}')}{_meant(found)}")
     if found.traffic:

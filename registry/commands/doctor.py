@@ -1,7 +1,7 @@
 """`registry doctor`: looks at all replicas, says what is wrong and what to do.
 
 To add a finding, write a check for it in `registry.commands.findings`, and add that to
-CHECKS. A rule about a single replica belongs in `registry.services.trouble_rules`, so
+CHECKS. A rule about a single replica belongs in `registry.services.replica_rules`, so
 that `GET /cluster` shares it. If replicas report the problem themselves, by a code in
 ``degraded``, add a row to COMPLAINTS in `registry.services.advice` instead. All advice
 is in that module, too.
@@ -93,7 +93,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
         raise error.with_hint(ALL_SILENT) from None
     findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
     findings += clients.client_troubles(state, urls)
-    findings += syncs.sync_troubles(state, urls)
+    findings += syncs.sync_problems(state, urls)
     report = outage_report(state, urls)
     is_well = _verdict(state, findings) == WELL
     if output == "json":

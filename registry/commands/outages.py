@@ -256,7 +256,7 @@ def caller_names(callers: Sequence[Caller], count: int) -> str:
     return f"{some_of(names, len(names))}, and {caller_names((), count - len(names))}"
 
 
-def say_trouble(lines: Sequence[str], colour: str = "red", *, err: bool = True) -> None:
+def say_problem(lines: Sequence[str], colour: str = "red", *, err: bool = True) -> None:
     """Write lines, the first in colour. On stderr they add no rows to a piped table."""
     say(*lines[:1], err=err, colour=colour)
     say(*lines[1:], err=err)

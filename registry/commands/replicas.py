@@ -206,17 +206,17 @@ def ask(
             raise CommandFailed(answer.problem(), answer.document())
     if old:
         newest = min(old, key=lambda one: one.age_ms)
-        _tell_age(newest.age_ms)
+        _warn_of_age(newest.age_ms)
         return newest
     raise no_answer(urls, tried)
 
 
-def _tell_age(age_ms: int) -> None:
+def _warn_of_age(age_ms: int) -> None:
     """Say once in a command that what it shows may be old."""
     context = click.get_current_context(silent=True)
-    told = {} if context is None else context.meta
-    if not told.setdefault(AGE_HEADER, False):
-        told[AGE_HEADER] = True
+    warned = {} if context is None else context.meta
+    if not warned.setdefault(AGE_HEADER, False):
+        warned[AGE_HEADER] = True
         text = f"as of {age_ms / 1000:.0f} s ago: no leader has been heard since then"
         say(f"registry: {text}; `registry doctor` says why", err=True)
 

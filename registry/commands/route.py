@@ -7,7 +7,7 @@ from registry.commands.answer import objects_in
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.known_names import service_names
 from registry.commands.options import key_and_value
-from registry.commands.outages import callers_of, say_trouble
+from registry.commands.outages import callers_of, say_problem
 from registry.commands.output import (
     address_of,
     is_terminal,
@@ -79,7 +79,7 @@ def route(
         picked = ask(urls, "GET", path, has="instance").fields()
     except CommandFailed as error:
         if output != "json" and error.problem.get("code") == "unknown_service":
-            say_trouble(callers_of(urls, name).outage_lines())
+            say_problem(callers_of(urls, name).outage_lines())
         raise
     if output == "json":
         if not explain:

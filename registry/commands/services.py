@@ -23,7 +23,7 @@ from registry.commands.outages import (
     caller_names,
     callers_of,
     outages_of,
-    say_trouble,
+    say_problem,
     unknown_text,
 )
 from registry.commands.output import (
@@ -105,7 +105,7 @@ def services(
             fields |= {"state": known.state, "outage": known.outage}
         print_json(msgspec.to_builtins(fields))
         return
-    say_trouble(known.outage_lines())
+    say_problem(known.outage_lines())
     if instances and is_terminal():
         rows = [_instance_row(one, wide=wide) for one in instances]
         print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
@@ -188,9 +188,9 @@ def _say_outages(outages: Outages, limit: int) -> None:
         (outages.unknown_names[:limit], outages.unknown_count, "unknown", "yellow"),
     ):
         for one in shown:
-            say_trouble(one.lines(), colour)
+            say_problem(one.lines(), colour)
         if count > len(shown):
-            say_trouble([f"and {count - len(shown)} more {what}{hint}"], colour)
+            say_problem([f"and {count - len(shown)} more {what}{hint}"], colour)
 
 
 # -- one service

@@ -357,8 +357,8 @@ def save(
         except snapshot_files.ArchiveRefused as error:
             problem = f"saved {file}, but old ones could not be removed: {error}"
             raise CommandFailed(problem) from None
-    told = _told(file, pruned) | {"unverified": summary.unverified or None}
-    _print_summary(f"saved {file}", summary, output=output, **told)
+    details = _save_details(file, pruned) | {"unverified": summary.unverified or None}
+    _print_summary(f"saved {file}", summary, output=output, **details)
     if summary.unverified:
         _note(
             "all checksums are right, but the content was not verified:"
@@ -469,18 +469,18 @@ def _confirm(urls: list[str]) -> None:
         )
 
 
-def _told(file: Path, pruned: "Pruned | None") -> dict[str, object]:
+def _save_details(file: Path, pruned: "Pruned | None") -> dict[str, object]:
     """Return what `save` tells programs besides the content of the file."""
-    told: dict[str, object] = {"file": str(file)}
+    details: dict[str, object] = {"file": str(file)}
     if pruned is not None:
-        told["kept"] = pruned.own
-        told["kept_of_other_clusters"] = pruned.others
-        told["removed"] = list(pruned.removed)
-        told["damaged"] = sorted(pruned.damaged)
+        details["kept"] = pruned.own
+        details["kept_of_other_clusters"] = pruned.others
+        details["removed"] = list(pruned.removed)
+        details["damaged"] = sorted(pruned.damaged)
         # The files with what this cluster may have lost: see `_print_pruned`.
-        told["later_writes"] = pruned.lost or None
-        told["former_cluster"] = pruned.former or None
-    return told
+        details["later_writes"] = pruned.lost or None
+        details["former_cluster"] = pruned.former or None
+    return details
 
 
 def _print_pruned(pruned: "Pruned") -> None:

@@ -13,7 +13,7 @@ from registry.catalog.cause_kinds import (
 )
 from registry.catalog.commands import InstanceKey, Renew, SetStatus
 from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.catalog.named_checks import failing_probes, is_news
+from registry.catalog.named_checks import failing_probes, is_change
 from registry.catalog.records import Slot
 from registry.catalog.state import Bodies
 from registry.catalog.views import Catalog
@@ -169,7 +169,7 @@ class StatusChanges:
         status, cause = combined(checks, slot, failing)
         stored = {result.check_id: result for result in catalog.results(service_id)}
         found = (c.finding(c.verdict.status) for c in checks if c.verdict is not None)
-        findings = [f for f in found if f and is_news(f, stored[f.check_id])]
+        findings = [f for f in found if f and is_change(f, stored[f.check_id])]
         bodies = (
             self._bodies(checks, slot, failing) if catalog.rules.check_bodies else ()
         )

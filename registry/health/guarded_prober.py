@@ -14,7 +14,7 @@ from dataclasses import replace
 import structlog
 
 from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.ports import Clock, Prober, ProbeResult, Target
+from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 # A probe that exceeds its own time-out by this is stopped from outside.
 GRACE_S = 1.0
@@ -39,13 +39,13 @@ class GuardedProber:
         self._clock = clock
         self._logged_s = -LOGGED_EACH_S
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Probe a target once, and its alternative at the same time."""
         if target.alternative is not None:
             return await self._probe_either(target, target.alternative)
         return await self._probe_one(target)
 
-    async def _probe_either(self, own: Target, other: Target) -> ProbeResult:
+    async def _probe_either(self, own: ProbeTarget, other: ProbeTarget) -> ProbeResult:
         """Return the better result. A failure names both causes, the other's first."""
         there, here = await asyncio.gather(*map(self._probe_one, (other, own)))
         best = max(there, here, key=lambda one: (one.passed, one.is_inconclusive))
@@ -54,7 +54,7 @@ class GuardedProber:
         cause = f"{there.cause} at port {other.port}, {here.cause} at port {own.port}"
         return replace(best, cause=cause[: MAX_CAUSE_LENGTH // 2])
 
-    async def _probe_one(self, target: Target) -> ProbeResult:
+    async def _probe_one(self, target: ProbeTarget) -> ProbeResult:
         """Probe once, for at most the target's time-out and ``GRACE_S``."""
         ends_s = self._clock.now_s() + target.timeout_s
         try:
@@ -74,7 +74,7 @@ class GuardedProber:
             return replace(result, cause=STOOD_STILL, is_inconclusive=True)
         return result
 
-    def _defect(self, target: Target) -> ProbeResult:
+    def _defect(self, target: ProbeTarget) -> ProbeResult:
         now_s = self._clock.now_s()
         if now_s - self._logged_s >= LOGGED_EACH_S:
             self._logged_s = now_s

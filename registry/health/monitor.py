@@ -40,7 +40,7 @@ from registry.catalog.cause_kinds import (
 from registry.catalog.cause_texts import CHECK_PASSED, with_check_id
 from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
 from registry.catalog.machine import Listener
-from registry.catalog.named_checks import is_news
+from registry.catalog.named_checks import is_change
 from registry.catalog.records import Lease, Slot
 from registry.health.check_writes import (
     CheckRenewals,
@@ -64,7 +64,7 @@ from registry.ports import (
     PartlyReachable,
     Prober,
     ProbeResult,
-    Target,
+    ProbeTarget,
 )
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
@@ -143,7 +143,7 @@ class HealthMonitor(Listener):
             **self._leadership.scheduler.counters(),
         }
 
-    def troubles(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[str, ...]:
         """Return the reasons for `/health` to report."""
         if self._leadership is None:
             return ()
@@ -318,7 +318,7 @@ class Leadership:
         self._checks[key] = tuple(checks)
         return self._checks[key]
 
-    def target(self, checked: RunningCheck) -> Target | None:
+    def target(self, checked: RunningCheck) -> ProbeTarget | None:
         return checked.plan.target
 
     def probed(
@@ -354,7 +354,7 @@ class Leadership:
             self._verdicts.withdraw(checked)
             self._prove_life(checked)
             self._passed(checked, slot, step)
-            self._store_news(checked, slot, Status.HEALTHY)
+            self._store_change(checked, slot, Status.HEALTHY)
             self._monitor.on_passed(slot.key)
             return
         self._renewals.failed(checked)
@@ -363,7 +363,7 @@ class Leadership:
             checked.unhealthy_cause = step.cause
             self.opinions.ask(checked)
         if not result.is_inconclusive:
-            self._store_news(checked, slot, Status.UNHEALTHY)
+            self._store_change(checked, slot, Status.UNHEALTHY)
 
     def _delay_s(self, checked: RunningCheck, step: Step) -> float:
         if checked.plan.is_strict:
@@ -391,7 +391,7 @@ class Leadership:
         if kind_of(slot.cause) in FOUND_UNHEALTHY:
             self._verdicts.put(checked, Status.HEALTHY, cause_texts.SENDS_HEARTBEATS)
 
-    def _store_news(self, checked: RunningCheck, slot: Slot, found: Status) -> None:
+    def _store_change(self, checked: RunningCheck, slot: Slot, found: Status) -> None:
         """Store what leaves a check's status as it is: a warning, or another body.
 
         ``found`` is the status that the probe speaks for.
@@ -403,14 +403,14 @@ class Leadership:
         if status is not found:
             return
         finding, now_s = checked.finding(found), self._clock.now_s()
-        has_news = finding is not None and any(
-            stored.check_id == finding.check_id and is_news(finding, stored)
+        has_changed = finding is not None and any(
+            stored.check_id == finding.check_id and is_change(finding, stored)
             for stored in self._catalog.results(checked.service_id)
         )
         if result.body and now_s >= checked.body_after_s:
             checked.body_after_s = now_s + BODY_EACH_S
-            has_news = True
-        if has_news:
+            has_changed = True
+        if has_changed:
             self._verdicts.put(checked, status, cause)
 
     def _stored(self, checked: RunningCheck, slot: Slot) -> Verdict:

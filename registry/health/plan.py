@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from registry.model import Check, NamedCheck, OtherProbe, Registration
-from registry.ports import Target
+from registry.ports import ProbeTarget
 
 # For the question to the other replicas and their answers, beside the time-out of their
 # probes.
@@ -78,8 +78,8 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
         return None if self.check is None else self.check.other
 
     @property
-    def target(self) -> Target:
-        own = Target(
+    def target(self) -> ProbeTarget:
+        own = ProbeTarget(
             kind=self.kind,
             host=self.host,
             port=self.port,

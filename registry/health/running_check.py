@@ -21,7 +21,7 @@ from registry.catalog.named_checks import awaits_probe
 from registry.catalog.records import Lease, Slot
 from registry.health.plan import Plan
 from registry.health.thresholds import Judgement
-from registry.model import CheckResult, CheckState, Finding, ServiceId, Status
+from registry.model import CheckFinding, CheckResult, CheckState, ServiceId, Status
 from registry.ports import ProbeResult
 
 # The results of an instance's probed checks that fail or have not passed yet, by id.
@@ -72,7 +72,7 @@ class RunningCheck:
         result = self.result
         return result is not None and not result.passed and not result.is_inconclusive
 
-    def finding(self, status: Status) -> Finding | None:
+    def finding(self, status: Status) -> CheckFinding | None:
         """Return the result to store when the check gets this status; None: keep it."""
         check_id, result = self.plan.check_id, self.result
         if not check_id or result is None:
@@ -81,11 +81,11 @@ class RunningCheck:
         if status is Status.HEALTHY:
             state = CheckState.WARNING if result.is_warning else CheckState.PASSING
             # If it failed here, the other replicas have said that it passes.
-            return Finding(check_id, state, output if result.passed else "")
+            return CheckFinding(check_id, state, output if result.passed else "")
         if result.passed:
             return None
         output = output if self.fails_here else "it fails at the other replicas"
-        return Finding(check_id, CheckState.FAILING, output)
+        return CheckFinding(check_id, CheckState.FAILING, output)
 
 
 def stored_verdict(check_id: str, slot: Slot, failing: Failing) -> Verdict:

@@ -22,7 +22,7 @@ from heapq import heappop, heappush
 from typing import Generic, Protocol, TypeVar
 
 from registry.health.guarded_prober import GuardedProber
-from registry.ports import Clock, Prober, ProbeResult, Target
+from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 TICKS_PER_S = 200
 MAX_AT_ONCE = 1_024
@@ -41,7 +41,7 @@ OwnKey = TypeVar("OwnKey", bound=Hashable, contravariant=True)
 class Owner(Protocol[OwnKey]):
     """Knows the checks."""
 
-    def target(self, key: OwnKey) -> Target | None:
+    def target(self, key: OwnKey) -> ProbeTarget | None:
         """Return what to probe now, or None to skip the check."""
 
     def probed(self, key: OwnKey, result: ProbeResult, started_s: float) -> None:
@@ -208,7 +208,7 @@ class Scheduler(Generic[Key]):
         return sum(self._running) < self._max_at_once
 
     def _begin(
-        self, group: asyncio.TaskGroup, key: Key, target: Target, is_ailing: int
+        self, group: asyncio.TaskGroup, key: Key, target: ProbeTarget, is_ailing: int
     ) -> None:
         self._running[is_ailing] += 1
         task = group.create_task(self._probe(key, target))
@@ -222,7 +222,7 @@ class Scheduler(Generic[Key]):
 
         task.add_done_callback(ended)
 
-    async def _probe(self, key: Key, target: Target) -> None:
+    async def _probe(self, key: Key, target: ProbeTarget) -> None:
         started_s = self._clock.now_s()
         result = await self._prober.probe(target)
         if self._tasks.get(key) is not asyncio.current_task():

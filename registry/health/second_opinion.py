@@ -38,7 +38,7 @@ from registry.health.guarded_prober import GuardedProber
 from registry.health.plan import CheckSettings, plans_of
 from registry.health.running_check import RunningCheck
 from registry.health.supervise import supervise
-from registry.ports import Prober, Target
+from registry.ports import Prober, ProbeTarget
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
 
@@ -341,7 +341,7 @@ class OpinionGiver(Listener):
         )
         self._verdicts.put((asked.position, suspicion), (asked.position, verdict))
 
-    def _targets(self, asked: _Asked) -> list[Target]:
+    def _targets(self, asked: _Asked) -> list[ProbeTarget]:
         """Return what to probe, or nothing if the answer would be useless."""
         view = self._context.view()
         if not view.caught_up or view.leader != asked.leader:

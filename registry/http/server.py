@@ -250,7 +250,7 @@ class ApiServer:
         except OSError as error:
             log.warning("No admin socket", path=str(at), reason=_reason(error))
 
-    def troubles(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[str, ...]:
         """Return a code if clients hold nearly all connections."""
         return ("connections_low",) if self._connections.are_nearly_used_up else ()
 

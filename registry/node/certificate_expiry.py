@@ -76,7 +76,7 @@ class CertificateExpiry:
             self.look(time.time())
             await asyncio.sleep(CHECK_EVERY_S)
 
-    def troubles(self) -> dict[str, str]:
+    def problems(self) -> dict[str, str]:
         """Describe each certificate that expires soon or has expired, by code."""
         return {
             f"{purpose}_certificate_ends": _in_words(lifetime)

@@ -118,7 +118,7 @@ class IssuerKeys:
                     async with asyncio.timeout(CHECK_EVERY_S):
                         await wanted.wait()
 
-    def troubles(self) -> dict[str, str]:
+    def problems(self) -> dict[str, str]:
         """Return why keys cannot be fetched, by code."""
         found = defaultdict(list)
         for issuer in self._issuers:

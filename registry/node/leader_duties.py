@@ -84,9 +84,9 @@ class Duties(Listener):
             group.create_task(self._clock_feed.run())
             group.create_task(self._opinions.run())
 
-    def troubles(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[str, ...]:
         """Return the reasons for `/health` to report."""
-        return (*self._expiry.troubles(), *self.monitor.troubles())
+        return (*self._expiry.problems(), *self.monitor.problems())
 
     def counters(self) -> dict[str, float]:
         """Return the values of metrics."""

@@ -12,7 +12,7 @@ from registry.telemetry import logs
 from registry.telemetry.sinks import SINKS
 from registry.telemetry.sinks.login import LoginGuard, RefusedLogin
 from registry.telemetry.sinks.shipper import Shipper
-from registry.telemetry.sinks.sink import Sink, Target
+from registry.telemetry.sinks.sink import Destination, Sink
 
 # The spool's folder in the data directory.
 SPOOL = "unsent-logs"
@@ -24,20 +24,20 @@ def sink_of(hana: HanaConfig) -> Sink | None:
     return _maker(transport)(target_of(hana)) if transport else None
 
 
-def _maker(transport: str) -> Callable[[Target], Sink]:
+def _maker(transport: str) -> Callable[[Destination], Sink]:
     module, _, name = SINKS[transport].partition(":")
-    make: Callable[[Target], Sink] = getattr(importlib.import_module(module), name)
+    make: Callable[[Destination], Sink] = getattr(importlib.import_module(module), name)
     return make
 
 
-def target_of(hana: HanaConfig) -> Target:
+def target_of(hana: HanaConfig) -> Destination:
     """Return where to send to, with the password that its file has now."""
     password = hana.password
     if hana.password_file:
         # While the file cannot be read, the former password stays in force.
         with suppress(OSError, ValueError):
             password = read_password(hana.password_file) or password
-    return Target(
+    return Destination(
         hana.odata_url,
         hana.username,
         password,

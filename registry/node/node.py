@@ -212,7 +212,7 @@ class RegistryNode:
         replica, machine = self.replication.replica, self.replication.machine
         self._clock = clock = LoopClock(loop)
         self.consensus = ReplicaConsensus(
-            replica, loop, self.replication.links.troubles
+            replica, loop, self.replication.links.problems
         )
         self._metrics = Metrics(self.consensus.view, machine.catalog)
         shared = ReplicaContext(
@@ -261,7 +261,7 @@ class RegistryNode:
         self._add_metrics()
         self.api = self._make_api()
         self.replication.degraded = lambda: all_degraded(
-            self.consensus.view(), self._troubles(), self._metrics
+            self.consensus.view(), self._problems(), self._metrics
         )
 
     async def start(self) -> None:
@@ -304,7 +304,7 @@ class RegistryNode:
             self._config,
             load,
             read_now=self.protection.read_now,
-            troubles=self._reasons,
+            problems=self._reasons,
         )
 
     async def _listen(self) -> None:
@@ -342,7 +342,7 @@ class RegistryNode:
                 for frontend in self.frontends:
                     group.create_task(frontend.run())
                 group.create_task(self._observe())
-                group.create_task(systemd.keep_informed(self._view_with_troubles))
+                group.create_task(systemd.keep_informed(self._view_with_problems))
         except Exception:
             log.critical("A background task failed; this replica stops", exc_info=True)
         end_process("a background task ended")
@@ -401,7 +401,7 @@ class RegistryNode:
             breakers=self.routing.breakers,
             traffic=TrafficMeter(shared),
             why=Why(
-                replace(shared, view=self._view_with_troubles),
+                replace(shared, view=self._view_with_problems),
                 refusals,
                 self._check_settings,
                 hosts.failure_of,
@@ -410,7 +410,7 @@ class RegistryNode:
             activity=Activity(self._metrics, shared.clock),
             consensus=self.consensus,
             vitals=self._vitals,
-            troubles=self._troubles,
+            problems=self._problems,
             certificates=self.protection.certificates,
         )
 
@@ -473,22 +473,22 @@ class RegistryNode:
             consul_agent_per_machine=self._config.consul.agent_per_machine,
         )
 
-    def _view_with_troubles(self) -> ClusterView:
+    def _view_with_problems(self) -> ClusterView:
         view = self.consensus.view()
-        return replace(view, degraded=(*view.degraded, *self._troubles()))
+        return replace(view, degraded=(*view.degraded, *self._problems()))
 
-    def _troubles(self) -> tuple[str, ...]:
+    def _problems(self) -> tuple[str, ...]:
         """Return the codes of all problems outside the cluster itself."""
-        shipping = () if self._shipper is None else self._shipper.troubles()
-        api = self.api.troubles()
-        return (*self.duties.troubles(), *api, *shipping, *self._reasons())
+        shipping = () if self._shipper is None else self._shipper.problems()
+        api = self.api.problems()
+        return (*self.duties.problems(), *api, *shipping, *self._reasons())
 
     def _reasons(self) -> dict[str, str]:
         """Return what is wrong with keys, tokens and certificates, by code."""
         return (
-            self.protection.troubles()
-            | self._issuer_keys.troubles()
-            | self.replication.file_troubles()
+            self.protection.problems()
+            | self._issuer_keys.problems()
+            | self.replication.file_problems()
         )
 
 

@@ -43,17 +43,17 @@ class Reload:
         load: Callable[[], Config],
         *,
         read_now: Callable[[], None],
-        troubles: Callable[[], Mapping[str, str]],
+        problems: Callable[[], Mapping[str, str]],
     ) -> None:
         """``load`` reads the settings as a start would, and raises ConfigMistakes.
 
-        ``read_now`` reads changed files, in any thread. ``troubles`` says by code what
+        ``read_now`` reads changed files, in any thread. ``problems`` says by code what
         is wrong with files; it runs on the event loop, so it may read the loop's state.
         """
         self._config = config
         self._load = load
         self._read_now = read_now
-        self._troubles = troubles
+        self._problems = problems
         self._marks = self._look((*READ_AGAIN, *READ_ONCE))
 
     async def run(self, asked: asyncio.Event) -> None:
@@ -73,21 +73,21 @@ class Reload:
     async def once(self) -> None:
         """Read changed files, and log the result."""
         await asyncio.to_thread(self._read_now)
-        troubles = dict(self._troubles())
+        problems = dict(self._problems())
         # New Raft files are still being tried with the other replicas, which is logged
         # separately.
-        unchecked = troubles.pop(RAFT_FILES_UNCHECKED, "")
+        unchecked = problems.pop(RAFT_FILES_UNCHECKED, "")
         now = await asyncio.to_thread(self._look, READ_AGAIN)
         changed = [str(file) for file in now if now[file] != self._marks[file]]
         self._marks |= now
         # An unusable file was already logged as an error when it was read.
-        write = _log.warning if troubles else _log.info
+        write = _log.warning if problems else _log.info
         write(
             "Files checked after SIGHUP",
             changed=changed,
             unchanged=[str(file) for file in now if str(file) not in changed],
             unchecked=unchecked,
-            troubles=troubles,
+            troubles=problems,
         )
         await asyncio.to_thread(self._compare_settings)
 

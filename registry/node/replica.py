@@ -173,13 +173,13 @@ class Replication:
             found["registry_raft_link_bytes_received_total"] = stats.bytes_in
         return found
 
-    def file_troubles(self) -> dict[str, str]:
+    def file_problems(self) -> dict[str, str]:
         """Return what is wrong with our Raft key or certificate, by code."""
         links = self.links
         # `certificate_expiry` reports a certificate that has expired.
         flaw = "" if EXPIRED in links.flaw else links.flaw
         found = {
-            RAFT_FILES_INVALID: links.files_trouble,
+            RAFT_FILES_INVALID: links.files_error,
             RAFT_FILES_UNCHECKED: links.unchecked,
             RAFT_CERTIFICATE_REFUSED: flaw,
         }

@@ -35,8 +35,8 @@ class Signals:
         self.stop, self.hurry = asyncio.Event(), asyncio.Event()
         self.reload = asyncio.Event()
         # Under `nohup` the replica is to outlive its terminal.
-        is_told_to_stay = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-        self._ends_with_terminal = not is_told_to_stay and _has_terminal()
+        ignores_hangup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+        self._ends_with_terminal = not ignores_hangup and _has_terminal()
         self._held: list[signal.Signals] = []
         for number in HANDLED:
             signal.signal(number, self._hold)

@@ -116,7 +116,7 @@ class Protection:
         self._tokens_file = Path(tokens_file)
         self.gate = Gate(read_tokens(self._tokens_file) if tokens_file else None)
         self.certificates: Certificates | None = None
-        self._troubles: dict[str, str] = {}
+        self._problems: dict[str, str] = {}
         # Why clients refuse the certificate in use, if they do.
         self._refused: dict[str, str] = {}
         self._flaws = NO_FLAWS
@@ -165,9 +165,9 @@ class Protection:
                 hint="see docs/security.md",
             )
 
-    def troubles(self) -> dict[str, str]:
+    def problems(self) -> dict[str, str]:
         """Return what is wrong with files, and which certificates end soon; by code."""
-        return self._troubles | self._refused | self.expiry.troubles()
+        return self._problems | self._refused | self.expiry.problems()
 
     def look(self) -> None:
         """Read the files again that have changed."""
@@ -195,8 +195,8 @@ class Protection:
         self._flaws = flaws
         has_ended = self._lifetime is not None and self._lifetime.ends_s <= time.time()
         # `expiry` reports a certificate that has expired.
-        is_told = flaws.itself and not has_ended
-        self._refused = {HTTP_REFUSED: flaws.itself} if is_told else {}
+        is_reported = flaws.itself and not has_ended
+        self._refused = {HTTP_REFUSED: flaws.itself} if is_reported else {}
         if flaws != former and flaws != NO_FLAWS:
             # Clients may trust an authority that this machine does not know.
             write = _log.warning if flaws.itself or flaws.name else _log.info
@@ -212,21 +212,21 @@ class Protection:
         """Check the dates again: a refused new certificate may have become valid."""
         while True:
             await asyncio.to_thread(self._look_as_a_client)
-            if self._flaws.itself and TLS_INVALID in self._troubles:
+            if self._flaws.itself and TLS_INVALID in self._problems:
                 await asyncio.to_thread(self._tls_files.read_again)
             await asyncio.sleep(LOOK_AS_A_CLIENT_EVERY_S)
 
     def _watch(
-        self, files: list[Path], trouble: str, renew: Callable[[], None]
+        self, files: list[Path], problem: str, renew: Callable[[], None]
     ) -> WatchedFiles:
         def changed() -> None:
             try:
                 renew()
             except ValueError as error:
-                self._troubles[trouble] = str(error)
+                self._problems[problem] = str(error)
                 _log.error("Files changed and cannot be used", reason=str(error))
             else:
-                self._troubles.pop(trouble, None)
+                self._problems.pop(problem, None)
                 _log.info("Files read again", files=[str(file) for file in files])
 
         watched = WatchedFiles(files, changed)

@@ -38,7 +38,7 @@ class Context(ServerContext):
     consensus: Operated
     vitals: Callable[[], Vitals]
     # Returns the codes of problems outside of the cluster, for ``degraded``.
-    troubles: Callable[[], tuple[str, ...]]
+    problems: Callable[[], tuple[str, ...]]
     # For a port of a protocol's own. Paths on the HTTP port are protected already.
     certificates: Certificates | None
 

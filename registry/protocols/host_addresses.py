@@ -315,5 +315,5 @@ class HostAddresses(Listener):
         if addresses != host.addresses:
             host.addresses = addresses
             self.version += 1
-            for tell in self.on_change:
-                tell(list(host.instances))
+            for notify in self.on_change:
+                notify(list(host.instances))

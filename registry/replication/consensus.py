@@ -48,11 +48,11 @@ class ReplicaConsensus:
         self,
         replica: Replica,
         loop: asyncio.AbstractEventLoop,
-        troubles: Callable[[], Mapping[str, str]],
+        problems: Callable[[], Mapping[str, str]],
     ) -> None:
         self._replica = replica
         self._loop = loop
-        self._troubles = troubles
+        self._problems = problems
         self._view: ClusterView | None = None
         self._view_until_s = 0.0
 
@@ -113,7 +113,7 @@ class ReplicaConsensus:
         return replace(
             roster,
             refusal=self._replica.refusal_of(node_id),
-            trouble=self._troubles().get(node_id, ""),
+            trouble=self._problems().get(node_id, ""),
         )
 
     async def remove_member(self, node_id: str, *, deadline_s: float) -> Roster:
@@ -152,15 +152,15 @@ class ReplicaConsensus:
         view = self._view
         if view is None or now_s >= self._view_until_s:
             view = self._replica.status()
-            troubles = self._troubles()
-            if troubles:
+            problems = self._problems()
+            if problems:
                 members = (
-                    replace(m, trouble=m.trouble or troubles.get(m.node_id, ""))
+                    replace(m, trouble=m.trouble or problems.get(m.node_id, ""))
                     for m in view.members
                 )
                 view = replace(view, members=tuple(members))
             # It says itself which peers refuse this replica, and why.
-            unsaid = {p: t for p, t in troubles.items() if HELLO_REFUSED not in t}
+            unsaid = {p: t for p, t in problems.items() if HELLO_REFUSED not in t}
             if view.waiting_for and unsaid:
                 waiting_for = with_reasons(view.waiting_for, unsaid)
                 view = replace(view, waiting_for=waiting_for)
@@ -173,12 +173,12 @@ class ReplicaConsensus:
         self._view = None
 
 
-def with_reasons(waiting_for: str, troubles: Mapping[str, str]) -> str:
+def with_reasons(waiting_for: str, problems: Mapping[str, str]) -> str:
     """Put behind each peer why it is out of reach."""
     awaited, is_named, missing = waiting_for.partition(OUT_OF_REACH)
-    names = {*missing.split(", "), *troubles} if is_named else troubles
+    names = {*missing.split(", "), *problems} if is_named else problems
     reasons = "; ".join(
-        f"{name} ({troubles[name]})" if name in troubles else name
+        f"{name} ({problems[name]})" if name in problems else name
         for name in sorted(names)
     )
     return f"{awaited}{is_named or ': '}{reasons}"

@@ -250,7 +250,7 @@ def refusing(place: Path) -> Iterator[None]:
         yield
     except StartRefused as error:
         text = str(error)
-        told = text if str(place) in text else f"{place}: {text}"
-        raise ArchiveRefused(told) from error
+        message = text if str(place) in text else f"{place}: {text}"
+        raise ArchiveRefused(message) from error
     except OSError as error:
         raise ArchiveRefused(f"{place}: {error.strerror or error}") from error

@@ -1,6 +1,6 @@
 """What is wrong with the cluster, as far as one replica can see: for `GET /cluster`.
 
-`trouble_rules` judges each replica. `registry doctor` uses the same rules, but asks
+`replica_rules` judges each replica. `registry doctor` uses the same rules, but asks
 every replica, and so finds more.
 """
 
@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 
 from registry.ports import ClusterView, MemberView, Vitals
 from registry.replication.readiness import is_leader_silent
-from registry.services import trouble_rules as rules
+from registry.services import replica_rules as rules
 from registry.services.advice import Finding, finding
 from registry.texts.enumerations import listed
 
@@ -57,10 +57,10 @@ def cluster_findings(
         *rules.slow_disk(me, _ms(vitals.sync_p99_s)),
     )
     for member in heard:
-        if (told := member.condition) is not None:
+        if (reported := member.condition) is not None:
             other = member.node_id
-            yield from _about(other, *rules.complaints(other, told.degraded, {}))
-            yield from _about(other, *rules.slow_disk(other, _ms(told.sync_p99_s)))
+            yield from _about(other, *rules.complaints(other, reported.degraded, {}))
+            yield from _about(other, *rules.slow_disk(other, _ms(reported.sync_p99_s)))
 
 
 def _without_leader(

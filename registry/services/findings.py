@@ -32,7 +32,7 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.ports import ClusterView, Target
+from registry.ports import ClusterView, ProbeTarget
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
 from registry.services.advice import (
     ADVICE,
@@ -44,7 +44,7 @@ from registry.services.advice import (
 from registry.services.client_troubles import ClientTrouble, findings_about
 from registry.services.machines import Machine
 from registry.services.refusals import Refusal, Warned
-from registry.services.trouble_rules import LAGGING
+from registry.services.replica_rules import LAGGING
 from registry.texts.enumerations import listed
 from registry.texts.redaction import redact_url
 
@@ -271,7 +271,7 @@ def _of_machine(
             text = f"machine {machine.name} is in maintenance since {since}"
             text = ": ".join(filter(None, (text, maintenance.reason)))
             yield finding("machine_draining", text, machine=name)
-        for check, result in _troubled_checks(record.shown):
+        for check, result in _checks_not_passing(record.shown):
             state = result.state.value
             text = f"machine {machine.name}: {cause_texts.of_check(state, result)}"
             advice = ADVICE["machine_check"].format(machine=name)
@@ -301,14 +301,14 @@ def _of_instance(
     # ``since_ms`` is 0 if an older version wrote the status without a time.
     since = f" since {time_of(instance.since_ms)}" if instance.since_ms else ""
     text = f"{address} is {status.value}{since}: {instance.cause}"
-    troubled = _troubled_checks(instance)
-    blamed = next((pair for pair in troubled if _is_cause(instance, *pair)), None)
+    not_passing = _checks_not_passing(instance)
+    blamed = next((pair for pair in not_passing if _is_cause(instance, *pair)), None)
     machine = next((each for each in known.machines if each.holds(instance)), None)
     if machine is not None:
         name = shlex.quote(machine.name)
         advice = ADVICE[f"machine_{status.value}"].format(machine=name)
     elif blamed is not None:
-        troubled.remove(blamed)
+        not_passing.remove(blamed)
         if not mentions_check(instance.cause, blamed[0].id, with_output=False):
             text += f"; the check is {blamed[0].id}"
         advice = _advice_on_check(r, *blamed, known, settings)
@@ -321,14 +321,14 @@ def _of_instance(
     if r.copy is not None:
         text += f"; it comes from {r.copy.origin}, by the sync {r.copy.sync}"
     yield Finding(status.value, text, advice)
-    for check, result in troubled:
+    for check, result in not_passing:
         state = result.state.value
         text = f"{address}: {cause_texts.of_check(state, result)}"
         advice = _advice_on_check(r, check, result, known, settings)
         yield Finding(f"check_{state}", text, advice)
 
 
-def _troubled_checks(instance: Instance) -> list[tuple[NamedCheck, CheckResult]]:
+def _checks_not_passing(instance: Instance) -> list[tuple[NamedCheck, CheckResult]]:
     pairs = zip(instance.registration.checks, instance.results, strict=True)
     return [
         (check, result)
@@ -411,7 +411,7 @@ def _advice_on_cause(
     return _about_body(advice, failure, (r.service_id, plan.check_id), known)
 
 
-def _advice_on_lenient(r: Registration, own: Target) -> str:
+def _advice_on_lenient(r: Registration, own: ProbeTarget) -> str:
     probes = (
         f"{one.kind} {redact_url(one.path) or 'connect'}"
         f" at {host_port(one.host, one.port)}"
@@ -422,7 +422,7 @@ def _advice_on_lenient(r: Registration, own: Target) -> str:
 
 
 def _filled(
-    code: str, r: Registration, target: Target | None, settings: CheckSettings
+    code: str, r: Registration, target: ProbeTarget | None, settings: CheckSettings
 ) -> str:
     """Return the advice with this code, about one probe of a registration."""
     host, port = (target.host, target.port) if target else (r.host, r.port)
@@ -439,14 +439,14 @@ def _filled(
     )
 
 
-def _path(target: Target, address: str) -> str:
+def _path(target: ProbeTarget, address: str) -> str:
     if target.check is None or target.kind != "http":
         return redact_url(target.path)
     # Leave out the URL's user and query, which may hold secrets.
     return address + urlsplit(target.path).path
 
 
-def _expected(target: Target | None) -> str:
+def _expected(target: ProbeTarget | None) -> str:
     if target is not None and target.kind == "grpc":
         return "SERVING (grpc.health.v1)"
     return str((target and target.expected_status) or "with success (2xx)")

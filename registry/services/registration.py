@@ -56,8 +56,8 @@ from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.plan import CheckSettings
 from registry.model import (
     Check,
+    CheckFinding,
     CheckState,
-    Finding,
     RegistrationRequest,
     ServiceId,
     ServiceName,
@@ -238,11 +238,11 @@ class StatusReport(msgspec.Struct, frozen=True, gc=False):
     state: CheckState | None = None
 
     @property
-    def finding(self) -> Finding:
+    def finding(self) -> CheckFinding:
         """The result of its check."""
         is_healthy = self.status is Status.HEALTHY
         state = self.state or (CheckState.PASSING if is_healthy else CheckState.FAILING)
-        return Finding(self.check, state, self.note)
+        return CheckFinding(self.check, state, self.note)
 
 
 @dataclass(frozen=True, slots=True)
@@ -488,7 +488,7 @@ class Registrar:
     async def report_check(
         self,
         service_id: ServiceId,
-        finding: Finding,
+        finding: CheckFinding,
         *,
         deadline_s: float,
         name: str = "",
@@ -501,7 +501,7 @@ class Registrar:
         command = ReportCheck(
             service_id=service_id,
             name=ServiceName(name),
-            finding=Finding(finding.check_id, finding.state, output),
+            finding=CheckFinding(finding.check_id, finding.state, output),
             at_ms=self._clock.wall_ms(),
         )
         return await self._propose(command, service_id, deadline_s)

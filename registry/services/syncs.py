@@ -95,7 +95,7 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
     return SyncState.STALE if report.source_error else SyncState.CURRENT
 
 
-def has_trouble(record: SyncRecord, now_ms: int) -> bool:
+def has_problem(record: SyncRecord, now_ms: int) -> bool:
     """True if something of a sync's source may be missing, or outdated."""
     is_well = state_of(record, now_ms) in (SyncState.CURRENT, SyncState.APPLIED)
     return not record.is_removed and (not is_well or bool(record.report.problems))
@@ -144,7 +144,7 @@ def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
     records = {name: catalog.syncs.records[name] for name in catalog.syncs.names()}
     states = {name: state_of(record, now_ms) for name, record in records.items()}
     counts = Counter(states.values())
-    names = sorted(records, key=lambda name: not has_trouble(records[name], now_ms))
+    names = sorted(records, key=lambda name: not has_problem(records[name], now_ms))
     del names[MAX_WITH_METRICS:]
     followed = (name for name in names if states[name] is not SyncState.APPLIED)
     return {

@@ -40,7 +40,7 @@ from registry.services.findings import Explanation, findings_of, gone_text, is_w
 from registry.services.hidden_names import line_for, sees_all
 from registry.services.machines import Machine, Sees, machine_named
 from registry.services.refusals import Refusal, Refusals, Sent, Warned
-from registry.services.syncs import has_trouble, sync_findings
+from registry.services.syncs import has_problem, sync_findings
 from registry.services.why_match import Match, Matcher, instances_at, place_of, seen_of
 
 MAX_INSTANCES = 50
@@ -278,7 +278,7 @@ class Why:
                     self.catalog, name, now_ms, has_details=sees(""), concerns=concerns
                 )
             else:
-                others += has_trouble(record, now_ms)
+                others += has_problem(record, now_ms)
         if others:
             text = f"if a sync should list it: {others} of {len(records)} have trouble"
             yield Finding("sync_problems", text, "`registry sync list`")

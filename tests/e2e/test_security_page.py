@@ -49,7 +49,7 @@ class Caller(Background):
     def __init__(self, registry: Registry) -> None:
         super().__init__("caller")
         self.found = 0
-        self.troubles: list[str] = []
+        self.problems: list[str] = []
         self._registry = registry
 
     def run(self) -> None:
@@ -57,11 +57,11 @@ class Caller(Background):
             try:
                 ports = [one.port for one in self._registry.discover("shop")]
             except RegistryError as error:
-                self.troubles.append(str(error))
+                self.problems.append(str(error))
             else:
                 self.found += 1
                 if 9001 not in ports:
-                    self.troubles.append(f"only {ports}")
+                    self.problems.append(f"only {ports}")
             self.pause(0.05)
 
 
@@ -99,7 +99,7 @@ def test_running_cluster_gets_tokens_without_downtime(
             found = caller.found
             wait_until(lambda: caller.found > found + 5, "calls with the new token")
 
-        assert caller.troubles == []
+        assert caller.problems == []
         wait_scraped(made.folder, urls)
         monkeypatch.delenv(FILE_SETTING)
         with (

@@ -12,7 +12,7 @@ import grpc
 import pytest
 from grpc_health.v1 import health, health_pb2_grpc
 
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 from tests.support.processes.cluster import ALONE, process_cluster
 from tests.support.processes.duties import register
 from tests.support.processes.http import ask
@@ -56,7 +56,7 @@ async def test_stream_follows_a_check_by_grpc_and_ends_with_the_replica(
             browser.close()
             async with grpc.aio.insecure_channel(settings[BIND], OPTIONS) as channel:
                 stream = XdsStream(channel)
-                await stream.ask(Kind.ENDPOINTS, "shop")
+                await stream.ask(ResourceType.ENDPOINTS, "shop")
                 assert ports_of(await stream.take()) == {"shop": []}
                 register(replica.url, "shop", LOOPBACK, shop_port, check=check)
                 assert ports_of(await stream.take()) == {"shop": [shop_port]}

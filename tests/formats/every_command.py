@@ -86,7 +86,7 @@ class EveryCommand(RandomCommands):
 
     def _report_sync(self) -> AnyCommand:
         sync, pick = self._sync(), self._pick
-        troubles: dict[str, Any] = {
+        problems: dict[str, Any] = {
             "source_error": "refused",
             "source_age_s": 7.5,
             "problems": ("web has no port",),
@@ -99,7 +99,7 @@ class EveryCommand(RandomCommands):
             client=pick(("", "team", "team")),
             identity=pick(("", "source-1")),
             is_stopping=self._chance(0.1),
-            **pick(({}, troubles)),
+            **pick(({}, problems)),
         )
         expected = self._reported_at(sync)
         return commands.ReportSync(name=sync, report=report, expected=expected, at_ms=0)

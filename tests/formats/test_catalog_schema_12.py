@@ -10,7 +10,7 @@ import msgspec
 from registry.catalog import commands, outcomes, snapshot
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
-from registry.model import Bar, CheckState, Copy, Finding, NamedCheck
+from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 
@@ -80,7 +80,7 @@ AFTER = (
     _register("noted", "noted", schema=7, checks=(NamedCheck("reported", id="ttl"),)),
     commands.ReportCheck(
         service_id="noted",
-        finding=Finding("ttl", CheckState.FAILING, "no report yet"),
+        finding=CheckFinding("ttl", CheckState.FAILING, "no report yet"),
         at_ms=AT_MS,
     ),
 )

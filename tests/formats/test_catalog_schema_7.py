@@ -11,7 +11,7 @@ import msgspec
 from registry.catalog import commands, outcomes
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
-from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck, Status
+from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
 from tests.formats import catalog_samples
 from tests.support.oracles import catalog_invariants
 
@@ -60,7 +60,7 @@ def _expire(position):
 
 
 def _report(service_id, state):
-    finding = Finding("ttl", state, "said so")
+    finding = CheckFinding("ttl", state, "said so")
     return commands.ReportCheck(
         service_id=service_id, name="orders", finding=finding, at_ms=AT_MS
     )
@@ -81,7 +81,7 @@ STORY = (
             cause="check_passed",
             at_ms=AT_MS,
             by_check=True,
-            findings=(Finding("api", WARNING, "429"),),
+            findings=(CheckFinding("api", WARNING, "429"),),
         ),
         Outcome(Code.OK),
     ),

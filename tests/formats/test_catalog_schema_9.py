@@ -9,7 +9,7 @@ import msgspec
 
 from registry.catalog import commands, outcomes, snapshot
 from registry.catalog.machine import CatalogMachine
-from registry.model import CheckState, Finding, NamedCheck, Status
+from registry.model import CheckFinding, CheckState, NamedCheck, Status
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 
@@ -41,7 +41,7 @@ COMMANDS = (
         status=Status.UNHEALTHY,
         cause="check_failed: 503",
         by_check=True,
-        findings=(Finding("role", CheckState.FAILING, "503"),),
+        findings=(CheckFinding("role", CheckState.FAILING, "503"),),
         bodies=(("role", "not a replica"),),
         at_ms=AT_MS,
     ),

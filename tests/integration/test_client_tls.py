@@ -28,7 +28,7 @@ from registry.kubernetes.pod import Pod
 from registry.kubernetes.secrets import ApiFailed, Secrets
 from registry.node.issuer_fetch import fetch
 from registry.telemetry.sinks.odata import ODataSink
-from registry.telemetry.sinks.sink import SinkError, Target
+from registry.telemetry.sinks.sink import Destination, SinkError
 from tests.e2e.strict_tls import strict_by_default
 from tests.integration.links.certificates import Authority
 from tests.support.processes.ports import LOOPBACK
@@ -119,7 +119,7 @@ def chart_set_up(site: Site) -> None:
 
 
 def log_sink(site: Site) -> None:
-    sink = ODataSink(Target(f"{site.url}/logs/Entries", tls_ca_file=site.ca_file))
+    sink = ODataSink(Destination(f"{site.url}/logs/Entries", tls_ca_file=site.ca_file))
     with closing(sink), suppress(SinkError):
         sink.check()
 

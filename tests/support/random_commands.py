@@ -16,8 +16,8 @@ from registry.model import (
     REPORTED_KIND,
     BreakerState,
     Check,
+    CheckFinding,
     CheckState,
-    Finding,
     NamedCheck,
     Status,
 )
@@ -189,9 +189,9 @@ class RandomCommands:
         ids = tuple(self._id() for _ in range(self._pick((1, 2, 4))))
         return commands.Renew(service_ids=ids, at_ms=0, by_check=self._chance(0.2))
 
-    def _finding(self) -> Finding:
+    def _finding(self) -> CheckFinding:
         pick = self._pick
-        return Finding(pick(CHECKS).id, pick(list(CheckState)), pick(("", "503")))
+        return CheckFinding(pick(CHECKS).id, pick(list(CheckState)), pick(("", "503")))
 
     def _set_status(self) -> AnyCommand:
         service_id, status = self._id(), self._pick(OWN_STATUSES)

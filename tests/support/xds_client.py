@@ -9,7 +9,7 @@ from envoy.config.cluster.v3.cluster_pb2 import Cluster
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from envoy.service.discovery.v3 import discovery_pb2 as messages
 
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 
 ADS = "envoy.service.discovery.v3.AggregatedDiscoveryService/{}AggregatedResources"
 PATIENCE_S = 20.0
@@ -76,13 +76,13 @@ def values_of(response: Any) -> list[bytes]:
 
 
 def clusters_of(response: Any) -> list[str]:
-    assert response.type_url == Kind.CLUSTER
+    assert response.type_url == ResourceType.CLUSTER
     return sorted(Cluster.FromString(value).name for value in values_of(response))
 
 
 def ports_of(response: Any) -> dict[str, list[int]]:
     """Return the ports of the endpoints by cluster."""
-    assert response.type_url == Kind.ENDPOINTS
+    assert response.type_url == ResourceType.ENDPOINTS
     return {
         found.cluster_name: sorted(
             each.endpoint.address.socket_address.port_value

@@ -108,8 +108,8 @@ def _trust_advice(code: int) -> str:
         # OpenSSL silently ignores a file that it cannot read.
         try:
             require_pem(given, CERTIFICATE)
-        except (OSError, ValueError) as trouble:
-            why = trouble.strerror if isinstance(trouble, OSError) else trouble
+        except (OSError, ValueError) as problem:
+            why = problem.strerror if isinstance(problem, OSError) else problem
             return f"{given} ({OPENSSL_SETTING}): {why}"
         return (
             f"its authority is not in {given} ({OPENSSL_SETTING}); {CA_SETTING} can"

@@ -94,7 +94,7 @@ async def _register(
     sent.set()
     try:
         kept.append(await registry.keep_registered(**options | {"drain_s": 0.0}))
-        _tell(writer, "id", kept[-1].service_id)
+        _send(writer, "id", kept[-1].service_id)
     except RegistryError as error:
         level = logging.ERROR if kept else logging.CRITICAL
         _log.log(level, "The registration of %s is refused: %s", options["name"], error)
@@ -133,9 +133,9 @@ class _ToParent(logging.Handler):
         self._writer = writer
 
     def emit(self, record: logging.LogRecord) -> None:
-        _tell(self._writer, record.levelno, self.format(record))
+        _send(self._writer, record.levelno, self.format(record))
 
 
-def _tell(writer: asyncio.StreamWriter, *message: object) -> None:
+def _send(writer: asyncio.StreamWriter, *message: object) -> None:
     if writer.transport.get_write_buffer_size() < MAX_LINE_BYTES:
         writer.write(f"{json.dumps(message)}\n".encode())

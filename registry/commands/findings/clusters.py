@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from registry.commands.all_replicas import ClusterState, ReplicaStatus
 from registry.services.advice import OTHER_CLUSTER, Finding, finding
-from registry.services.trouble_rules import OTHER_HISTORY
+from registry.services.replica_rules import OTHER_HISTORY
 from registry.texts.enumerations import in_words, listed
 
 # The id of a restored cluster: a checksum of its first state, other digits, and where
@@ -28,13 +28,13 @@ def clusters(state: ClusterState) -> Iterator[Finding]:
     if differ := list(_restores_differ(state, conflicts)):
         yield from differ
         return
-    told: set[str] = set()
+    seen: set[str] = set()
     asked = {status.node_id for status in state.statuses}
     for one in sorted(conflicts, key=lambda one: (-len(conflicts[one]), one)):
-        others = conflicts[one] - told
+        others = conflicts[one] - seen
         if one in users or not others:
             continue
-        told.add(one)
+        seen.add(one)
         if others <= users and _is_just_restored(state, one):
             yield _restored_beside(one, sorted(users))
         elif others <= users:

@@ -1,6 +1,6 @@
 """The condition of the replicas that answer: lag, complaints, disks, clocks, versions.
 
-`trouble_rules` has the rules about a single replica, which `GET /cluster` shares.
+`replica_rules` has the rules about a single replica, which `GET /cluster` shares.
 """
 
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from registry.commands.all_replicas import ClusterState
 from registry.commands.answer import LEADER_SILENT
 from registry.commands.findings.clusters import conflicts_of, in_use
 from registry.commands.findings.reachability import is_locked_out, not_running
-from registry.services import trouble_rules as rules
+from registry.services import replica_rules as rules
 from registry.services.advice import COMPLAINTS, OTHER_CLUSTER, Finding, finding
 from registry.texts.enumerations import in_words, listed
 

@@ -18,7 +18,7 @@ from registry.commands.all_replicas import (
 )
 from registry.commands.findings.clusters import conflicts_of, in_use
 from registry.commands.findings.security import certificate_refusal
-from registry.services import trouble_rules as rules
+from registry.services import replica_rules as rules
 from registry.services.advice import ADVICE, Finding, finding
 from registry.texts.enumerations import listed
 

@@ -15,7 +15,7 @@ CODES = ("sync_gone", "sync_stale", "sync_problems", UNKNOWN)
 MAX_SHOWN = 5
 
 
-def sync_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
+def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
     """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
     urls = current_urls(state, named)
     try:

@@ -168,7 +168,7 @@ class LeaseExpiry(Listener):
         if self._changed is not None:
             self._changed.update(dict.fromkeys(keys))
 
-    def troubles(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[str, ...]:
         """Return the reasons for `/health` to report."""
         return (EVICTIONS_HELD,) if self._leases.is_holding else ()
 

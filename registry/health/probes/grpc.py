@@ -27,7 +27,7 @@ from registry.health.probes.causes import (
 )
 from registry.health.probes.kind import Tools
 from registry.health.probes.tcp import connect
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 
 METHOD = "/grpc.health.v1.Health/Check"
 MAX_MESSAGE_BYTES = 64 * 1024
@@ -57,7 +57,7 @@ class GrpcProbe:
         self._grpc: Any = None
         self._messages: Any = None
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         await self._import()
         addresses = await self._resolver.addresses(target.host)
         name, certificate = tls.server_name(target), None
@@ -119,7 +119,7 @@ class GrpcProbe:
         credentials = self._grpc.ssl_channel_credentials(trusted)
         return self._grpc.aio.secure_channel(place, credentials, options=options)
 
-    def _failure(self, error: Any, target: Target) -> ProbeResult:
+    def _failure(self, error: Any, target: ProbeTarget) -> ProbeResult:
         code, details = error.code().name, (error.details() or "").lower()
         if code == "DEADLINE_EXCEEDED":
             return timed_out(target.timeout_s)

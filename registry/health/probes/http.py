@@ -59,7 +59,7 @@ from registry.health.probes.http_request import (
 )
 from registry.health.probes.kind import Tools
 from registry.model import FROM_ELSEWHERE
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 
 MAX_BODY_BYTES = 64 * 1024
 MAX_HEADER_BYTES_OF_NAMED = 64 * 1024
@@ -99,7 +99,7 @@ class HttpProbe:
         # private; a test fails if it no longer works.
         self._once._retry_connection = self._once_elsewhere._retry_connection = False
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Pass if the status is the expected one and the body is not too long."""
         try:
             now_s = time.monotonic()
@@ -140,7 +140,7 @@ class HttpProbe:
         await asyncio.sleep(0)
 
     async def _ask_kept(
-        self, target: Target, request: Request, ends_s: float
+        self, target: ProbeTarget, request: Request, ends_s: float
     ) -> ProbeResult:
         """Ask on a kept connection, then also on a new one if there is no answer.
 
@@ -167,7 +167,7 @@ class HttpProbe:
 
     async def _ask(
         self,
-        target: Target,
+        target: ProbeTarget,
         request: Request,
         ends_s: float,
         session: aiohttp.ClientSession,
@@ -202,7 +202,7 @@ class HttpProbe:
         self,
         result: ProbeResult,
         response: aiohttp.ClientResponse,
-        target: Target,
+        target: ProbeTarget,
         ends_s: float,
     ) -> ProbeResult:
         """Add the body to a result that failed for its status, if it may be kept."""
@@ -214,7 +214,7 @@ class HttpProbe:
         body = await bodies.beginning(response, left_s=ends_s - time.monotonic())
         return replace(result, body=body)
 
-    def _options(self, target: Target, request: Request) -> dict[str, Any]:
+    def _options(self, target: ProbeTarget, request: Request) -> dict[str, Any]:
         if target.check is None:
             return {}
         is_tls = request.url.scheme == "https"
@@ -228,7 +228,7 @@ class HttpProbe:
 
 
 async def _judged(
-    response: aiohttp.ClientResponse, target: Target, ends_s: float
+    response: aiohttp.ClientResponse, target: ProbeTarget, ends_s: float
 ) -> ProbeResult | None:
     """Return the result of an answer; None for a redirect that is to be followed."""
     status, check = response.status, target.check
@@ -244,7 +244,7 @@ async def _judged(
     return ProbeResult(passed=True, cause=str(status), is_warning=is_warning)
 
 
-def _has_own_tls(target: Target) -> bool:
+def _has_own_tls(target: ProbeTarget) -> bool:
     check = target.check
     return check is not None and (check.skips_verification or bool(check.server_name))
 

@@ -14,7 +14,7 @@ from yarl import URL
 
 from registry.health.probes.resolver import NUMBER_MARK
 from registry.model import PROBE_HEADER
-from registry.ports import Target
+from registry.ports import ProbeTarget
 
 USER_AGENT = "service-registry-health-check"
 MAX_REDIRECTS = 3
@@ -49,7 +49,7 @@ class Request:
         return self.method in ("GET", "HEAD")
 
 
-def first_request(target: Target) -> Request:
+def first_request(target: ProbeTarget) -> Request:
     """Return the request with which a probe begins."""
     url = _url(target.host, target.port, target.path)
     headers: tuple[tuple[str, str], ...] = _HEADERS

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from registry.health.networks import Network
 from registry.health.probes.resolver import Resolver
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Probe(Protocol):
     rules. If the host is an address, the prober has applied them.
     """
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Probe once. It may raise any exception; see ``causes.failure_of``."""
 
     async def close(self) -> None:
@@ -40,7 +40,7 @@ class Probe(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class ProbeKind:
     """A line of the table ``PROBES``."""
 
     make: Callable[[Tools], Probe]

@@ -21,7 +21,7 @@ from registry.health.probes.causes import (
 from registry.health.probes.kind import Tools
 from registry.health.probes.resolver import Resolver
 from registry.health.probes.tls import unverified
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 from registry.texts.pem_files import CERTIFICATE, require_pem
 
 # Connections kept between checks.
@@ -74,7 +74,7 @@ class TableProber:
             kind: line.make(tools) for kind, line in PROBES.items() if line.is_available
         }
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Probe once, within the target's time-out. It never raises."""
         probe = self._probes.get(target.kind)
         if probe is None:

@@ -16,7 +16,7 @@ from registry.health.probes.causes import (
     connect_failed,
 )
 from registry.health.probes.kind import Tools
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 
 
 class TcpProbe:
@@ -24,7 +24,7 @@ class TcpProbe:
         self._resolver = tools.resolver
         self._tls = tools.tls
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         addresses = await self._resolver.addresses(target.host)
         try:
             _, connection = await connect(addresses, target)
@@ -41,7 +41,7 @@ class TcpProbe:
 
 
 async def connect(
-    addresses: Sequence[str], target: Target
+    addresses: Sequence[str], target: ProbeTarget
 ) -> tuple[str, socket.socket]:
     """Return the first address that accepts a connection; raise OSError if none does.
 

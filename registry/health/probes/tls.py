@@ -7,7 +7,7 @@ from functools import cache
 
 from registry import client_tls
 from registry.health.probes.causes import HANDSHAKE_FAILED, NotReached
-from registry.ports import Target
+from registry.ports import ProbeTarget
 
 
 @cache
@@ -16,18 +16,18 @@ def unverified() -> ssl.SSLContext:
     return client_tls.unverified()
 
 
-def context_for(target: Target, configured: ssl.SSLContext) -> ssl.SSLContext:
+def context_for(target: ProbeTarget, configured: ssl.SSLContext) -> ssl.SSLContext:
     """Return the registry's settings, unless the check skips verification."""
     check = target.check
     return unverified() if check and check.skips_verification else configured
 
 
-def uses_tls(target: Target) -> bool:
+def uses_tls(target: ProbeTarget) -> bool:
     """Tell if a tcp or grpc check connects with TLS."""
     return target.check is not None and target.check.uses_tls
 
 
-def server_name(target: Target) -> str:
+def server_name(target: ProbeTarget) -> str:
     """Return the name that the certificate must have."""
     given = target.check.server_name if target.check else ""
     return given or target.host.strip("[]").removesuffix(".")

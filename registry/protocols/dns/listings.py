@@ -34,7 +34,7 @@ _Key = tuple[Names, str, int, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class ServiceRecords:
     """The records of one type that a service has."""
 
     # None: there is no record of this type.
@@ -59,7 +59,7 @@ class Listings:
         self._hosts = hosts
         self._renderer = renderer
         # Each value is valid while its services have the indexes that stand beside it.
-        self._listings: Cache[_Key, tuple[list[int], Listing]] = Cache(
+        self._listings: Cache[_Key, tuple[list[int], ServiceRecords]] = Cache(
             MAX_RECORDS_BYTES, overhead=_ENTRY_BYTES
         )
         self._tags: Cache[Names, tuple[list[int], frozenset[str]]] = Cache(
@@ -76,7 +76,9 @@ class Listings:
         self._listings.clear()
         self._tags.clear()
 
-    def of(self, names: Names, tag: str, kind: int, claim: str = SPELLING) -> Listing:
+    def of(
+        self, names: Names, tag: str, kind: int, claim: str = SPELLING
+    ) -> ServiceRecords:
         """Return the records of one of ``TYPES``; an empty ``tag`` means all.
 
         Instances that are barred from the ``claim`` are left out.
@@ -99,12 +101,12 @@ class Listings:
             return cached[1].hosts
         return self.of(names, tag, A, claim).hosts
 
-    def of_hosts(self, hosts: tuple[str, ...], kind: int) -> Listing:
+    def of_hosts(self, hosts: tuple[str, ...], kind: int) -> ServiceRecords:
         """Return the address records of a node. They are not cached."""
         found = [*map(self._hosts.of, hosts)] if kind in _ADDRESS_BYTES else []
         records = self._addresses(filter(None, found), kind) if found else None
         is_unknown = None in found and not any(found)
-        return Listing(records, is_unknown, self._hosts.version, hosts)
+        return ServiceRecords(records, is_unknown, self._hosts.version, hosts)
 
     def tags(self, names: Names) -> frozenset[str]:
         """Return the tags of all instances, listed or not, in lower case."""
@@ -149,7 +151,7 @@ class Listings:
                 break
         return weighted or reserve[:MAX_INSTANCES]
 
-    def _render(self, listed: list[Registration], kind: int) -> Listing:
+    def _render(self, listed: list[Registration], kind: int) -> ServiceRecords:
         found: list[tuple[Registration, Addresses]] = []
         version = None
         for each in listed:
@@ -165,7 +167,7 @@ class Listings:
             records = self._addresses((each for _, each in found), kind)
         is_unknown = len(found) < len(listed) and not any(each for _, each in found)
         hosts = nsmallest(MAX_FOLLOWED, {each.host for each in listed})
-        return Listing(records, is_unknown, version, tuple(hosts))
+        return ServiceRecords(records, is_unknown, version, tuple(hosts))
 
     def _addresses(self, found: Iterable[Addresses], kind: int) -> RecordSet | None:
         sizes = _ADDRESS_BYTES[kind]

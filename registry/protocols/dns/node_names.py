@@ -133,8 +133,8 @@ class NodeNames:
             for host in node.hosts:
                 self._hosts.count_node(host, change)
         self.dotted.update(name, exists=name in self._plain or name in self._described)
-        for tell in self.on_change:
-            tell(name)
+        for notify in self.on_change:
+            notify(name)
 
     def _visit(self, key: InstanceKey) -> None:
         self.follow(key)

@@ -24,10 +24,10 @@ OnChange = Callable[[set[str] | None], None]
 class Changes(Listener):
     """Collects the changes of one turn of the loop. Idle until ``use`` is called."""
 
-    def __init__(self, context: Context, tell: OnChange) -> None:
+    def __init__(self, context: Context, notify: OnChange) -> None:
         self._catalog = context.catalog
         self._hosts = context.hosts
-        self._tell = tell
+        self._notify = notify
         self._is_used = False
         self._spellings = Spellings(context.catalog)
         self._scan = CatalogScan[str](self._read_name, context.pacer.lane("xDS names"))
@@ -44,7 +44,7 @@ class Changes(Listener):
         self._is_due = False
         # Rises when a service comes or goes, or a policy changes.
         self.outline = 0
-        # Each callback gets a service with its former and new policy, before ``tell``.
+        # Each gets a service with its former and new policy, before ``notify``.
         self.on_policy: list[Callable[[str, Policy, Policy], None]] = []
         self._hosts.on_change.append(self._hosts_moved)
 
@@ -137,7 +137,7 @@ class Changes(Listener):
         services, self._pending, self._is_due = self._pending, set(), False
         if services is None:
             self._read_catalog()
-            self._tell(None)
+            self._notify(None)
             return
         has_new_policy = [self._follow_policy(name) for name in services]
         names, former = self._catalog.names(), self._names
@@ -151,7 +151,7 @@ class Changes(Listener):
             for name in services:
                 bare = PORT.sub("", name).lower()
                 concerned.update((bare, *self._spellings.of(bare)))
-        self._tell(concerned)
+        self._notify(concerned)
 
     def _follow_holder(self, name: str) -> str:
         """Return the service that a name meant before, if it means another one now."""
@@ -176,6 +176,6 @@ class Changes(Listener):
             for other in record.policy.failover:
                 self._dependents.setdefault(other, set()).add(name)
         before, after = (each.policy if each else DEFAULT for each in (former, record))
-        for tell in self.on_policy:
-            tell(name, before, after)
+        for notify in self.on_policy:
+            notify(name, before, after)
         return True

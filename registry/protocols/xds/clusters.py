@@ -20,7 +20,7 @@ from registry.protocols.xds.resources import (
     Caller,
     Client,
     Document,
-    Kind,
+    ResourceType,
     duration,
     extension,
     typed,
@@ -60,7 +60,7 @@ def cluster(
 ) -> Document:
     """Return a cluster whose endpoints have the same name."""
     document: Document = {
-        "@type": Kind.CLUSTER.value,
+        "@type": ResourceType.CLUSTER.value,
         "name": name,
         "type": "EDS",
         "eds_cluster_config": {"eds_config": _source(caller), "service_name": name},

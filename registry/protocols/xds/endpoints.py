@@ -18,7 +18,7 @@ from registry.catalog.views import Catalog, is_listed
 from registry.model import Instance, Registration, Status
 from registry.pacer import Lane
 from registry.protocols.host_addresses import HostAddresses
-from registry.protocols.xds.resources import Client, Document, Kind, Resource
+from registry.protocols.xds.resources import Client, Document, Resource, ResourceType
 from registry.protocols.xds.subsets import service_in, subsets_of
 from registry.selection.steps import is_in
 
@@ -40,7 +40,11 @@ class Group:
 def without_endpoints(cluster: str) -> Resource:
     return Resource.of(
         cluster,
-        {"@type": Kind.ENDPOINTS.value, "cluster_name": cluster, "endpoints": []},
+        {
+            "@type": ResourceType.ENDPOINTS.value,
+            "cluster_name": cluster,
+            "endpoints": [],
+        },
     )
 
 
@@ -81,7 +85,7 @@ class Endpoints:
             localities += found
             priority += bool(found)
         document: Document = {
-            "@type": Kind.ENDPOINTS.value,
+            "@type": ResourceType.ENDPOINTS.value,
             "cluster_name": cluster,
             "endpoints": localities,
         }

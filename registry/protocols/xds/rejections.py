@@ -5,7 +5,7 @@ from time import monotonic
 
 import structlog
 
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 from registry.texts.visible import visible
 
 MAX_REASON_CHARS = 1_000
@@ -22,12 +22,17 @@ class Rejections:
     """One for all transports."""
 
     def __init__(self) -> None:
-        self._counts = dict.fromkeys(Kind, 0)
+        self._counts = dict.fromkeys(ResourceType, 0)
         self._seen: OrderedDict[int, None] = OrderedDict()
         self._second = self._lines = self._left_out = 0
 
     def note(
-        self, node_id: str, kind: Kind, version: str, reason: str, transport: str
+        self,
+        node_id: str,
+        kind: ResourceType,
+        version: str,
+        reason: str,
+        transport: str,
     ) -> None:
         """A client has rejected this version. All texts may be the client's own."""
         key = hash((node_id, kind, version, reason))

@@ -29,8 +29,8 @@ from registry.protocols.xds.resources import (
     Caller,
     Client,
     Document,
-    Kind,
     Resource,
+    ResourceType,
     encoded,
 )
 from registry.protocols.xds.subsets import (
@@ -47,7 +47,7 @@ _ENTRY_BYTES = 600
 _PIECE_VIRTUAL_HOSTS = 20
 
 # The last part is the caller's zone for endpoints, and its cluster for clusters.
-_Key = tuple[Kind, str, Client, str]
+_Key = tuple[ResourceType, str, Client, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class ResourceCache:
         # resources may have changed; None: all. ``EVERY`` is among them if ``names``
         # or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
-        self._changes = Changes(context, self._tell)
+        self._changes = Changes(context, self._notify)
         self.on_policy = self._changes.on_policy
         self._endpoints = Endpoints(context.catalog, context.hosts, self.lane)
         self._entries: Cache[_Key, _CachedResource] = Cache(
@@ -85,30 +85,34 @@ class ResourceCache:
         """Follow the catalog, until cancelled."""
         await self._changes.run()
 
-    def service_of(self, kind: Kind, name: str) -> str:
+    def service_of(self, kind: ResourceType, name: str) -> str:
         """Return the service that a client must be allowed to discover, or ``EVERY``.
 
         A listener's service can change when services come and go.
         """
-        if kind is Kind.LISTENER:
+        if kind is ResourceType.LISTENER:
             return self._changes.service_at(name)
-        return EVERY if (kind, name) == (Kind.ROUTE, ALL_ROUTES) else service_in(name)
+        return (
+            EVERY
+            if (kind, name) == (ResourceType.ROUTE, ALL_ROUTES)
+            else service_in(name)
+        )
 
-    def called(self, kind: Kind, names: Iterable[str]) -> Iterator[str]:
+    def called(self, kind: ResourceType, names: Iterable[str]) -> Iterator[str]:
         """Yield the services that the subscriber of these resources calls."""
         for name in names:
             service = self.service_of(kind, name)
-            if (kind, name) == (Kind.ROUTE, ALL_ROUTES):
+            if (kind, name) == (ResourceType.ROUTE, ALL_ROUTES):
                 yield EVERYTHING
-            elif kind is Kind.LISTENER and not self._catalog.counts(service)[0]:
+            elif kind is ResourceType.LISTENER and not self._catalog.counts(service)[0]:
                 yield from absent(self._catalog, service, lambda _: True)
-            elif is_cluster_name(service if kind is Kind.LISTENER else name):
+            elif is_cluster_name(service if kind is ResourceType.LISTENER else name):
                 yield service
 
-    async def names(self, kind: Kind, client: Client) -> Sequence[str]:
+    async def names(self, kind: ResourceType, client: Client) -> Sequence[str]:
         """Return what a wildcard means: the services with an instance or a policy."""
         await self._changes.use()
-        if kind in (Kind.LISTENER, Kind.ROUTE):
+        if kind in (ResourceType.LISTENER, ResourceType.ROUTE):
             return ()
         outline = self._changes.outline
         if self._clusters[0] == outline:
@@ -122,7 +126,7 @@ class ResourceCache:
         return self._clusters[1]
 
     async def get(
-        self, kind: Kind, name: str, client: Client, caller: Caller = ANY_CALLER
+        self, kind: ResourceType, name: str, client: Client, caller: Caller = ANY_CALLER
     ) -> Resource | None:
         """Return a resource; the same object for as long as its content stays.
 
@@ -131,7 +135,10 @@ class ResourceCache:
         """
         await self._changes.use()
         await self.lane.pause()
-        detail = {Kind.ENDPOINTS: caller.zone, Kind.CLUSTER: caller.rest_cluster}
+        detail = {
+            ResourceType.ENDPOINTS: caller.zone,
+            ResourceType.CLUSTER: caller.rest_cluster,
+        }
         key = (kind, name, client, detail.get(kind, ""))
         if self._entries.get(key) is None and not _can_exist(kind, name, client):
             return None
@@ -146,22 +153,22 @@ class ResourceCache:
                 return await self._renew(key, stamp, caller)
             await self._building[key].wait()
 
-    def _tell(self, services: set[str] | None) -> None:
-        for tell in self.on_change:
-            tell(services)
+    def _notify(self, services: set[str] | None) -> None:
+        for notify in self.on_change:
+            notify(services)
 
     def _services(self) -> list[str]:
         catalog = self._catalog
         away = [name for name in catalog.policies() if not catalog.counts(name)[0]]
         return sorted([*catalog.names(), *away])
 
-    def _stamp(self, kind: Kind, name: str) -> Hashable:
+    def _stamp(self, kind: ResourceType, name: str) -> Hashable:
         service = self.service_of(kind, name)
-        if kind is Kind.LISTENER:
+        if kind is ResourceType.LISTENER:
             return service
         if service == EVERY:
             return self._changes.outline
-        if kind is Kind.ENDPOINTS:
+        if kind is ResourceType.ENDPOINTS:
             failover = self._catalog.policy_in_force(service).failover
             return tuple(map(self._changes.stamp, (service, *failover)))
         return self._changes.stamp(service)
@@ -183,16 +190,22 @@ class ResourceCache:
         return resource
 
     async def _build(
-        self, kind: Kind, name: str, client: Client, caller: Caller, *, is_first: bool
+        self,
+        kind: ResourceType,
+        name: str,
+        client: Client,
+        caller: Caller,
+        *,
+        is_first: bool,
     ) -> Resource | None:
         service = self.service_of(kind, name)
-        if kind is Kind.ENDPOINTS:
+        if kind is ResourceType.ENDPOINTS:
             return await self._build_endpoints(name, client, caller, is_first=is_first)
-        if kind is Kind.LISTENER:
+        if kind is ResourceType.LISTENER:
             return Resource.of(name, routes.listener(name, service))
         if service == EVERY:
             return await self._build_all_routes(client)
-        if kind is Kind.ROUTE:
+        if kind is ResourceType.ROUTE:
             host = self._virtual_host(service, ["*"], client)
             resource = Resource.of(name, routes.route_configuration(name, [host]))
             # The service itself may not exist.
@@ -255,11 +268,11 @@ class ResourceCache:
         return routes.virtual_host(service, domains, policy, strategy, client)
 
 
-def _can_exist(kind: Kind, name: str, client: Client) -> bool:
-    if kind in (Kind.CLUSTER, Kind.ENDPOINTS):
+def _can_exist(kind: ResourceType, name: str, client: Client) -> bool:
+    if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
         return is_cluster_name(name)
-    if kind is Kind.LISTENER and client is Client.ENVOY:
+    if kind is ResourceType.LISTENER and client is Client.ENVOY:
         return False
-    if kind is Kind.ROUTE and name == ALL_ROUTES:
+    if kind is ResourceType.ROUTE and name == ALL_ROUTES:
         return True
     return "/" not in name and is_cluster_name(name)

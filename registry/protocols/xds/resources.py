@@ -22,7 +22,7 @@ VERSION_CHARS = 16
 END = b"]}"
 
 
-class Kind(StrEnum):
+class ResourceType(StrEnum):
     """The value is the type URL."""
 
     LISTENER = f"{TYPE_PREFIX}envoy.config.listener.v3.Listener"

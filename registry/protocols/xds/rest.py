@@ -26,7 +26,7 @@ from registry.protocols.xds import rest_requests
 from registry.protocols.xds.clusters import REST_TIMEOUT_MS
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 from registry.protocols.xds.rest_answers import Answers, Question, RestResponse, wake
 from registry.protocols.xds.rest_requests import DiscoveryRequest
 from registry.services.callers.lookups import READ, WATCH
@@ -49,14 +49,14 @@ REJECTED_PAUSE_S = 5.0
 LEADER_CHECK_S = 1.0
 
 _PATHS = {
-    f"{PREFIX}discovery:clusters": Kind.CLUSTER,
-    f"{PREFIX}discovery:endpoints": Kind.ENDPOINTS,
-    f"{PREFIX}discovery:routes": Kind.ROUTE,
+    f"{PREFIX}discovery:clusters": ResourceType.CLUSTER,
+    f"{PREFIX}discovery:endpoints": ResourceType.ENDPOINTS,
+    f"{PREFIX}discovery:routes": ResourceType.ROUTE,
 }
 # The services are in the body.
 _RULE = Rule(Right.DISCOVER, is_routine=True)
 _TOO_LARGE = f"a discovery request may have at most {MAX_BODY_BYTES} bytes"
-_UNTOLD_REASON = "unknown: Envoy gives none over REST; see its log"
+_NO_REASON = "unknown: Envoy gives none over REST; see its log"
 
 
 class RestDiscovery:
@@ -93,7 +93,7 @@ class RestDiscovery:
         self._is_stopping = True
         self._answers.wake_all()
 
-    async def _discover(self, kind: Kind, request: web.Request) -> web.Response:
+    async def _discover(self, kind: ResourceType, request: web.Request) -> web.Response:
         gate = self._context.gate
         held_s = gate.longest_wait_s(judged_grant(request), _held_s(request))
         until_s = self._context.clock.now_s() + held_s
@@ -110,12 +110,12 @@ class RestDiscovery:
                 unwanted = asked.nonce or answer.version
                 self._reject(asked, kind, unwanted, asked.rejection)
             elif self._repeats.is_rejected(request, asked, answer):
-                self._reject(asked, kind, answer.version, _UNTOLD_REASON)
+                self._reject(asked, kind, answer.version, _NO_REASON)
                 pause_ends_s = self._context.clock.now_s() + REJECTED_PAUSE_S
                 await self._wait(request, answer, min(until_s, pause_ends_s))
             if answer.version in (asked.version, unwanted) or self._is_behind(asked):
                 await self._wait(request, answer, until_s)
-            if kind is Kind.ROUTE and asked.version:
+            if kind is ResourceType.ROUTE and asked.version:
                 await self._let_clusters_go_first(request, answer, until_s)
             headers = await self._reach()
             if WAS_HELD in request:
@@ -130,11 +130,13 @@ class RestDiscovery:
             self._repeats.sent(request, asked, answer)
             return pieces_response(answer.pieces, headers)
 
-    def _note(self, request: web.Request, kind: Kind, asked: DiscoveryRequest) -> None:
+    def _note(
+        self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
+    ) -> None:
         # An Envoy that got all clusters asks for the endpoints of each, also at other
         # replicas. We recognize it by the time-out that we wrote into its clusters.
         has_our_cluster = (
-            kind is Kind.ENDPOINTS
+            kind is ResourceType.ENDPOINTS
             and asked.is_envoy
             and request.headers.get(TIMEOUT_HEADER) == str(REST_TIMEOUT_MS)
         )
@@ -163,7 +165,7 @@ class RestDiscovery:
         return bool(asked.version) and not self._context.discovery.is_fresh()
 
     def _question(
-        self, request: web.Request, kind: Kind, asked: DiscoveryRequest
+        self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
     ) -> Question:
         """Raises NotPermitted."""
         services = {self._cache.service_of(kind, name) for name in asked.names}
@@ -218,7 +220,7 @@ class RestDiscovery:
             self._timer = loop.call_later(LEADER_CHECK_S, self._check_leader)
 
     def _reject(
-        self, asked: DiscoveryRequest, kind: Kind, version: str, reason: str
+        self, asked: DiscoveryRequest, kind: ResourceType, version: str, reason: str
     ) -> None:
         self._rejections.note(asked.node_id, kind, version, reason, "rest")
 

@@ -19,8 +19,8 @@ from registry.protocols.xds.resources import (
     END,
     Caller,
     Client,
-    Kind,
     Resource,
+    ResourceType,
     encoded,
     version_of,
 )
@@ -84,7 +84,7 @@ class Order:
 class Question:
     """All that decides an answer."""
 
-    kind: Kind
+    kind: ResourceType
     client: Client
     caller: Caller
     names: frozenset[str]
@@ -187,7 +187,7 @@ class RestResponse:
         names = list(question.names)
         if question.readable:
             names += await cache.names(question.kind, question.client)
-            if question.kind is Kind.CLUSTER:
+            if question.kind is ResourceType.CLUSTER:
                 names += self._order.former_clusters()
         found: dict[str, list[str]] = {}
         async for name in cache.lane.paced(names):

@@ -10,7 +10,7 @@ import msgspec
 
 from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
-from registry.protocols.xds.resources import Caller, Client, Kind
+from registry.protocols.xds.resources import Caller, Client, ResourceType
 
 MAX_NAMES = 2_000
 MAX_NAME_CHARS = 256
@@ -75,7 +75,7 @@ class DiscoveryRequest:
     rejection: str | None
 
 
-def read(body: bytes, kind: Kind, host: str) -> DiscoveryRequest:
+def read(body: bytes, kind: ResourceType, host: str) -> DiscoveryRequest:
     """Read the request for one kind. Raises InvalidJson or InvalidField.
 
     ``host`` is the header Host, in which Envoy names its own cluster for the registry.
@@ -112,13 +112,13 @@ def read(body: bytes, kind: Kind, host: str) -> DiscoveryRequest:
     )
 
 
-def _caller(node: _Node, kind: Kind, host: str) -> Caller:
+def _caller(node: _Node, kind: ResourceType, host: str) -> Caller:
     """Only what matters for this kind, so that more clients share an answer."""
-    if kind is Kind.ENDPOINTS:
+    if kind is ResourceType.ENDPOINTS:
         zone = (node.locality or _Locality()).zone or ""
         # What is longer is the zone of no instance, also when it is cut.
         return Caller(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
-    if kind is not Kind.CLUSTER:
+    if kind is not ResourceType.CLUSTER:
         return Caller()
     cluster = (node.metadata or {}).get(CLUSTER_KEY) or host or "registry"
     is_text = isinstance(cluster, str) and cluster.isprintable()

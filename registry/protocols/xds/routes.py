@@ -5,7 +5,13 @@ gRPC gets only what it knows: gRFC A28 (matches, splits), A42 (hashing), A44 (re
 
 from registry.catalog.policy import Policy, Retry, Route, attribute_name
 from registry.protocols.xds.clusters import ADS
-from registry.protocols.xds.resources import Client, Document, Kind, extension, typed
+from registry.protocols.xds.resources import (
+    Client,
+    Document,
+    ResourceType,
+    extension,
+    typed,
+)
 from registry.protocols.xds.subsets import usable_routes
 
 # Its value is the key of ``consistent_hash``.
@@ -59,7 +65,7 @@ def listener(name: str, service: str) -> Document:
         ],
     )
     return {
-        "@type": Kind.LISTENER.value,
+        "@type": ResourceType.LISTENER.value,
         "name": name,
         "api_listener": {"api_listener": manager},
     }
@@ -67,7 +73,11 @@ def listener(name: str, service: str) -> Document:
 
 def route_configuration(name: str, virtual_hosts: list[Document]) -> Document:
     """Return a route configuration. Its last field is the list of virtual hosts."""
-    return {"@type": Kind.ROUTE.value, "name": name, "virtual_hosts": virtual_hosts}
+    return {
+        "@type": ResourceType.ROUTE.value,
+        "name": name,
+        "virtual_hosts": virtual_hosts,
+    }
 
 
 def virtual_host(

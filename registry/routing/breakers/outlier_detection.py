@@ -146,19 +146,19 @@ class Judged:
     checked_soon_s: float = -math.inf
     not_before_s: float = -math.inf
     # False after a refusal, until more calls are reported.
-    has_news: bool = True
+    has_updates: bool = True
     # Refusals in a row because too many instances of the service are cut off.
     refusals: int = 0
 
     def resume(self) -> None:
         """Allow proposals at once: the record or the policy has changed."""
-        self.not_before_s, self.has_news, self.refusals = -math.inf, True, 0
+        self.not_before_s, self.has_updates, self.refusals = -math.inf, True, 0
 
     def refused(self, now_s: float) -> None:
         """Wait for more reports, and longer after each refusal."""
         wait_s = min(LONGEST_WAIT_S, FIRST_WAIT_S * 2 ** min(self.refusals, 3))
         self.not_before_s = now_s + wait_s
-        self.has_news = False
+        self.has_updates = False
         self.refusals += 1
 
 
@@ -251,7 +251,7 @@ class _Leadership:
                 self._follow(key)
             while True:
                 self._wake.clear()
-                await self._read_news()
+                await self._read_updates()
                 due = self._due.pop_due(self._clock.now_s(), SLICE)
                 self._ready.update(dict.fromkeys(due))
                 for key in list(islice(self._ready, SLICE)):
@@ -267,7 +267,7 @@ class _Leadership:
         left_s = math.inf if next_s is None else next_s - self._clock.now_s()
         await wait_for_event(self._wake, left_s)
 
-    async def _read_news(self) -> None:
+    async def _read_updates(self) -> None:
         # Reports name an epoch of the breaker, so the catalog must be followed first,
         # and again after other tasks had their turn.
         await self._follow_changed()
@@ -345,7 +345,7 @@ class _Leadership:
             judged.checked_soon_s = now_s
             self._detection.check_soon(judged.key)
         if judged.breaker.hear(heard.reporter, heard.epoch, heard.counts, now_s):
-            judged.has_news = True
+            judged.has_updates = True
             self._put(judged)
             self._ready[judged.key] = None
 
@@ -359,7 +359,7 @@ class _Leadership:
         """Queue a transition if one is due; else note when to look again."""
         judged, now_s = self._instances.get(key), self._clock.now_s()
         # After a proposal the instance is looked at again.
-        if judged is None or key in self._transitions or not judged.has_news:
+        if judged is None or key in self._transitions or not judged.has_updates:
             return
         if now_s < judged.not_before_s:
             self._due.put(key, judged.not_before_s)

@@ -121,7 +121,7 @@ class Delivery:
         # Timestamp of the oldest undelivered entry; empty if there is none.
         self.oldest = ""
         # Why the sink accepts nothing; empty if the last attempt succeeded.
-        self.trouble = ""
+        self.last_error = ""
         self.is_login_refused = False
         self.failing_since_s = 0.0
         self._is_logged = False
@@ -163,9 +163,9 @@ class Delivery:
 
     def note_defect(self, error: Exception) -> None:
         """Take note that ``step`` raised, so that nothing was delivered."""
-        if not self.trouble:
+        if not self.last_error:
             self.failing_since_s = self._wall_s()
-        self.trouble = f"internal error: {type(error).__name__}: {error}"
+        self.last_error = f"internal error: {type(error).__name__}: {error}"
 
     def _accepted(self, count: int) -> None:
         self._backlog.forget(count)
@@ -182,7 +182,7 @@ class Delivery:
         if self._is_logged:
             silent_s = round(self._wall_s() - self.failing_since_s, 1)
             log.info("Log sink takes lines again", after_s=silent_s)
-        self.trouble, self._is_logged = "", False
+        self.last_error, self._is_logged = "", False
         self.is_login_refused = False
         self.last_success_s = self._wall_s()
         self._accepts_others = True
@@ -225,9 +225,9 @@ class Delivery:
 
     def _failed(self, error: SinkError) -> Next:
         self.retries += 1
-        if not self.trouble:
+        if not self.last_error:
             self.failing_since_s = self._wall_s()
-        self.trouble = str(error)
+        self.last_error = str(error)
         was_refused = self.is_login_refused
         self.is_login_refused = isinstance(error, LoginRefused)
         needs_operator = isinstance(error, Unavailable) and error.needs_operator
@@ -235,7 +235,7 @@ class Delivery:
         is_new = not self._is_logged or (self.is_login_refused and not was_refused)
         if is_new and (is_long or needs_operator):
             # This line also gives a lone refused entry another one to be compared with.
-            log.warning("Log sink takes nothing", reason=self.trouble)
+            log.warning("Log sink takes nothing", reason=self.last_error)
             self._is_logged = True
         pause_s = self._pause_s
         self._pause_s = min(MAX_PAUSE_S, pause_s * 2)

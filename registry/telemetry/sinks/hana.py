@@ -29,10 +29,10 @@ from msgspec.structs import astuple
 from registry.addresses import is_loopback
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import (
+    Destination,
     LoginRefused,
     NotSupported,
     Rejected,
-    Target,
     Unavailable,
 )
 
@@ -66,7 +66,7 @@ class Place(NamedTuple):
     database: str = ""
 
 
-def place_of(target: Target) -> Place:
+def place_of(target: Destination) -> Place:
     """Return the table of ``hdbsql://HOST:PORT/SCHEMA.TABLE?databaseName=TENANT``.
 
     Port, path and tenant are optional.
@@ -145,7 +145,7 @@ _MEANINGS = (
 class HanaSink:
     """Writes entries into a table of SAP HANA; see ``Sink``."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Destination) -> None:
         self._target = target
         self._place: Place = place_of(target)
         self._connection: Any = None

@@ -12,13 +12,13 @@ import orjson
 from msgspec.structs import asdict
 
 from registry.telemetry.sinks.entry import LogEntry
-from registry.telemetry.sinks.sink import Target, Unavailable
+from registry.telemetry.sinks.sink import Destination, Unavailable
 
 
 class JsonLinesSink:
     """Appends to the file that a ``file://`` address names."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Destination) -> None:
         self._path = unquote(urlsplit(target.url).path)
 
     def send(self, entries: Sequence[LogEntry]) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from registry.telemetry.sinks.entry import LogEntry
-from registry.telemetry.sinks.sink import LoginRefused, Sink, Target
+from registry.telemetry.sinks.sink import Destination, LoginRefused, Sink
 
 REFUSED_FILE = "refused-login"
 WAITS = (
@@ -34,9 +34,9 @@ class RefusedLogin:
     def __init__(self, directory: Path) -> None:
         self._path = directory / REFUSED_FILE
         # The refused login, if its file could not be written.
-        self._unsaved: Target | None = None
+        self._unsaved: Destination | None = None
 
-    def is_refused(self, target: Target) -> bool:
+    def is_refused(self, target: Destination) -> bool:
         """True if this login was refused, and nothing has changed since."""
         if target == self._unsaved:
             return True
@@ -46,7 +46,7 @@ class RefusedLogin:
             return False
         return hmac.compare_digest(saved, _digest(target, saved[:_SALT_BYTES]))
 
-    def remember(self, target: Target) -> None:
+    def remember(self, target: Destination) -> None:
         """Remember a refused login. Never raises."""
         self._unsaved = target
         partial = self._path.with_name(f"{REFUSED_FILE}.tmp")
@@ -65,7 +65,7 @@ class RefusedLogin:
         self._path.unlink(missing_ok=True)
 
 
-def _digest(target: Target, salt: bytes) -> bytes:
+def _digest(target: Destination, salt: bytes) -> bytes:
     login = "\0".join((target.url, target.username, target.password)).encode()
     return salt + hashlib.scrypt(login, salt=salt, n=_COST, r=8, p=1)
 
@@ -81,8 +81,8 @@ class LoginGuard:
 
     def __init__(
         self,
-        make: Callable[[Target], Sink],
-        current: Callable[[], Target],
+        make: Callable[[Destination], Sink],
+        current: Callable[[], Destination],
         refused: RefusedLogin,
     ) -> None:
         self._make = make

@@ -31,9 +31,9 @@ from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.odata_batch import JSON
 from registry.telemetry.sinks.odata_model import ACTION, Model, parse
 from registry.telemetry.sinks.sink import (
+    Destination,
     LoginRefused,
     Rejected,
-    Target,
     TooLarge,
     Unavailable,
 )
@@ -76,7 +76,7 @@ class _FormatRefused(Rejected):
 class ODataSink:
     """Writes entries through an OData service; see ``Sink``."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Destination) -> None:
         self._target = target
         self._root, _, self._entity_set = target.url.rpartition("/")
         credentials = f"{target.username}:{target.password}".encode()

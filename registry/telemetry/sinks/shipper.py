@@ -27,7 +27,7 @@ from registry.telemetry.sinks.spool import Spool
 GATHER_S = 0.02
 FEW_LINES = 100
 # `/health` does not show shorter failures of the sink.
-TROUBLE_AFTER_S = 10.0
+DEGRADED_AFTER_S = 10.0
 
 log = structlog.get_logger()
 
@@ -87,7 +87,7 @@ class Shipper:
         is_stored = self.writer.flush(MAX_PAUSE_S)
         return is_stored and self._backlog is not None and self._backlog.sync()
 
-    def troubles(self) -> Iterable[str]:
+    def problems(self) -> Iterable[str]:
         """Yield the codes for `degraded` in `/health`."""
         backlog, delivery = self._backlog, self._delivery
         if backlog is None or delivery is None:
@@ -97,7 +97,7 @@ class Shipper:
         if delivery.is_login_refused:
             yield "log_login_refused"
         failing_s = time.time() - delivery.failing_since_s
-        if delivery.trouble and failing_s >= TROUBLE_AFTER_S:
+        if delivery.last_error and failing_s >= DEGRADED_AFTER_S:
             yield "logs_not_shipped"
 
     def counters(self) -> dict[str, float]:
@@ -118,7 +118,7 @@ class Shipper:
             "hana_log_oldest_unsent_seconds": delivery.oldest_s(),
             "hana_log_last_success_timestamp": delivery.last_success_s,
             "hana_login_refused": float(delivery.is_login_refused),
-            "hana_up": float(not delivery.trouble and delivery.last_success_s > 0),
+            "hana_up": float(not delivery.last_error and delivery.last_success_s > 0),
         }
 
     def _store(self, lines: bytes) -> None:
@@ -143,7 +143,7 @@ class Shipper:
                 self._delivery.note_defect(error)
                 pause_s, is_idle = 10 * MAX_PAUSE_S, False
             self._backlog.sync_if_due()
-            if self._stopping.is_set() and (is_idle or self._delivery.trouble):
+            if self._stopping.is_set() and (is_idle or self._delivery.last_error):
                 break
             if is_idle:
                 self._has_lines.wait(SYNC_EACH_S)

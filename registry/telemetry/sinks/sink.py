@@ -60,7 +60,7 @@ class NotSupported(SinkError):
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class Destination:
     """Where to send to. Its ``repr`` holds no password."""
 
     url: str

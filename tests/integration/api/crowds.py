@@ -12,8 +12,8 @@ from structlog.testing import capture_logs
 from registry.catalog.commands import SetStatus
 from registry.commands.root import root
 from registry.model import (
+    CheckFinding,
     CheckState,
-    Finding,
     NamedCheck,
     RegistrationRequest,
     ServiceId,
@@ -101,7 +101,9 @@ async def fail(
         cause=f"check_failed: {named}503 (3 of 3)",
         at_ms=harness.cases.clock.wall_ms(),
         by_check=True,
-        findings=(Finding(check_id, CheckState.FAILING, "503"),) if check_id else (),
+        findings=(CheckFinding(check_id, CheckState.FAILING, "503"),)
+        if check_id
+        else (),
         bodies=((check_id, body),) if body else (),
     )
     await harness.cases.proposals.propose(

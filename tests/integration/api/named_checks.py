@@ -3,8 +3,8 @@
 from typing import Any
 
 from registry.model import (
+    CheckFinding,
     CheckState,
-    Finding,
     NamedCheck,
     RegistrationRequest,
     ServiceId,
@@ -26,7 +26,7 @@ async def register(harness: Harness, **changes: Any) -> None:
 
 
 async def report(harness: Harness, state: CheckState, output: str = "") -> None:
-    finding = Finding(ALIVE.id, state, output)
+    finding = CheckFinding(ALIVE.id, state, output)
     await harness.cases.registrar.report_check(ID, finding, deadline_s=_soon(harness))
 
 

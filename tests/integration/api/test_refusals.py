@@ -48,7 +48,7 @@ async def test_an_address_in_a_denied_network_has_its_own_code() -> None:
 async def test_problems_of_duties_are_shown_as_degraded() -> None:
     async with running() as harness:
         harness.consensus.degrade("disk_slow")
-        harness.cases.troubles = ("evictions_held", "disk_slow")
+        harness.cases.problems = ("evictions_held", "disk_slow")
         answers = [await harness.get(p) for p in ("/health", "/ready", "/cluster")]
 
     for answer in answers:

@@ -18,7 +18,7 @@ from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.protocols.xds.resource_cache import ResourceCache
-from registry.protocols.xds.resources import ALL_ROUTES, Client, Kind
+from registry.protocols.xds.resources import ALL_ROUTES, Client, ResourceType
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import running
 from tests.support.dns_bed import DnsBed
@@ -88,12 +88,12 @@ class Platform:
         return found if isinstance(found, list) else []
 
     async def by_xds(self, name):
-        await self.xds.names(Kind.CLUSTER, Client.GRPC)
-        return self.xds.service_of(Kind.LISTENER, name)
+        await self.xds.names(ResourceType.CLUSTER, Client.GRPC)
+        return self.xds.service_of(ResourceType.LISTENER, name)
 
     async def by_envoy(self, host):
         await asyncio.sleep(0)  # Changes are announced in the next turn.
-        routes = await self.xds.get(Kind.ROUTE, ALL_ROUTES, Client.ENVOY)
+        routes = await self.xds.get(ResourceType.ROUTE, ALL_ROUTES, Client.ENVOY)
         hosts = routes.document["virtual_hosts"]
         return next(one["name"] for one in hosts if host in one["domains"])
 

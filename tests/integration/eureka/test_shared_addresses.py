@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from registry.catalog.commands import SEPARATE_INSTANCES
-from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
+from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
 from registry.protocols import machine_of
 from registry.services.machines import record_request
 from registry.services.registration import Settings
@@ -80,7 +80,7 @@ async def test_an_instance_follows_its_machine_which_is_not_listed() -> None:
         await eureka.register()
         assert await statuses(eureka) == {"shop-1": "UP"}
 
-        failure = Finding("disk", CheckState.FAILING)
+        failure = CheckFinding("disk", CheckState.FAILING)
         await registrar.report_check(own, failure, deadline_s=1e12)
         assert await statuses(eureka) == {"shop-1": "DOWN"}
         await registrar.set_maintenance(own, is_on=True, deadline_s=1e12)

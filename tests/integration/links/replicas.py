@@ -52,7 +52,7 @@ class Replica:
         self.refusals: list[tuple[str, str]] = []
         self.rejected: list[str] = []
         self.failures: list[str] = []
-        self.troubles: list[tuple[str, str]] = []
+        self.problems: list[tuple[str, str]] = []
         self.setbacks: list[tuple[str, str]] = []
         self.events: list[str] = []
         self.links = TcpLinks(
@@ -67,7 +67,7 @@ class Replica:
         self.events.append(event)
         if "peer" in fields:
             is_setback = event == "a peer is connected by the Raft key only"
-            found = self.setbacks if is_setback else self.troubles
+            found = self.setbacks if is_setback else self.problems
             found.append((str(fields["peer"]), str(fields.get("reason", ""))))
 
     def hello(self) -> bytes:

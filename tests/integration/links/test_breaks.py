@@ -29,16 +29,16 @@ def test_a_peer_that_restarts_is_found_again(run: Run) -> None:
     async def scenario() -> None:
         async with replicas("ab") as (a, b):
             await meshed([a, b])
-            a.troubles.clear()
+            a.problems.clear()
             await b.links.close()
-            await until(lambda: a.breaks == 1 and bool(a.troubles))
+            await until(lambda: a.breaks == 1 and bool(a.problems))
             back = Replica("b", {"a": ("localhost", a.links.port)}, OPEN, LIMITS)
             await back.links.start(back)
             a.peers["b"] = ("localhost", back.links.port)
             await meshed([a, back])
             a.links.send("b", b"welcome")
             await until(lambda: back.frames == [("a", b"welcome")])
-            await until(lambda: a.troubles[-1] == ("b", ""))
+            await until(lambda: a.problems[-1] == ("b", ""))
             await back.links.close()
 
     run(scenario())

@@ -61,7 +61,7 @@ def test_a_peer_is_told_that_its_security_is_not_accepted(run: Run, kit: Kit) ->
             await until(
                 lambda: "peer_alert: the other side says other_security" in a.rejected
             )
-            await until(lambda: any("has no certificate" in t for _, t in b.troubles))
+            await until(lambda: any("has no certificate" in t for _, t in b.problems))
             assert (
                 "other_security: it came with a certificate, and we have none"
                 in a.rejected

@@ -26,12 +26,12 @@ class Held(Credentials):
     """The credentials of replica ``a``, and what it reported."""
 
     def __init__(self, security: Security | TlsAndKey) -> None:
-        self.troubles: list[str] = []
+        self.problems: list[str] = []
         self.reported: list[tuple[str, ...]] = []
         super().__init__(security, "a", self._heard)
 
     def _heard(self, trouble: str, names: tuple[str, ...]) -> None:
-        self.troubles.append(trouble)
+        self.problems.append(trouble)
         self.reported.append(names)
 
     @property
@@ -67,7 +67,7 @@ def test_a_changed_key_file_is_read_again(tmp_path: Path) -> None:
 
     assert after != before
     assert after.keys == read_key_file(file)
-    assert held.troubles == [""]
+    assert held.problems == [""]
 
 
 def test_an_invalid_file_leaves_the_last_valid_one_in_use(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_an_invalid_file_leaves_the_last_valid_one_in_use(tmp_path: Path) -> Non
     write(file, generate_key())
 
     assert held.key != good
-    assert [bool(trouble) for trouble in held.troubles] == [True, True, False]
+    assert [bool(trouble) for trouble in held.problems] == [True, True, False]
 
 
 def test_a_file_corrected_while_it_is_read_leaves_no_trouble(
@@ -105,7 +105,7 @@ def test_a_file_corrected_while_it_is_read_leaves_no_trouble(
     held.look()
     held.look()
 
-    assert [bool(trouble) for trouble in held.troubles] == [True, False]
+    assert [bool(trouble) for trouble in held.problems] == [True, False]
 
 
 def test_an_exposed_key_file_is_used_once_it_is_private(tmp_path: Path) -> None:
@@ -135,7 +135,7 @@ def test_a_renewed_certificate_needs_its_key(tmp_path: Path) -> None:
     held.settle(CERTIFICATE)
 
     assert held.incoming(is_tls=True) != before
-    assert [bool(trouble) for trouble in held.troubles] == [True, False]
+    assert [bool(trouble) for trouble in held.problems] == [True, False]
 
 
 def test_without_files_nothing_is_read() -> None:
@@ -143,7 +143,7 @@ def test_without_files_nothing_is_read() -> None:
 
     assert held.incoming(is_tls=True) is None
     assert held.accepts() == ()
-    assert held.troubles == []
+    assert held.problems == []
 
 
 def test_certificates_come_before_the_key(tmp_path: Path) -> None:
@@ -192,7 +192,7 @@ def test_deleting_the_key_file_ends_its_use(tmp_path: Path) -> None:
 
     assert held.incoming(is_tls=False) is None
     assert held.accepts() == ("certificate",)
-    assert (held.troubles, held.reported) == ([""], [("certificate",)])
+    assert (held.problems, held.reported) == ([""], [("certificate",)])
     write(security.key_file, generate_key())
     assert held.accepts() == ("certificate", "key")
 
@@ -209,7 +209,7 @@ def test_certificates_are_used_as_soon_as_all_files_are_there(tmp_path: Path) ->
         shutil.move(file, tmp_path)
 
     assert held.accepts() == ("certificate", "key")
-    assert [bool(trouble) for trouble in held.troubles] == [True, True, False]
+    assert [bool(trouble) for trouble in held.problems] == [True, True, False]
 
 
 def test_certificates_that_vanish_stay_in_use(tmp_path: Path) -> None:
@@ -219,4 +219,4 @@ def test_certificates_that_vanish_stay_in_use(tmp_path: Path) -> None:
     remove(security.tls)
 
     assert held.accepts() == ("certificate", "key")
-    assert "stay in use until a restart" in held.troubles[0]
+    assert "stay in use until a restart" in held.problems[0]

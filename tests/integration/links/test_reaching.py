@@ -107,7 +107,7 @@ def test_moved_peer_is_dialled_where_it_connected_from_while_its_name_hangs(
             await b.links.start(b)
             await meshed([a, b])
             assert a.links.peer_addresses() == {"b": f"127.0.0.1:{port}"}
-            assert a.troubles == []
+            assert a.problems == []
             await a.links.close()
             await b.links.close()
 
@@ -141,7 +141,7 @@ def test_address_where_another_replica_listens_is_not_dialled_again(run: Run) ->
             dials = c.links.stats().dials
             await until(lambda: c.links.stats().dials > dials + 3)
             assert a.refused("other_node") == 1
-            assert c.links.troubles() == {"x": "127.0.0.1:1: connection refused"}
+            assert c.links.problems() == {"x": "127.0.0.1:1: connection refused"}
             await c.links.close()
 
     run(scenario())

@@ -97,7 +97,7 @@ def test_a_renewed_certificate_is_in_force_once_peers_accept_it(
             put(authority.issue("new", dns=("a",)), tls["a"])
             await until(lambda: renewed(tls["a"])(a))
             await until(lambda: a.events[-1] == IN_FORCE)
-            assert a.links.files_trouble == a.links.unchecked == ""
+            assert a.links.files_error == a.links.unchecked == ""
             assert [one.breaks for one in made] == [0, 0, 0]
             assert not any("handshake_ended" in one.rejected for one in made)
             await dialled_again(a, made[1])
@@ -120,15 +120,15 @@ def test_a_certificate_of_an_unknown_authority_is_not_used(
             former = in_use(a)
             put(foreign, tls["a"], with_authority=with_authority)
             said = BY_PEERS if with_authority else "refuses the certificate in"
-            await until(lambda: said in a.links.files_trouble)
-            assert UNKNOWN_AUTHORITY in a.links.files_trouble
+            await until(lambda: said in a.links.files_error)
+            assert UNKNOWN_AUTHORITY in a.links.files_error
             await until(lambda: NOT_USED in a.events)
             assert IN_FORCE not in a.events
             assert in_use(a) == former
             assert [one.breaks for one in made] == [0, 0, 0]
             # What would have cost the quorum at the second restart.
             await dialled_again(a, b)
-            assert a.links.troubles() == b.links.troubles() == {}
+            assert a.links.problems() == b.links.problems() == {}
 
     run(scenario())
 
@@ -147,7 +147,7 @@ def test_certificates_and_their_authority_change_on_one_replica_after_the_other(
                 own = tls[one.node_id]
                 put(new.issue("made", dns=(one.node_id,)), own, with_authority=True)
                 if number < 2:
-                    await until(lambda it=one: BY_PEERS in it.links.files_trouble)  # type: ignore[misc]
+                    await until(lambda it=one: BY_PEERS in it.links.files_error)  # type: ignore[misc]
                     for other in made:
                         if other is not one:
                             await dialled_again(one, other)
@@ -155,7 +155,7 @@ def test_certificates_and_their_authority_change_on_one_replica_after_the_other(
                 await until(lambda it=one: renewed(tls[it.node_id])(it))  # type: ignore[misc]
             for one, other in zip(made, (*made[1:], made[0]), strict=True):
                 await dialled_again(one, other)
-            assert [one.links.files_trouble for one in made] == ["", "", ""]
+            assert [one.links.files_error for one in made] == ["", "", ""]
 
     run(scenario())
 
@@ -200,7 +200,7 @@ def test_change_of_the_authority_as_documented_refuses_nothing(
                 shutil.copy(new.ca_file, own.ca_file)
             for one, other in zip(made, (*made[1:], made[0]), strict=True):
                 await dialled_again(one, other)
-                assert one.links.files_trouble == ""
+                assert one.links.files_error == ""
                 assert not any(OURS_REFUSED in text for text in one.rejected)
 
     run(scenario())
@@ -219,9 +219,7 @@ def test_a_key_that_no_other_replica_has_is_not_used(run: Run, tmp_path: Path) -
             await meshed(made)
             a, b, _ = made
             (tmp_path / "a.key").write_text(generate_key())
-            await until(
-                lambda: "the new key is refused by b, c" in a.links.files_trouble
-            )
+            await until(lambda: "the new key is refused by b, c" in a.links.files_error)
             assert IN_FORCE not in a.events
             await dialled_again(a, b)
 
@@ -230,7 +228,7 @@ def test_a_key_that_no_other_replica_has_is_not_used(run: Run, tmp_path: Path) -
             for one in made:
                 await until(lambda it=one: it.events[-1] == IN_FORCE)  # type: ignore[misc]
             await dialled_again(a, b)
-            assert a.links.files_trouble == ""
+            assert a.links.files_error == ""
 
     run(scenario())
 
@@ -245,7 +243,7 @@ def test_without_a_peer_a_changed_certificate_is_called_unchecked(
             put(authority.issue("new", dns=("a",)), tls["a"])
             await until(lambda: a.links.unchecked == "certificate")
             assert IN_FORCE not in a.events
-            assert a.links.files_trouble == ""
+            assert a.links.files_error == ""
 
     run(scenario())
 
@@ -273,7 +271,7 @@ def test_both_sides_know_why_a_certificate_is_refused(
         async with replicas("ab", tls) as (a, b):
             assert expected in a.links.flaw
             await until(
-                lambda: f"{OURS_REFUSED}: {expected}" in a.links.troubles().get("b", "")
+                lambda: f"{OURS_REFUSED}: {expected}" in a.links.problems().get("b", "")
             )
             await until(lambda: any(expected in text for text in b.rejected))
 
@@ -292,11 +290,11 @@ def test_a_missing_intermediate_is_found_before_the_certificate_is_used(
             a = made[0]
             new = middle.issue("new", dns=("a",))
             put(new, tls["a"])
-            await until(lambda: UNKNOWN_AUTHORITY in a.links.files_trouble)
+            await until(lambda: UNKNOWN_AUTHORITY in a.links.files_error)
             with tls["a"].cert_file.open("ab") as file:
                 file.write(middle.ca_file.read_bytes())
             await until(lambda: renewed(tls["a"])(a))
-            assert a.links.files_trouble == ""
+            assert a.links.files_error == ""
 
     run(scenario())
 
@@ -317,8 +315,8 @@ def test_a_peer_that_no_longer_trusts_us_is_noticed_while_the_link_is_up(
             # b forgets the authority of a.
             shutil.copy(second.ca_file, tls["b"].ca_file)
             expected = f"{OURS_REFUSED}: {UNKNOWN_AUTHORITY}"
-            await until(lambda: a.links.troubles().get("b") == expected)
-            await until(lambda: "we do not trust" in b.links.troubles().get("a", ""))
+            await until(lambda: a.links.problems().get("b") == expected)
+            await until(lambda: "we do not trust" in b.links.problems().get("a", ""))
             assert (a.breaks, b.breaks) == (0, 0)
 
     run(scenario())
@@ -337,7 +335,7 @@ def test_an_older_peer_that_sends_no_alert_counts_as_refusing(
             former = in_use(a)
             put(foreign, own["a"], with_authority=True)
             await until(
-                lambda: f"{BY_PEERS} b: the log there says" in a.links.files_trouble
+                lambda: f"{BY_PEERS} b: the log there says" in a.links.files_error
             )
             assert in_use(a) == former
 
@@ -389,8 +387,8 @@ def test_files_that_cannot_be_read_any_more_are_noticed_although_they_look_the_s
                     raise PermissionError(EACCES, "Permission denied", str(path))
 
                 patch.setattr(Path, "read_bytes", refuse)
-                await until(lambda: "Permission denied" in a.links.files_trouble)
-            await until(lambda: a.links.files_trouble == "")
+                await until(lambda: "Permission denied" in a.links.files_error)
+            await until(lambda: a.links.files_error == "")
             assert (a.breaks, b.breaks) == (0, 0)
 
     run(scenario())

@@ -43,7 +43,7 @@ def test_second_way_is_used_at_once_if_the_peer_does_not_take_the_first(
         await a.links.start(a)
         await until(lambda: a.connected == {"b"})
         assert a.links._outgoing["b"].security is accepted
-        assert a.troubles == []
+        assert a.problems == []
         assert a.links.stats().dials == 1
         await a.links.close()
         await b.links.close()
@@ -61,8 +61,8 @@ def test_trouble_names_the_reasons_of_all_ways(run: Run, tmp_path: Path) -> None
         ways = (way(certificate), way(KEY))
         a.links._credentials.ways = lambda: ways  # type: ignore[method-assign]
         await a.links.start(a)
-        await until(lambda: bool(a.troubles))
-        peer, text = a.troubles[0]
+        await until(lambda: bool(a.problems))
+        peer, text = a.problems[0]
         assert peer == "b"
         assert text.startswith(f"127.0.0.1:{b.links.port}: ")
         assert text.endswith("; it does not know our key")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from registry.health.networks import NetworkRules
 from registry.health.probes.prober import TableProber, tls_context
-from registry.ports import Target
+from registry.ports import ProbeTarget
 from tests.support.processes.ports import reserved_port
 
 Reader = asyncio.StreamReader
@@ -19,7 +19,7 @@ Handler = Callable[[Reader, Writer], Awaitable[None]]
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
-def target(port: int, kind: str = "http", **changes: object) -> Target:
+def target(port: int, kind: str = "http", **changes: object) -> ProbeTarget:
     """Return a target on loopback; names of fields change it."""
     wanted: dict[str, object] = {
         "kind": kind,
@@ -28,7 +28,7 @@ def target(port: int, kind: str = "http", **changes: object) -> Target:
         "path": "/health" if kind == "http" else "",
         "timeout_s": 5.0,
     }
-    return Target(**{**wanted, **changes})  # type: ignore[arg-type]
+    return ProbeTarget(**{**wanted, **changes})  # type: ignore[arg-type]
 
 
 @asynccontextmanager

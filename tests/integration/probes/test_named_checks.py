@@ -15,7 +15,7 @@ import pytest
 from registry.health.probes.causes import ONLY_READS_AT_LOOPBACK
 from registry.health.probes.grpc import CANNOT_SKIP
 from registry.model import FROM_ELSEWHERE, NamedCheck
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 from tests.integration.links.certificates import Authority
 from tests.integration.probes import servers
 from tests.integration.probes.grpc_server import grpc_serving
@@ -26,7 +26,7 @@ SECRET = (("Authorization", "Bearer s3cret"), ("host", "shop.example"))
 
 def named(
     port: int, kind: str = "http", path: str = "", timeout_s: float = 5, **options: Any
-) -> Target:
+) -> ProbeTarget:
     check = NamedCheck(id="web", kind=kind, **options)
     changes = {"path": path} if path else {}
     return servers.target(port, kind, check=check, timeout_s=timeout_s, **changes)
@@ -56,7 +56,7 @@ async def recording(*answers: bytes, **options: object) -> AsyncIterator[Serving
         yield running
 
 
-async def probed(target: Target, **settings: Any) -> ProbeResult:
+async def probed(target: ProbeTarget, **settings: Any) -> ProbeResult:
     async with servers.prober(**settings) as prober:
         return await prober.probe(target)
 
@@ -207,7 +207,7 @@ async def test_certificate_is_verified_as_each_check_says(
         port = grpc_port if kind == "grpc" else web.port
         path = "https://ignored/health" if kind == "http" else ""
 
-        def check(**options: Any) -> Target:
+        def check(**options: Any) -> ProbeTarget:
             return named(port, kind, path, uses_tls=True, **options)
 
         by_name = await trusting.probe(check(server_name="shop.example"))

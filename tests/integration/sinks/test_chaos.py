@@ -12,7 +12,7 @@ import pytest
 
 from registry.telemetry.sinks.delivery import DEAD_LETTERS_FILE
 from registry.telemetry.sinks.hana import HanaSink
-from registry.telemetry.sinks.sink import Target
+from registry.telemetry.sinks.sink import Destination
 from tests.support.processes.replica import TOP
 from tests.support.sinks.hana_emulator import HanaEmulator
 from tests.support.sinks.log_producer import PASSWORD, POISON_EACH, USER
@@ -57,7 +57,7 @@ def test_every_line_arrives_once(
     random, folder = Random(lines), tmp_path / "spool"
     with HanaEmulator(USER, PASSWORD) as database:
         url = f"hdbsql://127.0.0.1:{database.port}"
-        sink = HanaSink(Target(url, USER, PASSWORD))
+        sink = HanaSink(Destination(url, USER, PASSWORD))
         sink.create()
         sink.close()
         database.columns["MESSAGE"] = (database.columns["MESSAGE"][0], 2_000)

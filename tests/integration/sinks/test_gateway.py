@@ -15,7 +15,7 @@ from click.testing import CliRunner
 from registry.commands.root import root
 from registry.telemetry.sinks.entry import FIELDS
 from registry.telemetry.sinks.odata import ODataSink
-from registry.telemetry.sinks.sink import Target
+from registry.telemetry.sinks.sink import Destination
 from tests.support.sinks.contract import ENTRIES, closing
 
 PROPERTIES = "".join(f'<Property Name="{name}" Type="Edm.String"/>' for name in FIELDS)
@@ -109,7 +109,7 @@ def test_a_batch_is_written_in_the_way_that_the_service_takes(
 ) -> None:
     with serving(method, refusal) as gateway:
         url = f"http://127.0.0.1:{gateway.server_port}/Logs"
-        with closing(ODataSink(Target(url, "user", "Secret1234"))) as sink:
+        with closing(ODataSink(Destination(url, "user", "Secret1234"))) as sink:
             sink.send(ENTRIES[:2])
             tried = gateway.batches
             sink.send(ENTRIES[1:])

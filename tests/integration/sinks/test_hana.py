@@ -11,7 +11,7 @@ import pytest
 
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.hana import HanaSink
-from registry.telemetry.sinks.sink import Rejected, Target, Unavailable
+from registry.telemetry.sinks.sink import Destination, Rejected, Unavailable
 from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.replica import TOP, environment
 from tests.support.sinks.contract import ENTRIES, SinkContract, closing
@@ -38,7 +38,7 @@ def database() -> Iterator[HanaEmulator]:
 def sink_for(database: HanaEmulator, password: str = PASSWORD) -> HanaSink:
     """Make a sink for this database."""
     url = f"hdbsql://127.0.0.1:{database.port}/LOGS.SERVICE_LOGS"
-    return HanaSink(Target(url, "LOGGER", password))
+    return HanaSink(Destination(url, "LOGGER", password))
 
 
 def in_table(database: HanaEmulator) -> list[LogEntry]:
@@ -67,7 +67,7 @@ class TestHanaSink(SinkContract):
         ports = ReservedPorts()
         url = f"hdbsql://127.0.0.1:{ports.take()}"
         ports.close()
-        return HanaSink(Target(url, "LOGGER", PASSWORD))
+        return HanaSink(Destination(url, "LOGGER", PASSWORD))
 
     def written(self) -> list[LogEntry]:
         """Read the table."""
@@ -110,7 +110,7 @@ def test_one_invalid_row_refuses_the_batch(database: HanaEmulator) -> None:
 
 def test_a_tenant_is_asked_for_by_its_name(database: HanaEmulator) -> None:
     url = f"hdbsql://127.0.0.1:{database.port}/LOGS.SERVICE_LOGS?databaseName=HXE"
-    with closing(HanaSink(Target(url, "LOGGER", PASSWORD))) as sink:
+    with closing(HanaSink(Destination(url, "LOGGER", PASSWORD))) as sink:
         sink.send(ENTRIES)
 
     assert database.tenant == "HXE"

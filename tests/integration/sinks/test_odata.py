@@ -13,7 +13,7 @@ from registry.telemetry.sinks.backlog import Backlog
 from registry.telemetry.sinks.delivery import DEAD_LETTERS_FILE, DeadLetters, Delivery
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.odata import ODataSink
-from registry.telemetry.sinks.sink import Target, Unavailable
+from registry.telemetry.sinks.sink import Destination, Unavailable
 from registry.telemetry.sinks.spool import Spool
 from tests.support.sinks.cap_server import (
     BY_ACTION,
@@ -41,7 +41,7 @@ def cap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CapServer]:
 
 def sink_for(cap: CapServer, service: str = BY_ACTION) -> ODataSink:
     """Make a sink for this service."""
-    return ODataSink(Target(cap.url(service), USER, PASSWORD))
+    return ODataSink(Destination(cap.url(service), USER, PASSWORD))
 
 
 class ODataContract(SinkContract):
@@ -60,7 +60,7 @@ class ODataContract(SinkContract):
     def make_lost(self) -> ODataSink:
         """Write into an entity set that does not exist."""
         url = f"{self.cap.root}/odata/v4/{self.service}/Books"
-        return ODataSink(Target(url, USER, PASSWORD))
+        return ODataSink(Destination(url, USER, PASSWORD))
 
     def written(self) -> list[LogEntry]:
         """Read the entries of the contract."""
@@ -89,7 +89,7 @@ def deliver(sink: ODataSink, folder: Path, lines: list[bytes]) -> Delivery:
     until_s = time.monotonic() + WITHIN_S
     with closing(sink):
         while not (now := delivery.step()).is_idle:
-            assert time.monotonic() < until_s, delivery.trouble
+            assert time.monotonic() < until_s, delivery.last_error
             time.sleep(now.pause_s)
     backlog.close()
     return delivery
@@ -172,7 +172,7 @@ def test_only_the_refused_row_is_dropped(
 
 def test_a_wrong_password_is_reported_but_not_shown(cap: CapServer) -> None:
     with (
-        closing(ODataSink(Target(cap.url(), USER, "wrong-word"))) as sink,
+        closing(ODataSink(Destination(cap.url(), USER, "wrong-word"))) as sink,
         pytest.raises(Unavailable, match="wrong user or password") as refusal,
     ):
         sink.check()

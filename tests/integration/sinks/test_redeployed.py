@@ -9,7 +9,7 @@ import orjson
 
 from registry.telemetry.sinks.entry import FIELDS, read
 from registry.telemetry.sinks.odata import ODataSink
-from registry.telemetry.sinks.sink import Target
+from registry.telemetry.sinks.sink import Destination
 from tests.support.sinks.contract import closing
 from tests.support.sinks.fake import log_line
 
@@ -80,7 +80,7 @@ def test_a_removed_column_is_noticed_without_a_restart() -> None:
     entry = read(log_line(1))
     with serving() as service:
         url = f"http://127.0.0.1:{service.server_port}/Logs"
-        with closing(ODataSink(Target(url, "user", "Secret1234"))) as sink:
+        with closing(ODataSink(Destination(url, "user", "Secret1234"))) as sink:
             sink.send([entry])
             service.columns = tuple(name for name in FIELDS if name != "attributes")
 

@@ -105,7 +105,7 @@ def test_a_defect_in_the_sink_does_not_look_like_success(
     sink.is_mended = False
     put(shipper, 1, 1)
     wait_until(lambda: shipper.counters()["hana_up"] == 0.0, "the failure")
-    assert list(shipper.troubles()) == ["logs_not_shipped"]
+    assert list(shipper.problems()) == ["logs_not_shipped"]
     shipper.stop(WITHIN_S)
 
 

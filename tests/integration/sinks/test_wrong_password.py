@@ -67,7 +67,7 @@ class Machine:
 
 def is_refused(shipper: Shipper) -> bool:
     """Tell if the replica says that it waits after a refused login."""
-    return "log_login_refused" in shipper.troubles()
+    return "log_login_refused" in shipper.problems()
 
 
 def test_a_replica_tries_a_wrong_password_once_and_goes_on_after_a_check(

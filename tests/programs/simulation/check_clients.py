@@ -18,8 +18,8 @@ from registry.catalog.commands import (
 from registry.catalog.outcomes import Code
 from registry.model import (
     REPORTED_KIND,
+    CheckFinding,
     CheckState,
-    Finding,
     NamedCheck,
     ServiceId,
     ServiceName,
@@ -105,7 +105,7 @@ class Reporter:
         while True:
             pause_s = check.ttl_seconds / 3 * self._random.uniform(0.8, 1.0)
             if (mood := self.moods[check.id]) is not None:
-                finding = Finding(check.id, mood, self._random.choice(NOTES))
+                finding = CheckFinding(check.id, mood, self._random.choice(NOTES))
                 code = await self._workload.write(
                     ReportCheck(service_id=self.service_id, finding=finding, at_ms=0)
                 )

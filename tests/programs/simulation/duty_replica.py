@@ -19,7 +19,7 @@ from registry.errors import NotReplicated
 from registry.health.plan import CheckSettings
 from registry.model import ServiceId
 from registry.node.leader_duties import Duties
-from registry.ports import Prober, ProbeResult, Target
+from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.protocols.native.stream.catch_up import Feed
 from registry.replication.consensus import ReplicaConsensus
 from registry.services.discovery import Discovery
@@ -131,7 +131,7 @@ class SimProber:
         self._lease_judge = lease_judge
         self._leads_term = leads_term
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         """See ``Prober``."""
         loop = asyncio.get_running_loop()
         began_s = loop.time()
@@ -146,7 +146,7 @@ class SimProber:
         )
         return result
 
-    async def _ask(self, target: Target, service: SimService) -> ProbeResult:
+    async def _ask(self, target: ProbeTarget, service: SimService) -> ProbeResult:
         await asyncio.sleep(self._random.uniform(*PROBE_TAKES_S))
         mood = service.mood
         blind = self._net.is_blind(self._node_id)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from registry.catalog.named_checks import NOT_PROBED
 from registry.catalog.views import Catalog
 from registry.model import CheckState, NamedCheck
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import ROUNDING_S, Decision
 from tests.support.simulation.network import SimNetwork
@@ -136,7 +136,7 @@ class CheckProber:
         self._leads_term = leads_term
         self._catalog = catalog
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         check, term, series = target.check, self._leads_term(), None
         service_id = check.path.split("/")[1]
         if term is not None:

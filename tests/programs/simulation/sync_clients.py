@@ -25,7 +25,7 @@ from registry.catalog.outcomes import Code
 from registry.catalog.syncs import REPORT_EACH_S
 from registry.copying.sync.source_listing import Wanted
 from registry.model import Status
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 from registry.services.syncs import TAKE_OVER_S
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import PROBE_TAKES_S, SimProber
@@ -65,7 +65,7 @@ SLACK_S = 3.0
 
 
 class HostProber(SimProber):
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         await asyncio.sleep(self._random.uniform(*PROBE_TAKES_S))
         if self._net.is_blind(self._node_id):
             return ProbeResult(passed=False, cause="unreachable", is_unreachable=True)

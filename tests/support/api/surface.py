@@ -59,7 +59,7 @@ def context_of(
         "activity": cases.activity,
         "consensus": cases.consensus,
         "vitals": lambda: cases.vitals,
-        "troubles": lambda: cases.troubles,
+        "problems": lambda: cases.problems,
         "certificates": None,
     }
     given = {name: value for name, value in fields.items() if value is not None}

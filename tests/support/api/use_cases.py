@@ -110,7 +110,7 @@ class UseCases:
             self.context, self.refusals, CheckSettings(), known_ids=known_ids
         )
         # Codes of what a duty would call wrong.
-        self.troubles: tuple[str, ...] = ()
+        self.problems: tuple[str, ...] = ()
         self.vitals = Vitals(
             version="1.2.3",
             schema=SCHEMA,

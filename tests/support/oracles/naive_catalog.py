@@ -46,7 +46,7 @@ from registry.catalog.commands import (
 from registry.catalog.named_checks import MarkedResult
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.tombstones import Gone
-from registry.model import CheckState, Finding, Registration, Status
+from registry.model import CheckFinding, CheckState, Registration, Status
 from registry.model import Drain as Drained
 from tests.support.oracles import naive_checks
 from tests.support.oracles.naive_checks import failing
@@ -407,7 +407,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         self._take_report(entry, finding)
         return Code.OK
 
-    def _take_report(self, entry: Entry, finding: Finding) -> None:
+    def _take_report(self, entry: Entry, finding: CheckFinding) -> None:
         old = entry.reports[finding.check_id]
         new = naive_checks.updated(old, finding, self._now)
         if self.schema >= 12 and finding.output == naive_checks.NOT_REPORTED:
@@ -434,7 +434,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
             self._ended.bury(replace(self._end(entry, cause), status=Status.UNHEALTHY))
         elif not fails and check.ttl_seconds:
             output = f"no report for {check.ttl_seconds:g} s"
-            self._take_report(entry, Finding(check.id, CheckState.FAILING, output))
+            self._take_report(entry, CheckFinding(check.id, CheckState.FAILING, output))
         else:
             return Code.UNCHANGED
         return Code.OK

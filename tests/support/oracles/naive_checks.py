@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from registry.catalog.named_checks import MarkedResult
-from registry.model import CheckResult, CheckState, Finding, Status
+from registry.model import CheckFinding, CheckResult, CheckState, Status
 from tests.support.oracles.naive_memory import Entry, Health, Now
 
 PASSING, WARNING, FAILING = CheckState.PASSING, CheckState.WARNING, CheckState.FAILING
@@ -45,7 +45,7 @@ def assume(entry: Entry, status: Status, now: Now) -> None:
         entry.probes[check_id] = CheckResult(check_id, *found, now.position, now.at_ms)
 
 
-def updated(old: CheckResult, finding: Finding, now: Now) -> CheckResult:
+def updated(old: CheckResult, finding: CheckFinding, now: Now) -> CheckResult:
     """Return the result after a finding. A repeated failure restarts no timer."""
     new = CheckResult(
         old.check_id, finding.state, finding.output, old.position, old.since_ms
@@ -56,7 +56,7 @@ def updated(old: CheckResult, finding: Finding, now: Now) -> CheckResult:
 
 
 def probes_after(
-    entry: Entry, findings: tuple[Finding, ...], now: Now
+    entry: Entry, findings: tuple[CheckFinding, ...], now: Now
 ) -> dict[str, CheckResult]:
     """Return the results after the leader's probes. A new output alone is not kept."""
     probes = dict(entry.probes)

@@ -14,7 +14,7 @@ import structlog
 
 from registry.telemetry.sinks.hana import HanaSink
 from registry.telemetry.sinks.shipper import Shipper
-from registry.telemetry.sinks.sink import Target
+from registry.telemetry.sinks.sink import Destination
 from tests.support.sinks.fake import log_line
 
 STEP = 100
@@ -26,7 +26,7 @@ USER, PASSWORD = "LOGGER", "Secret1234"
 def main(url: str, folder: Path, first: int, end: int) -> None:
     """Put all lines, then wait until the sink has them."""
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))
-    sink = HanaSink(Target(url, USER, PASSWORD))
+    sink = HanaSink(Destination(url, USER, PASSWORD))
     shipper = Shipper(sink, folder, dropped=lambda lines: f'{{"lines": {lines}}}')
     shipper.start()
     for start in range(first, end, STEP):

@@ -37,7 +37,7 @@ from registry.protocols.consul.reading.live_query import (
     LiveQuery,
     QueryResult,
 )
-from registry.protocols.consul.reading.queries import Listing, Query
+from registry.protocols.consul.reading.queries import AnswerShape, Query
 from registry.protocols.consul.reading.query_cache import QueryCache
 from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
@@ -57,7 +57,7 @@ def _named(request: Request) -> Iterable[str]:
 
 NAMED = Rule(Right.DISCOVER, _named)
 
-_PATHS: dict[str, Listing] = {
+_PATHS: dict[str, AnswerShape] = {
     "/v1/health/service/{service_name}": queries.HEALTH_SERVICE,
     "/v1/health/checks/{service_name}": queries.CHECKS,
     "/v1/health/state/{state}": queries.ALL_CHECKS,
@@ -98,7 +98,7 @@ class CatalogPaths:
             routes.append(Route("GET", path, read, *access, is_fast=True))
         return routes
 
-    async def _read(self, listing: Listing, request: Request) -> Answer:
+    async def _read(self, listing: AnswerShape, request: Request) -> Answer:
         query, blocking = self._query(listing, request), options.blocking(request)
         max_stale_s = options.duration_s(request, "max_stale") or inf
         is_consistent = await self._reach(request, max_stale_s)
@@ -163,7 +163,7 @@ class CatalogPaths:
             return replace(answer, pieces=[first, *rest])
         return answer
 
-    def _query(self, listing: Listing, request: Request) -> Query:
+    def _query(self, listing: AnswerShape, request: Request) -> Query:
         path = request.match_info
         state = path.get("state", "any")
         if state not in _STATES:

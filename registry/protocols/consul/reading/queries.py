@@ -31,7 +31,7 @@ Texts = Iterable[tuple[Place, bytes]]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Listing:
+class AnswerShape:
     """One kind of answer."""
 
     items: Callable[["Query", ServiceEntry], list[Item]]
@@ -54,7 +54,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     Each read uses it several times as a key of the cache, hence the cached hash.
     """
 
-    listing: Listing
+    listing: AnswerShape
     datacenter: str
     # Empty: all services.
     service: str = ""
@@ -277,15 +277,15 @@ def _node_with_list(texts: Texts) -> Iterator[bytes]:
     yield b"}"
 
 
-HEALTH_SERVICE = Listing(_health, _array, selectors.SERVICE_HEALTH)
-CHECKS = Listing(_checks, _array, selectors.CHECK)
-ALL_CHECKS = Listing(_all_checks, _array, selectors.CHECK, has_machines=True)
-CATALOG_SERVICE = Listing(_instances, _array, selectors.CATALOG_SERVICE)
-SERVICES = Listing(
+HEALTH_SERVICE = AnswerShape(_health, _array, selectors.SERVICE_HEALTH)
+CHECKS = AnswerShape(_checks, _array, selectors.CHECK)
+ALL_CHECKS = AnswerShape(_all_checks, _array, selectors.CHECK, has_machines=True)
+CATALOG_SERVICE = AnswerShape(_instances, _array, selectors.CATALOG_SERVICE)
+SERVICES = AnswerShape(
     _names, _tags_by_name, selectors.CATALOG_SERVICE, follows_instances=True
 )
-NODES = Listing(_nodes, _array, selectors.NODE, has_machines=True, rank=_node_rank)
-NODE = Listing(
+NODES = AnswerShape(_nodes, _array, selectors.NODE, has_machines=True, rank=_node_rank)
+NODE = AnswerShape(
     _node_services,
     _node_with_services,
     selectors.SERVICE,

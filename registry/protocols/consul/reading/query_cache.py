@@ -210,7 +210,7 @@ class QueryCache(Listener):
                     by_scope.setdefault(scope, []).append(change)
         for scope, changes in by_scope.items():
             for live in scopes[scope].values():
-                self._tell(live, index, changes)
+                self._notify(live, index, changes)
 
     def _nodes_of(self, key: InstanceKey) -> list[_Scope]:
         """Return the scopes of a changed instance's former node and present node."""
@@ -269,7 +269,7 @@ class QueryCache(Listener):
         while self._queries.drop_idle(before_s):
             await self._lane.pause()
 
-    def _tell(self, live: LiveQuery, index: int, changes: list[Change]) -> None:
+    def _notify(self, live: LiveQuery, index: int, changes: list[Change]) -> None:
         names = self.covered.of(live.query)
         if names != live.names:
             live.reload(names)

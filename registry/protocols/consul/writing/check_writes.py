@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from registry.catalog.named_checks import awaits_report, place_of
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.fields import invalid
-from registry.model import CheckState, Finding, NamedCheck, Registration
+from registry.model import CheckFinding, CheckState, NamedCheck, Registration
 from registry.protocols.consul import nodes
 from registry.protocols.consul.writing import changes, ids, look_ups
 from registry.protocols.consul.writing import nodes as records
@@ -121,7 +121,7 @@ async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> No
         await repeated(attempt)
 
 
-async def report(writer: Writer, finding: Finding) -> None:
+async def report(writer: Writer, finding: CheckFinding) -> None:
     """Store the result of a TTL check."""
     check_id = finding.check_id
     # After a 404 to its heartbeat, a replaced client would take the id back.
@@ -134,11 +134,13 @@ async def report(writer: Writer, finding: Finding) -> None:
     await _report(writer, owner, finding)
 
 
-async def set_status(writer: Writer, owner: Registration, finding: Finding) -> None:
+async def set_status(
+    writer: Writer, owner: Registration, finding: CheckFinding
+) -> None:
     """Store the status from a catalog entry, unless it is known or a probe decides."""
     results = writer.catalog.results(owner.service_id)
     reports = (result for result in results if not awaits_report(result))
-    is_known = finding in (Finding(r.check_id, r.state, r.output) for r in reports)
+    is_known = finding in (CheckFinding(r.check_id, r.state, r.output) for r in reports)
     if _is_probed(owner, finding.check_id):
         check_id = shown(finding.check_id)
         writer.warn(f"the Status of {check_id} has no effect: its probe decides")
@@ -146,7 +148,7 @@ async def set_status(writer: Writer, owner: Registration, finding: Finding) -> N
         await _report(writer, owner, finding)
 
 
-async def _report(writer: Writer, owner: Registration, finding: Finding) -> None:
+async def _report(writer: Writer, owner: Registration, finding: CheckFinding) -> None:
     try:
         await writer.registrar.report_check(
             owner.service_id, finding, name=owner.name, deadline_s=writer.deadline_s

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from registry.catalog import limits
 from registry.http.reading.hosts import HOST_RULE, is_host
-from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck
+from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import Address, aimed, requesting, target_of
 from registry.protocols.registrations.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
@@ -92,10 +92,10 @@ def own_id(definition: Document) -> str:
     return check_id
 
 
-def finding(sent: Document, check_id: str) -> Finding:
+def finding(sent: Document, check_id: str) -> CheckFinding:
     """Return the ``Status`` and ``Output`` of a check."""
     output = sent.remark("Output", limits.MAX_OUTPUT_LENGTH)
-    return Finding(check_id, _state(sent), output)
+    return CheckFinding(check_id, _state(sent), output)
 
 
 def status_only(definition: Document, check_id: str) -> NamedCheck:

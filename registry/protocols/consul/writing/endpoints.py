@@ -16,7 +16,7 @@ from registry.http.mounts import Route, RouteHandler
 from registry.http.reading import explanations, parse
 from registry.http.request import Request
 from registry.http.warnings import warn
-from registry.model import CheckState, Finding, NamedCheck, Registration
+from registry.model import CheckFinding, CheckState, NamedCheck, Registration
 from registry.protocols.consul.conventions import PREFIX
 from registry.protocols.consul.writing import (
     changes,
@@ -175,7 +175,7 @@ class Writes:
 
     async def _set(self, state: CheckState, request: Request) -> Reply:
         note = _text_option(request, "note", limits.MAX_OUTPUT_LENGTH)
-        finding = Finding(request.match_info["check_id"], state, note)
+        finding = CheckFinding(request.match_info["check_id"], state, note)
         return await self._report(request, finding)
 
     async def _update(self, request: Request) -> Reply:
@@ -187,7 +187,7 @@ class Writes:
         self._warn_of_unread(body)
         return await self._report(request, finding)
 
-    async def _report(self, request: Request, finding: Finding) -> Reply:
+    async def _report(self, request: Request, finding: CheckFinding) -> Reply:
         try:
             await check_writes.report(self._writer(request), finding)
         except UnknownCheck:

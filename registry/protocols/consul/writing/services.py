@@ -13,7 +13,7 @@ from registry.addresses import is_wildcard
 from registry.catalog import limits
 from registry.errors import InvalidField
 from registry.http.reading.hosts import HOST_RULE, is_host
-from registry.model import Finding, MetadataValue, NamedCheck, RegistrationRequest
+from registry.model import CheckFinding, MetadataValue, NamedCheck, RegistrationRequest
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document, key_set
@@ -52,7 +52,7 @@ class CatalogCheck(Struct, frozen=True, gc=False):
     # The id of its service; empty for a check of the node.
     consul_id: str
     check: NamedCheck
-    finding: Finding
+    finding: CheckFinding
 
 
 class Node(Struct, frozen=True, gc=False):

@@ -13,7 +13,7 @@ from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.eureka.reading import documents
 from registry.protocols.eureka.reading.documents import Format
-from registry.protocols.eureka.reading.lists import Listing, MayRead, Steps
+from registry.protocols.eureka.reading.lists import ApplicationList, MayRead, Steps
 from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
 
 MAX_KEPT_BYTES = 256 * 1024**2
@@ -39,7 +39,7 @@ NO_VERSION = -1
 class Query:
     """All that an answer depends on, beside the catalog."""
 
-    select: Callable[[State, MayRead], Steps[Listing]]
+    select: Callable[[State, MayRead], Steps[ApplicationList]]
     is_delta: bool
     # None: all instances.
     term: Term | None

@@ -17,7 +17,7 @@ from registry.protocols.eureka.reading.entries import Mirrored, described
 from registry.protocols.eureka.reading.lists import (
     Action,
     Application,
-    Listing,
+    ApplicationList,
     Run,
     parts,
 )
@@ -136,7 +136,7 @@ def application_document(form: Format, application: Application) -> Iterator[byt
     yield end
 
 
-def applications_document(form: Format, listing: Listing) -> Iterator[bytes]:
+def applications_document(form: Format, listing: ApplicationList) -> Iterator[bytes]:
     """Return a list or a delta, in small parts."""
     yield form.applications(listing.version, listing.hashcode)
     separator = b""

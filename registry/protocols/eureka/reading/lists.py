@@ -38,7 +38,7 @@ Application = tuple[str, list[Run]]
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class ApplicationList:
     """An answer before it is rendered."""
 
     version: int
@@ -47,15 +47,15 @@ class Listing:
     applications: Iterator[Application]
 
 
-def whole(state: State, may_read: MayRead) -> Steps[Listing]:
+def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     """List all instances."""
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
     by_app = yield from _by_app(shown)
-    return Listing(state.version, hashcode, _sorted(Action.ADDED, by_app))
+    return ApplicationList(state.version, hashcode, _sorted(Action.ADDED, by_app))
 
 
-def delta(state: State, may_read: MayRead) -> Steps[Listing]:
+def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     """List each instance that changed lately once, as it is now.
 
     If some changes are unknown, it lists all instances. A client can then be wrong only
@@ -91,10 +91,10 @@ def delta(state: State, may_read: MayRead) -> Steps[Listing]:
         yield
     actions = (Action.ADDED, Action.MODIFIED, Action.DELETED, Action.MODIFIED)
     applications = ((app, list(zip(actions, runs[app], strict=True))) for app in runs)
-    return Listing(state.version, hashcode, applications)
+    return ApplicationList(state.version, hashcode, applications)
 
 
-def replacing_delta(state: State, may_read: MayRead) -> Steps[Listing]:
+def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     """Delete all instances of each application that changed, and add the present ones.
 
     This is for eureka-js-client 4.5. It ignores the hash and never reads everything
@@ -129,7 +129,7 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[Listing]:
             added[app] = neighbours
         yield
     applications = chain(_sorted(Action.DELETED, former), _sorted(Action.ADDED, added))
-    return Listing(state.version, hashcode, applications)
+    return ApplicationList(state.version, hashcode, applications)
 
 
 def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:

@@ -27,8 +27,8 @@ from registry.fields import invalid
 from registry.http.warnings import Warn
 from registry.model import (
     COPY_MARK,
+    CheckFinding,
     CheckState,
-    Finding,
     Registration,
     RegistrationRequest,
     ServiceId,
@@ -373,7 +373,7 @@ class Writer(BaseWriter):
             with suppress(UnknownCheck, UnknownServiceId):
                 await self.registrar.report_check(
                     self._service_id,
-                    Finding(check_id, CheckState.FAILING),
+                    CheckFinding(check_id, CheckState.FAILING),
                     name=name,
                     deadline_s=self.deadline_s,
                 )

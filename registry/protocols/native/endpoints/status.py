@@ -100,7 +100,7 @@ class StatusApi(Endpoints):
         )
 
     def _degraded(self, view: ClusterView) -> list[str]:
-        return all_degraded(view, self._context.troubles(), self._context.metrics)
+        return all_degraded(view, self._context.problems(), self._context.metrics)
 
     def _complaints(self) -> Mapping[str, Mapping[str, float]]:
         """Return the same codes as a metric, so that each can raise an alert."""
@@ -110,13 +110,13 @@ class StatusApi(Endpoints):
 
 
 def all_degraded(
-    view: ClusterView, troubles: Iterable[str], metrics: Metrics
+    view: ClusterView, problems: Iterable[str], metrics: Metrics
 ) -> list[str]:
     """Return the codes of everything that is wrong with this replica.
 
-    ``troubles`` are the codes of problems outside of the cluster.
+    ``problems`` are the codes of problems outside of the cluster.
     """
-    codes = [*degraded(view), *troubles]
+    codes = [*degraded(view), *problems]
     if metrics.is_task_failing:
         codes.append(TASK_FAILING)
     if logs.is_losing_lines():

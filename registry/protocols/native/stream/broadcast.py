@@ -61,14 +61,14 @@ class Broadcast:
         self._running: asyncio.Task[None] | None = None
         self._is_stopping = False
         # True if some stream may have been told that the leader is silent.
-        self._has_told_silence = False
+        self._has_sent_age = False
         self.at = 0
 
     async def join(self, stream: Stream) -> None:
         """Include a stream that has everything up to ``at``, until it must catch up."""
         if not self._present:
             self.at = stream.at
-        self._has_told_silence |= stream.knows_silence
+        self._has_sent_age |= stream.knows_silence
         left = self._present[stream] = asyncio.get_running_loop().create_future()
         for name in stream.names or (None,):
             self._by_name.setdefault(name, {})[stream] = None
@@ -193,7 +193,7 @@ class Broadcast:
         """Tell streams that the leader is silent, or not any more (I10)."""
         silent_ms = self._discovery.silent_ms()
         is_silent = silent_ms >= SILENT_MS
-        if not (is_silent or self._has_told_silence):
+        if not (is_silent or self._has_sent_age):
             return  # nearly always, and after each change of any service
         message = age_event(silent_ms if is_silent else 0)
         uninformed = [
@@ -205,7 +205,7 @@ class Broadcast:
             if stream in self._present and not stream.wire.is_full:
                 stream.write(message)
                 stream.knows_silence = is_silent
-        self._has_told_silence = any(stream.knows_silence for stream in self._present)
+        self._has_sent_age = any(stream.knows_silence for stream in self._present)
 
     def _id(self) -> str:
         return event_id(self._discovery.cluster_id(), self.at)

@@ -21,16 +21,16 @@ from collections.abc import Iterable, Iterator
 from typing import Generic
 
 from registry.protocols.xds.grpc.subscription import R, Response, Subscription
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 from registry.protocols.xds.subsets import is_subset
 
-_ROOTS = (Kind.CLUSTER, Kind.LISTENER)
+_ROOTS = (ResourceType.CLUSTER, ResourceType.LISTENER)
 
 
 class Conversation(Generic[R]):
     def __init__(self, *, is_delta: bool) -> None:
         self._is_delta = is_delta
-        self.subscriptions: dict[Kind, Subscription[R]] = {}
+        self.subscriptions: dict[ResourceType, Subscription[R]] = {}
         self.is_returning = False
         self._former_subsets: frozenset[str] = frozenset()
         self._holds_routes = False
@@ -39,7 +39,7 @@ class Conversation(Generic[R]):
         """Return how many names it keeps in mind."""
         return sum(map(len, self.subscriptions.values()))
 
-    def of(self, kind: Kind) -> Subscription[R]:
+    def of(self, kind: ResourceType) -> Subscription[R]:
         """Return the subscription that a request is about."""
         if kind not in self.subscriptions:
             self.subscriptions[kind] = Subscription(
@@ -47,62 +47,82 @@ class Conversation(Generic[R]):
             )
         return self.subscriptions[kind]
 
-    def resume(self, kind: Kind, names: Iterable[str]) -> None:
+    def resume(self, kind: ResourceType, names: Iterable[str]) -> None:
         """Note that the client has resources of this type from an earlier stream."""
         self.is_returning = True
-        if kind in (Kind.CLUSTER, Kind.ENDPOINTS):
+        if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
             self._former_subsets |= frozenset(filter(is_subset, names))
 
-    def to_look_up(self) -> Iterator[tuple[Kind, Subscription[R]]]:
+    def to_look_up(self) -> Iterator[tuple[ResourceType, Subscription[R]]]:
         """Yield subscriptions. Learn the stale names of each before taking the next."""
-        for kind in (Kind.LISTENER, Kind.ROUTE, Kind.CLUSTER, Kind.ENDPOINTS):
+        for kind in (
+            ResourceType.LISTENER,
+            ResourceType.ROUTE,
+            ResourceType.CLUSTER,
+            ResourceType.ENDPOINTS,
+        ):
             if (subscription := self.subscriptions.get(kind)) is None:
                 continue
-            if kind is Kind.ROUTE and self._holds_routes and subscription.unsent:
+            if (
+                kind is ResourceType.ROUTE
+                and self._holds_routes
+                and subscription.unsent
+            ):
                 continue
-            if kind is Kind.CLUSTER and subscription.is_wildcard:
+            if kind is ResourceType.CLUSTER and subscription.is_wildcard:
                 subscription.keep(self._routed_clusters())
             yield kind, subscription
 
-    def respond(self) -> tuple[Kind, Response[R]] | None:
+    def respond(self) -> tuple[ResourceType, Response[R]] | None:
         """Return the next response. Go through ``to_look_up`` before each call."""
         found = self.subscriptions
-        for kind in (Kind.CLUSTER, Kind.ENDPOINTS, Kind.LISTENER, Kind.ROUTE):
-            if kind not in found or (kind is Kind.CLUSTER and self._clusters_wait()):
+        for kind in (
+            ResourceType.CLUSTER,
+            ResourceType.ENDPOINTS,
+            ResourceType.LISTENER,
+            ResourceType.ROUTE,
+        ):
+            if kind not in found or (
+                kind is ResourceType.CLUSTER and self._clusters_wait()
+            ):
                 continue
-            if kind is Kind.ROUTE:
+            if kind is ResourceType.ROUTE:
                 self._holds_routes = self._routes_wait()
                 if self._holds_routes:
                     continue
             if response := found[kind].respond():
-                if kind is Kind.CLUSTER and Kind.ENDPOINTS in found:
+                if kind is ResourceType.CLUSTER and ResourceType.ENDPOINTS in found:
                     # Envoy uses a changed cluster only after it got endpoints for it.
-                    found[Kind.ENDPOINTS].repeat(response.changed)
+                    found[ResourceType.ENDPOINTS].repeat(response.changed)
                 return kind, response
         return None
 
     def _routed_clusters(self) -> list[frozenset[str]]:
-        routes = self.subscriptions.get(Kind.ROUTE)
+        routes = self.subscriptions.get(ResourceType.ROUTE)
         if routes is None:
             return [self._former_subsets] if self.is_returning else []
         if routes.is_settled:
             self._former_subsets = frozenset()
         return [self._former_subsets, *(each.clusters for each in routes.in_use())]
 
-    def _is_expected(self, kind: Kind) -> bool:
+    def _is_expected(self, kind: ResourceType) -> bool:
         return self.is_returning and kind not in self.subscriptions
 
     def _clusters_wait(self) -> bool:
         """Without delta, only a request for endpoints tells which subsets to keep."""
-        is_wildcard = self.subscriptions[Kind.CLUSTER].is_wildcard
-        return is_wildcard and not self._is_delta and self._is_expected(Kind.ENDPOINTS)
+        is_wildcard = self.subscriptions[ResourceType.CLUSTER].is_wildcard
+        return (
+            is_wildcard
+            and not self._is_delta
+            and self._is_expected(ResourceType.ENDPOINTS)
+        )
 
     def _routes_wait(self) -> bool:
-        routes = self.subscriptions[Kind.ROUTE].unsent
+        routes = self.subscriptions[ResourceType.ROUTE].unsent
         # Envoy does not ask for clusters while one of them lacks its endpoints.
-        if self._is_expected(Kind.CLUSTER):
+        if self._is_expected(ResourceType.CLUSTER):
             return bool(routes)
-        clusters = self.subscriptions.get(Kind.CLUSTER)
+        clusters = self.subscriptions.get(ResourceType.CLUSTER)
         if not routes or clusters is None or not clusters.is_wildcard:
             return False
         arriving = clusters.arriving()

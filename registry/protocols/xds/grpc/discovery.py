@@ -17,7 +17,7 @@ from registry.protocols.xds.grpc.stream import CUT_OFF, Bounds, Shared
 from registry.protocols.xds.grpc.streams import Streams
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 
 log = structlog.get_logger()
 
@@ -38,7 +38,7 @@ class GrpcDiscovery:
         context.metrics.register_source(self._counters)
 
     def _families(self) -> dict[str, dict[str, int]]:
-        counts = {kind.label: self._shared.responses[kind] for kind in Kind}
+        counts = {kind.label: self._shared.responses[kind] for kind in ResourceType}
         return {"registry_xds_responses_total": counts}
 
     def _counters(self) -> dict[str, float]:

@@ -23,13 +23,13 @@ from google.protobuf.json_format import ParseDict
 
 from registry.pacer import Lane
 from registry.protocols.xds.grpc.subscription import Response
-from registry.protocols.xds.resources import Kind, Resource, encoded
+from registry.protocols.xds.resources import Resource, ResourceType, encoded
 
 _MESSAGES = {
-    Kind.CLUSTER: Cluster,
-    Kind.ENDPOINTS: ClusterLoadAssignment,
-    Kind.LISTENER: Listener,
-    Kind.ROUTE: RouteConfiguration,
+    ResourceType.CLUSTER: Cluster,
+    ResourceType.ENDPOINTS: ClusterLoadAssignment,
+    ResourceType.LISTENER: Listener,
+    ResourceType.ROUTE: RouteConfiguration,
 }
 # ParseDict knows an "@type" inside a document only if its module was imported.
 for _extension in (
@@ -51,12 +51,12 @@ class Encoded:
     """One version of a resource, as a part of the responses of either variant."""
 
     def __init__(
-        self, kind: Kind, resource: Resource, value: bytes, pieces: Pieces
+        self, kind: ResourceType, resource: Resource, value: bytes, pieces: Pieces
     ) -> None:
         self.version = resource.version
         self.clusters = resource.clusters
         # ``transitions`` builds on the routes that a client has.
-        self.routes = resource if kind is Kind.ROUTE else None
+        self.routes = resource if kind is ResourceType.ROUTE else None
         self.pieces = pieces
         self._name = resource.name
         self._any = {"type_url": kind.value, "value": value}
@@ -76,16 +76,16 @@ class Encoder:
 
     def __init__(self, lane: Lane) -> None:
         self._lane = lane
-        self._known: WeakValueDictionary[tuple[Kind, str, str], Encoded] = (
+        self._known: WeakValueDictionary[tuple[ResourceType, str, str], Encoded] = (
             WeakValueDictionary()
         )
-        self._newest: WeakValueDictionary[tuple[Kind, str], Encoded] = (
+        self._newest: WeakValueDictionary[tuple[ResourceType, str], Encoded] = (
             WeakValueDictionary()
         )
         # Streams that need the same large resource wait for the first one.
-        self._building: dict[tuple[Kind, str, str], asyncio.Event] = {}
+        self._building: dict[tuple[ResourceType, str, str], asyncio.Event] = {}
 
-    async def encode(self, kind: Kind, resource: Resource) -> Encoded:
+    async def encode(self, kind: ResourceType, resource: Resource) -> Encoded:
         key = (kind, resource.name, resource.version)
         while key in self._building:
             await self._building[key].wait()
@@ -99,7 +99,7 @@ class Encoder:
             self._known[key] = self._newest[kind, resource.name] = known
         return known
 
-    async def _build(self, kind: Kind, resource: Resource) -> Encoded:
+    async def _build(self, kind: ResourceType, resource: Resource) -> Encoded:
         newest = self._newest.get((kind, resource.name))
         former = {} if newest is None else newest.pieces
         pieces: Pieces = {}
@@ -116,11 +116,11 @@ class Encoder:
                 message.MergeFromString(pieces[text])
 
         message, document = _MESSAGES[kind](), _without(resource.document, "@type")
-        if kind is Kind.ENDPOINTS:
+        if kind is ResourceType.ENDPOINTS:
             ParseDict(_without(document, "endpoints"), message)
             for locality in document.get("endpoints", ()):
                 await fill(message.endpoints.add(), locality, "lb_endpoints")
-        elif kind is Kind.ROUTE:
+        elif kind is ResourceType.ROUTE:
             await fill(message, document, "virtual_hosts")
         else:
             ParseDict(document, message)
@@ -128,7 +128,7 @@ class Encoder:
 
 
 def response_bytes(
-    kind: Kind, response: Response[Encoded], version: str, *, is_delta: bool
+    kind: ResourceType, response: Response[Encoded], version: str, *, is_delta: bool
 ) -> bytes:
     """``version`` only tells people how new it is: clients go by the content."""
     common = {"type_url": kind.value, "nonce": response.nonce}

@@ -19,7 +19,7 @@ from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
 from registry.protocols.xds.grpc.stream import Call
 from registry.protocols.xds.grpc.streams import Streams
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 
 VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
 MAX_REQUEST_BYTES = 4 * 1024 * 1024
@@ -48,10 +48,10 @@ OPTIONS = {
 # Each service has the methods Stream… and Delta….
 _SERVICES = (
     ("discovery.v3.AggregatedDiscoveryService", "AggregatedResources", None),
-    ("cluster.v3.ClusterDiscoveryService", "Clusters", Kind.CLUSTER),
-    ("endpoint.v3.EndpointDiscoveryService", "Endpoints", Kind.ENDPOINTS),
-    ("listener.v3.ListenerDiscoveryService", "Listeners", Kind.LISTENER),
-    ("route.v3.RouteDiscoveryService", "Routes", Kind.ROUTE),
+    ("cluster.v3.ClusterDiscoveryService", "Clusters", ResourceType.CLUSTER),
+    ("endpoint.v3.EndpointDiscoveryService", "Endpoints", ResourceType.ENDPOINTS),
+    ("listener.v3.ListenerDiscoveryService", "Listeners", ResourceType.LISTENER),
+    ("route.v3.RouteDiscoveryService", "Routes", ResourceType.ROUTE),
 )
 # By the status of HTTP.
 _CODES = {
@@ -143,7 +143,7 @@ class Server:
         ]
 
     async def _serve(
-        self, method: str, kind: Kind | None, _requests: object, context: Any
+        self, method: str, kind: ResourceType | None, _requests: object, context: Any
     ) -> None:
         sent = dict(context.invocation_metadata() or ())
         call = Call(

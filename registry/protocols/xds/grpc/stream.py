@@ -39,12 +39,12 @@ from registry.protocols.xds.grpc.subscription import Subscription
 from registry.protocols.xds.grpc.transitions import Transitions
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
-from registry.protocols.xds.resources import ANY_CALLER, Client, Kind, Resource
+from registry.protocols.xds.resources import ANY_CALLER, Client, Resource, ResourceType
 from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
 from registry.services.callers.lookups import WATCH, Seen, said_name
 
-_KINDS = {kind.value: kind for kind in Kind}
+_KINDS = {kind.value: kind for kind in ResourceType}
 _MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
 # A request notes so many look-ups. The reporter finds the others within seconds.
@@ -91,7 +91,7 @@ class Call:
     method: str
     is_delta: bool
     # None: ADS, where each request names its type.
-    kind: Kind | None
+    kind: ResourceType | None
     caller: Caller
     authorization: str = field(repr=False)
 
@@ -113,12 +113,12 @@ class Shared:
         self.audit = Audit(context.clock)
         self.lane = cache.lane
         self.encoder = Encoder(self.lane)
-        self.responses: Counter[Kind] = Counter()
+        self.responses: Counter[ResourceType] = Counter()
         self.names = 0
         self.unknown_types: set[str] = set()
-        self._listed: dict[Kind, tuple[Sequence[str], frozenset[str]]] = {}
+        self._listed: dict[ResourceType, tuple[Sequence[str], frozenset[str]]] = {}
 
-    async def listed(self, kind: Kind, client: Client) -> frozenset[str]:
+    async def listed(self, kind: ResourceType, client: Client) -> frozenset[str]:
         """Return what a wildcard stands for. The streams share this set."""
         names = await self.cache.names(kind, client)
         if kind not in self._listed or self._listed[kind][0] is not names:
@@ -219,10 +219,12 @@ class Stream:
         self._node_id = ""
         self._said: str | None = None
         # When the unanswered responses were sent, and their versions.
-        self._sent_s: dict[Kind, float] = {}
-        self._versions: dict[Kind, str] = {}
+        self._sent_s: dict[ResourceType, float] = {}
+        self._versions: dict[ResourceType, str] = {}
         # The service of each resource that has another name than it.
-        self._services: dict[Kind, dict[str, str]] = {kind: {} for kind in Kind}
+        self._services: dict[ResourceType, dict[str, str]] = {
+            kind: {} for kind in ResourceType
+        }
         self._names = 0
         # The endpoints that the client may have, from this stream or an earlier one.
         self._kept: set[str] = set()
@@ -235,7 +237,9 @@ class Stream:
             subscription.touch({name for name, its in others if its in services})
             if EVERY in services:
                 subscription.needs_listing = subscription.is_wildcard
-                if kind is Kind.LISTENER:  # Its name may now mean another service.
+                if (
+                    kind is ResourceType.LISTENER
+                ):  # Its name may now mean another service.
                     subscription.touch_all()
             if subscription.is_stale:
                 self._wake.set()
@@ -256,13 +260,13 @@ class Stream:
 
     def _called(self) -> Iterator[str]:
         subscriptions = dict(self._conversation.subscriptions)
-        clusters = subscriptions.get(Kind.CLUSTER)
+        clusters = subscriptions.get(ResourceType.CLUSTER)
         if clusters is None and self._conversation.is_returning:
             return  # Its wildcard may still come.
         if clusters is not None and clusters.is_wildcard:
             yield EVERYTHING
             subscriptions.pop(
-                Kind.ENDPOINTS, None
+                ResourceType.ENDPOINTS, None
             )  # It asks for those of each cluster.
         for kind, subscription in subscriptions.items():
             yield from self._shared.cache.called(kind, list(subscription.names))
@@ -345,7 +349,7 @@ class Stream:
         self._take_names(kind, request, subscription)
         if is_first and has_state:
             self._resume(kind, has_state if is_delta else request.resource_names)
-        if kind is Kind.ENDPOINTS:
+        if kind is ResourceType.ENDPOINTS:
             self._kept = set(filter(subscription.wants, self._kept))
         others = self._services[kind].items()
         self._services[kind] = {n: its for n, its in others if subscription.wants(n)}
@@ -353,14 +357,14 @@ class Stream:
             for seen in islice(self.lookups(), _NOTED_AT_ONCE):
                 self._shared.context.lookups.note(*seen)
 
-    def _resume(self, kind: Kind, names: Collection[str]) -> None:
-        if kind is Kind.ENDPOINTS:
+    def _resume(self, kind: ResourceType, names: Collection[str]) -> None:
+        if kind is ResourceType.ENDPOINTS:
             self._kept.update(names)
         if self._client is Client.ENVOY and self._call.kind is None:
             self._conversation.resume(kind, names)
 
     def _take_names(
-        self, kind: Kind, request: Any, subscription: Subscription[Encoded]
+        self, kind: ResourceType, request: Any, subscription: Subscription[Encoded]
     ) -> None:
         if not self._call.is_delta:
             self._bound(len(request.resource_names))
@@ -374,7 +378,9 @@ class Stream:
         self._bound(max(map(len, lists)))
         # Envoy needs even unchanged endpoints for a cluster that has changed, and that
         # change may have been the last response of its earlier stream.
-        subscription.change_names(add, drop, {} if kind is Kind.ENDPOINTS else versions)
+        subscription.change_names(
+            add, drop, {} if kind is ResourceType.ENDPOINTS else versions
+        )
         self._bound(len(subscription.names))
 
     def _bound(self, names: int) -> None:
@@ -397,7 +403,7 @@ class Stream:
         self._node_id = node.id[:_SHOWN_CHARS]
         self._said = said_name(node.cluster or node.id)
 
-    def _kind_of(self, type_url: str) -> Kind | None:
+    def _kind_of(self, type_url: str) -> ResourceType | None:
         only, seen = self._call.kind, self._shared.unknown_types
         if only is not None:
             if type_url not in ("", only.value):
@@ -438,7 +444,9 @@ class Stream:
                 response_bytes(kind, response, version, is_delta=self._call.is_delta)
             )
 
-    async def _look_up(self, kind: Kind, subscription: Subscription[Encoded]) -> None:
+    async def _look_up(
+        self, kind: ResourceType, subscription: Subscription[Encoded]
+    ) -> None:
         shared, access = self._shared, self._access
         assert access is not None
         if subscription.needs_listing:
@@ -461,9 +469,9 @@ class Stream:
                 kind, name, self._client, self._caller
             ):
                 subscription.learn(name, await self._step_towards(kind, found))
-                if kind is Kind.ENDPOINTS:
+                if kind is ResourceType.ENDPOINTS:
                     self._kept.add(name)
-            elif kind is not Kind.ENDPOINTS:
+            elif kind is not ResourceType.ENDPOINTS:
                 subscription.learn(name, None)
             # No host is resolved yet. A client that has endpoints keeps them. Another
             # one would wait: Envoy for 15 s, in which it starts no listener.
@@ -471,7 +479,9 @@ class Stream:
                 empty = await shared.encoder.encode(kind, without_endpoints(name))
                 subscription.learn(name, empty)
 
-    async def _step_towards(self, kind: Kind, wanted: Resource) -> Encoded | None:
+    async def _step_towards(
+        self, kind: ResourceType, wanted: Resource
+    ) -> Encoded | None:
         now_s, waiting = self._shared.context.clock.now_s(), len(self._transitions)
         step = self._transitions.step(kind, wanted, self._client, now_s)
         if len(self._transitions) > waiting:

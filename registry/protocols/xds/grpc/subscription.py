@@ -256,19 +256,19 @@ class Subscription(Generic[R]):
         if self.is_unanswered or not (self._owes_response or self._unsent):
             return None
         is_full = self._is_root and not self._is_delta
-        news, self._unsent = self._unsent, {}
-        if not self._rejected.isdisjoint(news):
-            news = {name: self._sent.get(name) for name in self._rejected} | news
+        updates, self._unsent = self._unsent, {}
+        if not self._rejected.isdisjoint(updates):
+            updates = {name: self._sent.get(name) for name in self._rejected} | updates
             self._rejected = set()
-        for name in news:
+        for name in updates:
             self._replaced.setdefault(name, self._sent.get(name))
-        changed = {name: found for name, found in news.items() if found is not None}
-        removed = [name for name, found in news.items() if found is None]
+        changed = {name: found for name, found in updates.items() if found is not None}
+        removed = [name for name, found in updates.items() if found is None]
         self._sent |= changed
         for name in removed:
             self._sent.pop(name, None)
-        self._owed.difference_update(news)
-        self._last_changed = set(news)
+        self._owed.difference_update(updates)
+        self._last_changed = set(updates)
         self._nonce += 1
         self.is_unanswered, self._owes_response = True, False
         resources = dict(self._sent) if is_full else changed

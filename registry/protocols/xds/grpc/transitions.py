@@ -13,7 +13,7 @@ Both waits end after ``patience_s``.
 
 from registry.protocols.xds.grpc.conversation import Conversation
 from registry.protocols.xds.grpc.encoding import Encoded
-from registry.protocols.xds.resources import ALL_ROUTES, Client, Kind, Resource
+from registry.protocols.xds.resources import ALL_ROUTES, Client, Resource, ResourceType
 from registry.protocols.xds.routes import clusters_in, with_unreachable
 from registry.protocols.xds.subsets import is_subset
 
@@ -25,7 +25,7 @@ class Transitions:
         self._subscriptions = conversation.subscriptions
         self._patience_s = patience_s
         # When each resource that waits is sent even if the client is not ready.
-        self._due_s: dict[tuple[Kind, str], float] = {}
+        self._due_s: dict[tuple[ResourceType, str], float] = {}
 
     def __len__(self) -> int:
         """Return how many resources wait."""
@@ -40,7 +40,7 @@ class Transitions:
                 del self._due_s[kind, name]
 
     def step(
-        self, kind: Kind, wanted: Resource, client: Client, now_s: float
+        self, kind: ResourceType, wanted: Resource, client: Client, now_s: float
     ) -> Resource | None:
         """Return what the client should have now; None: what it was sent last."""
         key, found = (kind, wanted.name), self._subscriptions
@@ -49,7 +49,7 @@ class Transitions:
         if (
             sent is not None
             and sent.version != wanted.version
-            and found.keys() >= {Kind.ROUTE, Kind.ENDPOINTS}
+            and found.keys() >= {ResourceType.ROUTE, ResourceType.ENDPOINTS}
             and now_s <= self._due_s.get(key, now_s)
         ):
             if sent.routes and client is Client.GRPC and wanted.name != ALL_ROUTES:
@@ -67,23 +67,23 @@ class Transitions:
         known = clusters_in(document["virtual_hosts"])
         if new := clusters_in(wanted.document["virtual_hosts"]) - known:
             return Resource.of(wanted.name, with_unreachable(document, new))
-        if (Kind.ROUTE, wanted.name) not in self._due_s:
+        if (ResourceType.ROUTE, wanted.name) not in self._due_s:
             return wanted
-        endpoints = self._subscriptions[Kind.ENDPOINTS]
+        endpoints = self._subscriptions[ResourceType.ENDPOINTS]
         is_ready = (
-            not self._subscriptions[Kind.ROUTE].is_unanswered
+            not self._subscriptions[ResourceType.ROUTE].is_unanswered
             and all(map(endpoints.sent, known))
             and known.isdisjoint(endpoints.arriving())
         )
         return wanted if is_ready else None
 
     def _empty(self, wanted: Resource) -> Resource | None:
-        routes = self._subscriptions[Kind.ROUTE]
-        if (Kind.ENDPOINTS, wanted.name) not in self._due_s:
+        routes = self._subscriptions[ResourceType.ROUTE]
+        if (ResourceType.ENDPOINTS, wanted.name) not in self._due_s:
             routes.touch_all()  # The policy may have changed since their look-up.
         is_ready = (
             routes.is_settled
             and not routes.is_stale
-            and all(kind is not Kind.ROUTE for kind, _ in self._due_s)
+            and all(kind is not ResourceType.ROUTE for kind, _ in self._due_s)
         )
         return wanted if is_ready else None

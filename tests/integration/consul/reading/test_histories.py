@@ -21,8 +21,8 @@ from registry.catalog.commands import (
 from registry.catalog.records import instance_key, key_of
 from registry.model import (
     BreakerState,
+    CheckFinding,
     CheckState,
-    Finding,
     NamedCheck,
     ServiceId,
     ServiceName,
@@ -112,7 +112,7 @@ class History:
             return
         key, state = key_of(registration), choice(list(CheckState))
         report = ReportCheck(
-            service_id=own, finding=Finding("ttl", state, choice("xy")), at_ms=0
+            service_id=own, finding=CheckFinding("ttl", state, choice("xy")), at_ms=0
         )
         is_on = self.random.random() < 0.2
         breaker = choice((*list(BreakerState), *[BreakerState.HALF_OPEN] * 4))
@@ -142,7 +142,7 @@ class History:
         register = Register(
             *description_of(request), service_id=own, at_ms=0, ttl_seconds=0.0
         )
-        finding = Finding("ttl", choice(list(CheckState)), choice("xy"))
+        finding = CheckFinding("ttl", choice(list(CheckState)), choice("xy"))
         choice(
             (
                 lambda: driver.apply(replace(register, schema=needing(register))),

@@ -1,7 +1,7 @@
 """What must still hold now that Consul's registrations are instances of their own."""
 
 from registry.catalog.commands import SetStatus
-from registry.model import CheckState, Finding, Status
+from registry.model import CheckFinding, CheckState, Status
 from registry.protocols.consul.writing import node_writes
 from registry.protocols.host_addresses import HostAddresses
 from tests.integration.consul.writing.machines import B, C, consul_api
@@ -42,7 +42,7 @@ async def test_two_heartbeats_do_not_list_an_instance_whose_check_fails():
             cause="check_failed: 503",
             at_ms=0,
             by_check=True,
-            findings=(Finding("service:web1", CheckState.FAILING, "503"),),
+            findings=(CheckFinding("service:web1", CheckState.FAILING, "503"),),
         )
         await consul.api.cases.propose(failed)
         for status in ("unhealthy", "healthy"):

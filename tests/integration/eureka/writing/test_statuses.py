@@ -8,7 +8,7 @@ from registry.catalog.commands import Key, SetStatus
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
 from registry.errors import NoLeader
-from registry.model import CheckState, Finding, Status
+from registry.model import CheckFinding, CheckState, Status
 from tests.integration.eureka.writing.client import (
     INSTANCE,
     OUR_ID,
@@ -34,7 +34,7 @@ async def probe(eureka: Eureka, status: Status) -> None:
             cause="probed",
             at_ms=1,
             by_check=True,
-            findings=tuple(Finding(check.id, state) for check in probed),
+            findings=tuple(CheckFinding(check.id, state) for check in probed),
         )
     )
     assert applied.outcome.code in (Code.OK, Code.UNCHANGED)

@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from registry.http.access import token_file
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
-from registry.protocols.xds.resources import ALL_ROUTES, Kind
+from registry.protocols.xds.resources import ALL_ROUTES, ResourceType
 from tests.integration.links.certificates import Authority
 from tests.integration.xds.grpc.serving import Served, serving
 from tests.support.api.harness import LOOPBACK
@@ -35,10 +35,10 @@ async def test_token_sees_only_its_services(options: dict[str, Any]) -> None:
             await xds.cases.register(name)
         stream = xds.stream(**options)
         with capture_logs() as lines:
-            await stream.ask(Kind.CLUSTER)
+            await stream.ask(ResourceType.CLUSTER)
             assert clusters_of(await stream.take()) == ["cafe"]
-            await stream.ask(Kind.ROUTE, ALL_ROUTES)
-            await stream.ask(Kind.ENDPOINTS, "shop", "cafe")
+            await stream.ask(ResourceType.ROUTE, ALL_ROUTES)
+            await stream.ask(ResourceType.ENDPOINTS, "shop", "cafe")
             assert ports_of(await stream.take()) == {"cafe": [80]}
 
     assert [(each["who"], each["result"], each["of_name"]) for each in lines] == [
@@ -55,7 +55,7 @@ async def test_stream_needs_a_known_token(headers: dict[str, str], result: str) 
     async with serving(gate=gate_of("guest")) as xds:
         stream = xds.stream(headers=headers)
         with capture_logs() as lines:
-            await stream.ask(Kind.CLUSTER)
+            await stream.ask(ResourceType.CLUSTER)
             assert (await stream.end())[0] == "UNAUTHENTICATED"
 
     assert [(each["remote"], each["result"]) for each in lines] == [(LOOPBACK, result)]
@@ -67,7 +67,7 @@ async def test_narrowed_token_loses_services_and_removed_one_its_stream() -> Non
         for name in ("shop", "cafe"):
             await xds.cases.register(name)
         stream = xds.stream(headers=by("shop"))
-        await stream.ask(Kind.CLUSTER)
+        await stream.ask(ResourceType.CLUSTER)
         assert clusters_of(await stream.take()) == ["cafe", "shop"]
 
         gate.tokens = token_file.read(ENTRIES["guest"] % TOKENS["shop"][1])
@@ -80,7 +80,7 @@ async def test_stream_ends_when_its_signed_token_expires() -> None:
     gate = trusting()
     async with serving(gate=gate) as xds:
         stream = xds.stream(headers={"Authorization": f"Bearer {CLUSTER.token()}"})
-        await stream.ask(Kind.CLUSTER)
+        await stream.ask(ResourceType.CLUSTER)
         await stream.take()
         gate.wall_s = lambda: time.time() + LIFE_S
         assert (await stream.end())[0] == "UNAUTHENTICATED"
@@ -90,9 +90,9 @@ async def test_streams_count_as_requests_of_a_limited_token() -> None:
     entry = ENTRIES["guest"] % TOKENS["guest"][1] + "per_second = 0.01\n"
     async with serving(gate=Gate(token_file.read(entry))) as xds:
         first, second = (xds.stream(headers=by("guest")) for _ in range(2))
-        await first.ask(Kind.CLUSTER)
+        await first.ask(ResourceType.CLUSTER)
         await first.take()
-        await second.ask(Kind.CLUSTER)
+        await second.ask(ResourceType.CLUSTER)
         assert (await second.end())[0] == "RESOURCE_EXHAUSTED"
 
 
@@ -139,7 +139,7 @@ async def test_certificate_is_needed_and_replaces_a_token(tmp_path: Path) -> Non
             target = f"localhost:{xds.frontend.port}"
             async with grpc.aio.secure_channel(target, tls, OPTIONS) as channel:
                 stream = XdsStream(channel)
-                await stream.ask(Kind.CLUSTER)
+                await stream.ask(ResourceType.CLUSTER)
                 try:
                     await stream.read()
                     codes.append("OK")

@@ -9,9 +9,13 @@ import pytest
 
 from registry.protocols.xds.grpc.conversation import Conversation
 from registry.protocols.xds.grpc.subscription import Response
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 
-CLUSTER, ENDPOINTS, ROUTE = Kind.CLUSTER, Kind.ENDPOINTS, Kind.ROUTE
+CLUSTER, ENDPOINTS, ROUTE = (
+    ResourceType.CLUSTER,
+    ResourceType.ENDPOINTS,
+    ResourceType.ROUTE,
+)
 variants = pytest.mark.parametrize("is_delta", [False, True], ids=["state", "delta"])
 
 
@@ -30,10 +34,12 @@ class Server:
 
     def __init__(self, *, is_delta: bool) -> None:
         self.is_delta = is_delta
-        self.world: dict[Kind, dict[str, Item]] = {kind: {} for kind in Kind}
+        self.world: dict[ResourceType, dict[str, Item]] = {
+            kind: {} for kind in ResourceType
+        }
         self.conversation: Conversation[Item] = Conversation(is_delta=is_delta)
 
-    def put(self, kind: Kind, **versions: str | None) -> None:
+    def put(self, kind: ResourceType, **versions: str | None) -> None:
         for name, version in versions.items():
             self.world[kind].pop(name, None)
             if version is not None:
@@ -43,14 +49,14 @@ class Server:
             subscription.touch(set(versions))
             subscription.needs_listing = subscription.is_wildcard
 
-    def subscribe(self, kind: Kind, *names: str, **versions: str) -> None:
+    def subscribe(self, kind: ResourceType, *names: str, **versions: str) -> None:
         """The state of the world takes all names, delta the new ones."""
         if self.is_delta:
             self.conversation.of(kind).change_names(names, (), versions)
         else:
             self.conversation.of(kind).replace_names(names)
 
-    def responses(self) -> list[tuple[Kind, Response[Item]]]:
+    def responses(self) -> list[tuple[ResourceType, Response[Item]]]:
         found = []
         while True:
             for kind, subscription in self.conversation.to_look_up():
@@ -66,7 +72,7 @@ class Server:
                 return found
             found.append(response)
 
-    def told(self, *, rejects: bool = False) -> list[tuple[Kind, list[str]]]:
+    def told(self, *, rejects: bool = False) -> list[tuple[ResourceType, list[str]]]:
         """Answer all responses; return their names, with ``-`` for removed ones."""
         found = []
         while responses := self.responses():
@@ -212,16 +218,20 @@ class ModelClient:
 
     def __init__(self, server: Server) -> None:
         self.server = server
-        self.wanted: dict[Kind, set[str]] = {}
-        self.has: dict[Kind, dict[str, Item]] = {kind: {} for kind in Kind}
-        self.nonces = dict.fromkeys(Kind, "")
-        self.requests: deque[tuple[Kind, str, set[str], set[str], set[str]]] = deque()
-        self.responses: deque[tuple[Kind, Response[Item]]] = deque()
+        self.wanted: dict[ResourceType, set[str]] = {}
+        self.has: dict[ResourceType, dict[str, Item]] = {
+            kind: {} for kind in ResourceType
+        }
+        self.nonces = dict.fromkeys(ResourceType, "")
+        self.requests: deque[tuple[ResourceType, str, set[str], set[str], set[str]]] = (
+            deque()
+        )
+        self.responses: deque[tuple[ResourceType, Response[Item]]] = deque()
 
-    def wants(self, kind: Kind, name: str) -> bool:
+    def wants(self, kind: ResourceType, name: str) -> bool:
         return not self.wanted[kind].isdisjoint((name, "*"))
 
-    def toggle(self, kind: Kind, name: str) -> None:
+    def toggle(self, kind: ResourceType, name: str) -> None:
         before = self.wanted.get(kind, set())
         now = self.wanted[kind] = before ^ {name}
         self.has[kind] = {
@@ -244,7 +254,7 @@ class ModelClient:
         if self.server.is_delta:
             for name in response.removed:
                 self.has[kind].pop(name, None)
-        elif kind in (CLUSTER, Kind.LISTENER):
+        elif kind in (CLUSTER, ResourceType.LISTENER):
             self.has[kind] = {}
         for name, item in response.resources.items():
             if self.wants(kind, name):
@@ -268,11 +278,13 @@ def test_client_ends_with_the_present_state_whatever_crosses(is_delta: bool) -> 
         random, server = Random(seed), Server(is_delta=is_delta)
         client = ModelClient(server)
         for _ in range(80):
-            kind, name = random.choice(list(Kind)), random.choice("abc")
+            kind, name = random.choice(list(ResourceType)), random.choice("abc")
             if random.random() < 0.5:
                 server.put(kind, **{name: random.choice(["1", "2", "a/0", None])})
             else:
-                is_wild = kind in (CLUSTER, Kind.LISTENER) and random.random() < 0.3
+                is_wild = (
+                    kind in (CLUSTER, ResourceType.LISTENER) and random.random() < 0.3
+                )
                 client.toggle(kind, "*" if is_wild else name)
             client.step(random)
         for _ in range(500):

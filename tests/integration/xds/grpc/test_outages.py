@@ -7,7 +7,7 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
-from registry.protocols.xds.resources import Kind
+from registry.protocols.xds.resources import ResourceType
 from tests.integration.xds.grpc.serving import Served, serving
 from tests.support.api.harness import LOOPBACK
 from tests.support.dns_bed import ScriptedResolver
@@ -28,14 +28,14 @@ async def test_client_leaves_a_replica_that_is_cut_off() -> None:
         both = ",".join(f"{LOOPBACK}:{each.frontend.port}" for each in (first, second))
         async with grpc.aio.insecure_channel(f"ipv4:{both}", OPTIONS) as channel:
             stream = XdsStream(channel)
-            await stream.ask(Kind.ENDPOINTS, "shop")
+            await stream.ask(ResourceType.ENDPOINTS, "shop")
             await stream.take()
             first.cases.consensus.silent_leader(60.0)
             await until(lambda: not is_open(first))
             await until(lambda: first.has_metric("registry_xds_streams 0.0"))
 
             again = XdsStream(channel)
-            await again.ask(Kind.ENDPOINTS, "shop", version_info="1")
+            await again.ask(ResourceType.ENDPOINTS, "shop", version_info="1")
             assert ports_of(await again.take()) == {"shop": [81]}
 
 
@@ -47,7 +47,7 @@ async def test_replica_without_a_leader_opens_its_port_again_for_new_clients() -
         await until(lambda: is_open(xds))
 
         stream = xds.stream()
-        await stream.ask(Kind.ENDPOINTS, "shop")
+        await stream.ask(ResourceType.ENDPOINTS, "shop")
         assert ports_of(await stream.take()) == {"shop": [80]}
 
 
@@ -85,8 +85,8 @@ async def test_host_without_an_answer_holds_up_no_client_and_empties_none(
         await xds.api.register({"name": "shop", "host": "pod", "port": 80})
         new, returning = xds.stream(is_delta=is_delta), xds.stream(is_delta=is_delta)
         with capture_logs() as lines:
-            await new.ask(Kind.ENDPOINTS, "shop")
-            await returning.ask(Kind.ENDPOINTS, "shop", "cafe", **state)
+            await new.ask(ResourceType.ENDPOINTS, "shop")
+            await returning.ask(ResourceType.ENDPOINTS, "shop", "cafe", **state)
             first, kept = await asyncio.gather(new.take(), returning.take())
         assert ports_of(first) == {"shop": []}
         assert ports_of(kept) == {"cafe": []}

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from registry.protocols.frontend import CannotListen
 from registry.protocols.xds.frontend import XdsFrontend
-from registry.protocols.xds.resources import ALL_ROUTES, TYPE_PREFIX, Kind
+from registry.protocols.xds.resources import ALL_ROUTES, TYPE_PREFIX, ResourceType
 from tests.integration.xds.grpc.serving import config_of, serving
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.surface import context_of
@@ -36,9 +36,9 @@ async def test_services_and_instances_come_and_go(is_delta: bool) -> None:
     async with serving() as xds:
         await xds.cases.register("shop", 80)
         stream = xds.stream(is_delta=is_delta)
-        await stream.ask(Kind.CLUSTER)
+        await stream.ask(ResourceType.CLUSTER)
         assert clusters_of(await stream.take()) == ["shop"]
-        await stream.ask(Kind.ENDPOINTS, "shop", "unknown")
+        await stream.ask(ResourceType.ENDPOINTS, "shop", "unknown")
         assert ports_of(await stream.take()) == {"shop": [80], "unknown": []}
 
         await xds.cases.register("shop", 81)
@@ -77,15 +77,15 @@ async def test_policy_is_encoded_and_its_subsets_follow_instances(agent: str) ->
         answer = await xds.api.request("PUT", "/services/shop/policy", body=policy)
         assert answer.status in (200, 201), answer.body
         stream = xds.stream(user_agent_name=agent)
-        await stream.ask(Kind.CLUSTER)
+        await stream.ask(ResourceType.CLUSTER)
         assert clusters_of(await stream.take()) == ["shop", "shop/0"]
-        await stream.ask(Kind.ROUTE, "shop", ALL_ROUTES)
+        await stream.ask(ResourceType.ROUTE, "shop", ALL_ROUTES)
         assert all(b"shop/0" in value for value in values_of(await stream.take()))
-        await stream.ask(Kind.ENDPOINTS, "shop/0")
+        await stream.ask(ResourceType.ENDPOINTS, "shop/0")
         await stream.take()
 
         await xds.cases.register("shop", 81, tags=("beta",))
-        while (response := await stream.take()).type_url != Kind.ENDPOINTS:
+        while (response := await stream.take()).type_url != ResourceType.ENDPOINTS:
             pass
         assert ports_of(response) == {"shop/0": [81]}
 
@@ -100,16 +100,16 @@ async def test_grpc_hears_of_a_cluster_before_its_calls_go_there(asks: bool) -> 
     async with serving(expected_request_s=3600.0 if asks else 0.05) as xds:
         await xds.cases.register("shop", 80)
         stream = xds.stream(user_agent_name="gRPC Go")
-        await stream.ask(Kind.ROUTE, "shop")
+        await stream.ask(ResourceType.ROUTE, "shop")
         assert await next_routes() == ["shop"]
-        await stream.ask(Kind.ENDPOINTS, "shop")
+        await stream.ask(ResourceType.ENDPOINTS, "shop")
         await stream.take()
 
         policy = {"routes": [{"subset": {}}]}
         await xds.api.request("PUT", "/services/shop/policy", body=policy)
         assert await next_routes() == ["shop", "shop/0"]
         if asks:
-            await stream.ask(Kind.ENDPOINTS, "shop", "shop/0")
+            await stream.ask(ResourceType.ENDPOINTS, "shop", "shop/0")
             assert ports_of(await stream.take()) == {"shop/0": [80]}
         assert await next_routes() == ["shop/0"]
 
@@ -122,18 +122,23 @@ async def test_subset_is_emptied_after_the_routes_have_left_it(accepts: bool) ->
         instance = await xds.cases.register("shop", 80, tags=("old",))
         await xds.api.request("PUT", path, body={"routes": [rest]})
         stream = xds.stream()
-        for kind, name in ((Kind.ROUTE, "shop"), (Kind.ENDPOINTS, "shop/0")):
+        for kind, name in (
+            (ResourceType.ROUTE, "shop"),
+            (ResourceType.ENDPOINTS, "shop/0"),
+        ):
             await stream.ask(kind, name)
             await stream.take()
-        await stream.ask(Kind.LISTENER)  # Its response shows that all ACKs were read.
+        await stream.ask(
+            ResourceType.LISTENER
+        )  # Its response shows that all ACKs were read.
         await stream.take()
 
         await xds.api.request("PUT", path, body={"routes": [canary, rest]})
         answer = {} if accepts else {"error_detail": {"message": "no"}}
-        assert (await stream.take(**answer)).type_url == Kind.ROUTE
+        assert (await stream.take(**answer)).type_url == ResourceType.ROUTE
         assert ports_of(await stream.take()) == {"shop/0": []}
 
-        await stream.ask(Kind.ENDPOINTS, "shop/1")
+        await stream.ask(ResourceType.ENDPOINTS, "shop/1")
         assert ports_of(await stream.take()) == {"shop/1": [80]}
         await xds.api.request("DELETE", f"/deregister/{instance}")
         assert ports_of(await stream.take()) == {"shop/1": []}
@@ -143,14 +148,18 @@ async def test_delta_client_that_returns_gets_its_endpoints_again() -> None:
     async with serving() as xds:
         await xds.cases.register("shop", 80)
         first, second = xds.stream(is_delta=True), xds.stream(is_delta=True)
-        await first.ask(Kind.ENDPOINTS, "shop")
+        await first.ask(ResourceType.ENDPOINTS, "shop")
         had = {each.name: each.version for each in (await first.take()).resources}
-        await second.ask(Kind.ENDPOINTS, "shop", initial_resource_versions=had)
+        await second.ask(ResourceType.ENDPOINTS, "shop", initial_resource_versions=had)
         assert ports_of(await second.take()) == {"shop": [80]}
 
 
-@pytest.mark.parametrize("kind", [Kind.CLUSTER, Kind.ROUTE], ids=["cluster", "route"])
-async def test_client_that_returns_need_not_ask_for_other_types(kind: Kind) -> None:
+@pytest.mark.parametrize(
+    "kind", [ResourceType.CLUSTER, ResourceType.ROUTE], ids=["cluster", "route"]
+)
+async def test_client_that_returns_need_not_ask_for_other_types(
+    kind: ResourceType,
+) -> None:
     async with serving(expected_request_s=0.05) as xds:
         stream = xds.stream()
         await stream.ask(kind, "*", "shop", version_info="1")
@@ -160,7 +169,7 @@ async def test_client_that_returns_need_not_ask_for_other_types(kind: Kind) -> N
 async def test_listener_follows_the_service_that_its_name_means() -> None:
     async with serving() as xds:
         stream = xds.stream(user_agent_name="gRPC Go")
-        await stream.ask(Kind.LISTENER, "shop:80")
+        await stream.ask(ResourceType.LISTENER, "shop:80")
         (before,) = values_of(await stream.take())
         await xds.cases.register("SHOP")
         (after,) = values_of(await stream.take())
@@ -174,10 +183,10 @@ async def test_rejection_is_logged_counted_and_not_answered() -> None:
         await xds.cases.register("shop")
         stream = xds.stream()
         with capture_logs() as lines:
-            await stream.ask(Kind.CLUSTER)
+            await stream.ask(ResourceType.CLUSTER)
             await stream.take(error_detail={"message": "too green"})
             await stream.ask(f"{TYPE_PREFIX}envoy.service.runtime.v3.Runtime", "layer")
-            await stream.ask(Kind.ENDPOINTS, "shop")
+            await stream.ask(ResourceType.ENDPOINTS, "shop")
             assert ports_of(await stream.take()) == {"shop": [80]}
         assert xds.has_metric('registry_xds_rejections_total{type="cluster"} 1.0')
 
@@ -199,8 +208,8 @@ async def test_replica_without_a_leader_serves_only_clients_that_have_nothing() 
         await xds.cases.register("shop")
         xds.cases.consensus.silent_leader(5.0)
         new, returning = xds.stream(), xds.stream()
-        await new.ask(Kind.CLUSTER)
-        await returning.ask(Kind.CLUSTER, version_info="7")
+        await new.ask(ResourceType.CLUSTER)
+        await returning.ask(ResourceType.CLUSTER, version_info="7")
 
         assert clusters_of(await new.take()) == ["shop"]
         code, reason = await returning.end()
@@ -210,7 +219,7 @@ async def test_replica_without_a_leader_serves_only_clients_that_have_nothing() 
 async def test_streams_end_if_the_leader_stays_silent() -> None:
     async with serving(silence_s=0.01) as xds:
         stream = xds.stream()
-        await stream.ask(Kind.CLUSTER)
+        await stream.ask(ResourceType.CLUSTER)
         await stream.take()
         xds.cases.consensus.silent_leader(60.0)
         code, reason = await stream.end()
@@ -221,7 +230,7 @@ async def test_streams_end_if_the_leader_stays_silent() -> None:
 async def test_streams_end_when_the_replica_begins_to_stop() -> None:
     async with serving() as xds:
         stream = xds.stream()
-        await stream.ask(Kind.CLUSTER)
+        await stream.ask(ResourceType.CLUSTER)
         await stream.take()
         await xds.api.server.stop()
 
@@ -247,11 +256,11 @@ async def test_bounds_end_only_the_stream_beyond_them(
 ) -> None:
     async with serving(**{bound: 1}) as xds:
         first = xds.stream()
-        await first.ask(Kind.ENDPOINTS, "shop")
+        await first.ask(ResourceType.ENDPOINTS, "shop")
         await first.take()
         second = xds.stream(is_delta=is_delta)
         if bound != "streams":  # A write that fails would hide the server's reason.
-            await second.ask(Kind.ENDPOINTS, "a", "b")
+            await second.ask(ResourceType.ENDPOINTS, "a", "b")
 
         code, reason = await second.end()
         assert (code, cause in reason) == ("RESOURCE_EXHAUSTED", True)
@@ -281,7 +290,7 @@ async def test_wrong_request_ends_its_stream(message: bytes, code: str) -> None:
 async def test_connection_beyond_the_limit_is_closed() -> None:
     async with serving(max_connections=1) as xds:
         first = xds.stream()
-        await first.ask(Kind.CLUSTER)
+        await first.ask(ResourceType.CLUSTER)
         await first.take()
         target = f"{LOOPBACK}:{xds.frontend.port}"
         async with grpc.aio.insecure_channel(target, OPTIONS) as channel:
@@ -295,7 +304,9 @@ async def test_client_that_does_not_read_is_cut_off() -> None:
         async with grpc.aio.insecure_channel(target, OPTIONS + small_window) as channel:
             stream = XdsStream(channel)
             with capture_logs() as lines:
-                await stream.ask(Kind.ENDPOINTS, *(f"{n:0250}" for n in range(400)))
+                await stream.ask(
+                    ResourceType.ENDPOINTS, *(f"{n:0250}" for n in range(400))
+                )
                 await until(
                     lambda: xds.has_metric("registry_xds_streams_cut_off_total 1.0")
                 )

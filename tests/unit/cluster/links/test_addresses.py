@@ -30,10 +30,10 @@ def test_only_valid_addresses_are_parsed(
 def test_the_address_in_the_hello_comes_before_the_configured_one() -> None:
     book = AddressBook({"b": ("host2", 8101)})
     assert book.of("b") == [("host2", 8101)]
-    book.tell("b", "host2:8101")
+    book.learn("b", "host2:8101")
     assert book.of("b") == [("host2", 8101)]
-    book.tell("b", "host9:8101")
-    book.tell("b", "nonsense")
+    book.learn("b", "host9:8101")
+    book.learn("b", "nonsense")
 
     assert book.of("b") == [("host9", 8101), ("host2", 8101)]
     assert book.of("c") == []
@@ -41,7 +41,7 @@ def test_the_address_in_the_hello_comes_before_the_configured_one() -> None:
 
 def test_the_host_that_a_peer_connected_from_comes_after_the_names() -> None:
     book = AddressBook({"b": ("host2", 8101)})
-    book.tell("b", "host9:8109")
+    book.learn("b", "host9:8109")
     book.meet("b", "10.0.0.2")
     book.meet("c", "10.0.0.3")  # its port is unknown
 

@@ -84,7 +84,7 @@ async def test_a_replica_that_leads_a_majority_was_not_removed() -> None:
     stage = await Stage.open("abc")
     stage.elect("a", "b", "c")
     stage.run()
-    stage["a"].node.removal.told()
+    stage["a"].node.removal.notified()
     was_removed = stage["a"].node.removal.is_removed
     stage.run()
 

@@ -6,7 +6,7 @@ from registry.catalog.commands import (
     ReportCheck,
     SetMaintenance,
 )
-from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck, Status
+from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.fakes.catalog import AgreedMachine
 
@@ -31,7 +31,7 @@ def record(log, services=("*",)):
 
 
 def report(log, state):
-    finding = Finding("disk", state, "full")
+    finding = CheckFinding("disk", state, "full")
     log.apply(ReportCheck(service_id="machine/7", finding=finding, at_ms=1))
 
 

@@ -16,7 +16,7 @@ from registry.catalog.commands import (
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.catalog.snapshot import Header
-from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck, Status
+from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.support.oracles import catalog_invariants
 
@@ -45,7 +45,7 @@ class Log(CatalogDriver):
         return self.apply(command).code
 
     def report(self, check_id, state, output="", *, service_id="a", name=""):
-        finding = Finding(check_id, state, output)
+        finding = CheckFinding(check_id, state, output)
         command = ReportCheck(
             service_id=service_id, name=name, finding=finding, at_ms=T0_MS + self.index
         )
@@ -127,9 +127,11 @@ def test_probes_and_reports_do_not_undo_each_other():
     log = Log()
     log.named(TTL, HTTP, initial_status=Status.STARTING)
     log.report("ttl", FAILING, "busy")
-    log.probed(Status.HEALTHY, "check_passed", Finding("http", PASSING, "200"))
+    log.probed(Status.HEALTHY, "check_passed", CheckFinding("http", PASSING, "200"))
     assert log.shown() == (Status.UNHEALTHY, "check_failed: ttl: busy")
-    log.probed(Status.UNHEALTHY, "check_failed: 503", Finding("http", FAILING, "503"))
+    log.probed(
+        Status.UNHEALTHY, "check_failed: 503", CheckFinding("http", FAILING, "503")
+    )
     log.report("ttl", PASSING)
 
     assert log.shown() == (Status.UNHEALTHY, "check_failed: 503")

@@ -11,7 +11,7 @@ from registry.catalog.commands import (
     Undrain,
 )
 from registry.catalog.outcomes import Code
-from registry.model import BreakerState, CheckState, Finding, NamedCheck, Status
+from registry.model import BreakerState, CheckFinding, CheckState, NamedCheck, Status
 from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver
 from tests.support.fakes.catalog import AgreedMachine
 
@@ -43,7 +43,7 @@ def fail(log, service_id, state=CheckState.FAILING):
             cause="check_failed: 503" if is_failing else "check_passed",
             at_ms=T0_MS,
             by_check=True,
-            findings=(Finding("probe", state, "503"),),
+            findings=(CheckFinding("probe", state, "503"),),
         )
     )
 

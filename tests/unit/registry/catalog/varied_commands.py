@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from registry.catalog import commands
 from registry.catalog.commands import AnyCommand
 from registry.catalog.machine import CatalogMachine
-from registry.model import CheckState, Finding, InstanceDescription, Status
+from registry.model import CheckFinding, CheckState, InstanceDescription, Status
 from tests.formats.every_command import EveryCommand
 from tests.support.random_commands import NAMES, RECORDS
 
@@ -92,7 +92,7 @@ class VariedCommands(EveryCommand):
         gone = [*self._machine.state.gone.entries, self._id()]
         return commands.Renew(service_ids=(self._pick(gone),), at_ms=0)
 
-    def _some_finding(self, *, is_reported: bool) -> tuple[str, Finding]:
+    def _some_finding(self, *, is_reported: bool) -> tuple[str, CheckFinding]:
         """Return an id, and a finding that is mostly about one of its checks."""
         checks = [
             (service_id, check.id)
@@ -102,7 +102,7 @@ class VariedCommands(EveryCommand):
         ]
         service_id, check_id = self._pick(checks or [(self._id(), "ttl")])
         state, output = self._pick(list(CheckState)), self._pick(OUTPUTS)
-        return service_id, Finding(check_id, state, output)
+        return service_id, CheckFinding(check_id, state, output)
 
     def _verdict(self) -> AnyCommand:
         service_id, finding = self._some_finding(is_reported=False)

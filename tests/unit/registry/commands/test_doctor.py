@@ -32,7 +32,7 @@ from registry.commands.findings.reachability import (
     may_have_leader,
 )
 from registry.services.advice import ADVICE, COMPLAINTS
-from registry.services.trouble_rules import TO_FOUND
+from registry.services.replica_rules import TO_FOUND
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
     IDS,
@@ -708,7 +708,7 @@ def test_reason_stands_behind_a_complaint() -> None:
 
 def test_every_finding_has_a_row_here() -> None:
     modules = (TOP / "registry" / "commands" / "findings").glob("*.py")
-    shared = TOP / "registry" / "services" / "trouble_rules.py"
+    shared = TOP / "registry" / "services" / "replica_rules.py"
     source = "".join(module.read_text() for module in (*modules, shared))
     codes = set(re.findall(r'(?:yield|return|=) _?[fF]inding\(\s*"(\w+)"', source))
 

@@ -16,7 +16,7 @@ from registry.commands.all_replicas import (
 from registry.commands.doctor import findings_of
 from registry.ports import ClusterView, Vitals
 from registry.protocols.native.messages.render import cluster_body
-from registry.services import trouble_rules as rules
+from registry.services import replica_rules as rules
 from registry.services.advice import COMPLAINTS, OTHER_CLUSTER
 from tests.support.fakes.consensus import LEADING
 from tests.support.pages import TOP

@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from registry.health.guarded_prober import DEFECT, TIMED_OUT, GuardedProber
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 from tests.support.simulation.loop import SimLoop
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, PASSED, FakeProber, VirtualClock
 
-TARGET = Target("http", "h", 80, "/", timeout_s=5.0)
+TARGET = ProbeTarget("http", "h", 80, "/", timeout_s=5.0)
 
 
 def _guarded(
@@ -73,7 +73,7 @@ def test_unexpected_exception_does_not_count_against_the_target(
     defect: BaseException,
 ) -> None:
     class Broken(FakeProber):
-        async def probe(self, target: Target) -> ProbeResult:
+        async def probe(self, target: ProbeTarget) -> ProbeResult:
             raise defect
 
     @virtually

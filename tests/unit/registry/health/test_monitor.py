@@ -330,12 +330,12 @@ async def test_instances_that_cannot_be_checked_are_reported() -> None:
     async with world.leading():
         await asyncio.sleep(100.0)
         assert world.shown()[0] is HEALTHY
-        assert world.monitor.troubles() == ("checks_inconclusive",)
+        assert world.monitor.problems() == ("checks_inconclusive",)
         assert world.monitor.counters()["registry_health_checks_inconclusive"] == 1.0
 
         world.prober.answers[80] = PASSED
         await asyncio.sleep(31.0)
-        assert world.monitor.troubles() == ()
+        assert world.monitor.problems() == ()
 
 
 @virtually
@@ -346,4 +346,4 @@ async def test_late_checks_are_reported() -> None:
         await world.register(port)
     async with world.leading():
         await asyncio.sleep(100.0)
-        assert world.monitor.troubles() == ("checks_late",)
+        assert world.monitor.problems() == ("checks_late",)

@@ -8,7 +8,7 @@ from random import Random
 from registry.catalog.commands import Key
 from registry.health.scheduler import SPARE_BUCKETS, Scheduler
 from registry.model import ServiceName
-from registry.ports import ProbeResult, Target
+from registry.ports import ProbeResult, ProbeTarget
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import FakeProber, VirtualClock
 
@@ -32,9 +32,9 @@ class Checks:
         )
         self._again_s = again_s
 
-    def target(self, key: Key) -> Target | None:
+    def target(self, key: Key) -> ProbeTarget | None:
         """Probe everything."""
-        return Target("http", key[1], key[2], "/", timeout_s=5.0)
+        return ProbeTarget("http", key[1], key[2], "/", timeout_s=5.0)
 
     def probed(self, key: Key, result: ProbeResult, started_s: float) -> None:
         """Note the result."""

@@ -19,7 +19,7 @@ from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.health.second_opinion import OpinionGiver
 from registry.model import Check, Instance, ServiceId, ServiceName, Status
-from registry.ports import Applied, ClusterView, MemberView, ProbeResult, Target
+from registry.ports import Applied, ClusterView, MemberView, ProbeResult, ProbeTarget
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import START_WALL_MS
 from tests.support.fakes.consensus import FakeConsensus
@@ -59,7 +59,7 @@ class FakeProber:
         """Return when a port was probed, to a tenth of a second."""
         return [round(at_s, 1) for at_s, asked in self.asked if asked == port]
 
-    async def probe(self, target: Target) -> ProbeResult:
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
         self.asked.append((asyncio.get_running_loop().time(), target.port))
         self.under_way += 1
         self.max_under_way = max(self.max_under_way, self.under_way)

@@ -44,17 +44,17 @@ def test_a_certificate_is_reported_until_it_is_renewed() -> None:
 
     with capture_logs() as lines:
         ends.look(0)
-        assert ends.troubles() == {}
+        assert ends.problems() == {}
         ends.look(99 * DAY_S)
         ends.look(101 * DAY_S)
-        assert ends.troubles() == {
+        assert ends.problems() == {
             "http_certificate_ends": "it ends on 1970-04-11T00:00:00+00:00"
         }
         assert list(ends.families().values()) == [{HTTP: 100 * DAY_S}, {HTTP: True}]
         in_force[HTTP] = Lifetime(99 * DAY_S, 199 * DAY_S)
         ends.look(101 * DAY_S)
 
-    assert ends.troubles() == {}
+    assert ends.problems() == {}
     assert [(one["purpose"], one["ends"]) for one in lines] == [
         (HTTP, "1970-04-11T00:00:00+00:00")
     ]

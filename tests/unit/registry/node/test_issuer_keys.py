@@ -89,7 +89,7 @@ async def test_stored_keys_serve_only_their_own_issuer(tmp_path):
     await asyncio.sleep(1)
 
     assert [each.status(CLUSTER.token()) for each in (same, other)] == [200, 503]
-    assert same.keys.troubles() == {KEYS_STALE: "issuer kubernetes: away"}
+    assert same.keys.problems() == {KEYS_STALE: "issuer kubernetes: away"}
 
 
 @pytest.mark.parametrize("stored", ["{", '{"version": 2, "issuers": []}'])
@@ -99,11 +99,11 @@ async def test_replica_starts_without_keys_and_gets_them_later(tmp_path, stored)
     replica = Replica(tmp_path, None)
     await replica.keys.wait_for_first()
     assert replica.status(CLUSTER.token()) == 503
-    assert [*replica.keys.troubles()] == [KEYS_MISSING]
+    assert [*replica.keys.problems()] == [KEYS_MISSING]
 
     replica.signers = [CLUSTER]
     await asyncio.sleep(issuer_keys.LAST_RETRY_S)
-    assert (replica.status(CLUSTER.token()), replica.keys.troubles()) == (200, {})
+    assert (replica.status(CLUSTER.token()), replica.keys.problems()) == (200, {})
 
 
 @virtually
@@ -111,7 +111,7 @@ async def test_keys_work_although_they_cannot_be_stored(tmp_path):
     replica = Replica(tmp_path / "gone", [CLUSTER])
     await replica.keys.wait_for_first()
     assert replica.status(CLUSTER.token()) == 200
-    assert [*replica.keys.troubles()] == [KEYS_STALE]
+    assert [*replica.keys.problems()] == [KEYS_STALE]
 
 
 @virtually
@@ -163,13 +163,13 @@ async def test_former_keys_stay_until_the_new_address_has_given_keys(
     replica = replica.restarted(answer, second)
     await asyncio.sleep(2)
     assert replica.status(CLUSTER.token()) == 200
-    assert "new source, https://typo, gives no" in replica.keys.troubles()[KEYS_STALE]
+    assert "new source, https://typo, gives no" in replica.keys.problems()[KEYS_STALE]
     assert replica.keys.families() == {"registry_issuer_keys": {"kubernetes": 1}}
 
     new = Signer()
     replica.signers = [new]
     await asyncio.sleep(10)
-    assert replica.keys.troubles() == {}
+    assert replica.keys.problems() == {}
     assert [replica.status(each.token()) for each in (CLUSTER, new)] == [401, 200]
     assert replica.restarted(None, first).status(CLUSTER.token()) != 200
 

@@ -69,11 +69,11 @@ def test_after_a_mistake_in_the_file_the_former_tokens_stay_valid(
     file.write_text(text + "[[token]\n")
     settle(protection)
     assert protection.gate.admit(CALLER, header)
-    assert [*protection.troubles()] == [TOKENS_INVALID]
+    assert [*protection.problems()] == [TOKENS_INVALID]
 
     file.write_text(text)
     settle(protection)
-    assert protection.troubles() == {}
+    assert protection.problems() == {}
 
 
 @pytest.mark.parametrize("is_cut", [False, True])
@@ -92,7 +92,7 @@ def test_half_a_file_is_ignored(tmp_path: Path, is_cut: bool) -> None:
 
     if is_cut:
         settle(protection)
-        assert [*protection.troubles()] == [TOKENS_INVALID]
+        assert [*protection.problems()] == [TOKENS_INVALID]
     file.write_text(first_entry + second_entry)
     settle(protection)
     assert protection.gate.admit(CALLER, first)
@@ -120,16 +120,16 @@ def test_an_expiring_certificate_is_reported_until_it_is_replaced(
     files = TlsConfig(cert_file=str(tls.cert_file), key_file=str(tls.key_file))
     protection = Protection(msgspec.structs.replace(Config(), tls=files))
 
-    def troubles() -> tuple[str, ...]:
+    def problems() -> tuple[str, ...]:
         settle(protection)
         protection.expiry.look(time.time())
-        return tuple(protection.troubles())
+        return tuple(protection.problems())
 
-    assert troubles() == ("http_certificate_ends",)
+    assert problems() == ("http_certificate_ends",)
     tls.cert_file.write_bytes(authority.issue("other").cert_file.read_bytes())
-    assert troubles() == (TLS_INVALID, "http_certificate_ends")
+    assert problems() == (TLS_INVALID, "http_certificate_ends")
     authority.issue("http")
-    assert troubles() == ()
+    assert problems() == ()
 
 
 @pytest.mark.parametrize(
@@ -153,12 +153,12 @@ def test_a_certificate_that_clients_would_refuse_does_not_replace_a_good_one(
 
     (foreign or authority).issue("http", **{"dns": names} | made)
     settle(protection)
-    assert [*protection.troubles()] == [TLS_INVALID]
-    assert reason in protection.troubles()[TLS_INVALID]
+    assert [*protection.problems()] == [TLS_INVALID]
+    assert reason in protection.problems()[TLS_INVALID]
 
     authority.issue("http", dns=names)
     settle(protection)
-    assert protection.troubles() == {}
+    assert protection.problems() == {}
 
 
 def test_a_name_that_was_never_in_the_certificate_is_not_missed(tmp_path: Path) -> None:
@@ -172,7 +172,7 @@ def test_a_name_that_was_never_in_the_certificate_is_not_missed(tmp_path: Path) 
         settle(protection)
 
     assert before is not None
-    assert protection.troubles() == {}
+    assert protection.problems() == {}
     assert [line["event"] for line in lines] == [
         "Clients may refuse the certificate",
         "Files read again",

@@ -11,8 +11,8 @@ from registry.catalog.commands import (
     SetStatus,
 )
 from registry.model import (
+    CheckFinding,
     CheckState,
-    Finding,
     NamedCheck,
     ServiceId,
     ServiceName,
@@ -38,7 +38,7 @@ class Checked(Asked):
         )
 
     def report(self, state: CheckState, output: str = "") -> None:
-        finding = Finding(ALIVE.id, state, output)
+        finding = CheckFinding(ALIVE.id, state, output)
         self.driver.apply(ReportCheck(service_id=ID, finding=finding, at_ms=T0_MS))
 
     def let_time_end(self) -> None:
@@ -46,7 +46,7 @@ class Checked(Asked):
         self.driver.apply(ExpireChecks(items=(item,), at_ms=T0_MS))
 
     def fail(self, cause: str, *failed: tuple[NamedCheck, str]) -> None:
-        found = [Finding(c.id, CheckState.FAILING, output) for c, output in failed]
+        found = [CheckFinding(c.id, CheckState.FAILING, output) for c, output in failed]
         command = SetStatus(
             service_id=ID,
             generation=self.driver.generation(ID),

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from registry.catalog.commands import Register, ReportCheck
-from registry.model import REPORTED_KIND, CheckState, Finding, NamedCheck, Status
+from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.leases.world import HOST, World
 
@@ -35,7 +35,7 @@ async def register(world, *checks, port=80, ttl_s=0.0):
 
 
 async def report(world, check_id):
-    finding = Finding(check_id, CheckState.PASSING)
+    finding = CheckFinding(check_id, CheckState.PASSING)
     await world.propose(ReportCheck(service_id="id-80", finding=finding, at_ms=0))
 
 

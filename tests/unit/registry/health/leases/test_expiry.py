@@ -148,13 +148,13 @@ async def test_mass_expiry_is_held_back_for_one_more_ttl_at_most() -> None:
         for port in range(80, 90):
             await world.register(port, ttl_s=30.0)
         await asyncio.sleep(31.0)
-        assert world.expiry.troubles() == (EVICTIONS_HELD,)
+        assert world.expiry.problems() == (EVICTIONS_HELD,)
         assert world.expiry.counters()["registry_evictions_held"] == 1.0
         await asyncio.sleep(28.0)
         assert all(map(world.lives, range(80, 90)))
         await asyncio.sleep(3.0)
         assert not any(map(world.lives, range(80, 90)))
-        assert world.expiry.troubles() == ()
+        assert world.expiry.problems() == ()
     assert world.observer.holds == 1
 
 
@@ -165,10 +165,10 @@ async def test_hold_ends_when_most_heartbeats_are_back() -> None:
         for port in range(80, 90):
             await world.register(port, ttl_s=30.0)
         await asyncio.sleep(32.0)
-        assert world.expiry.troubles() == (EVICTIONS_HELD,)
+        assert world.expiry.problems() == (EVICTIONS_HELD,)
         await world.renew(*range(80, 88))
         await asyncio.sleep(1.5)
-        assert world.expiry.troubles() == ()
+        assert world.expiry.problems() == ()
         assert all(map(world.lives, range(80, 90)))
         await asyncio.sleep(10.0)
         assert [world.lives(p) for p in range(80, 90)] == [True] * 8 + [False] * 2
@@ -185,7 +185,7 @@ async def test_after_a_hold_each_lease_has_time_for_one_more_heartbeat() -> None
             assert world.lives(port)
             await world.renew(port)
             await asyncio.sleep(0.9)
-        assert world.expiry.troubles() == ()
+        assert world.expiry.problems() == ()
 
 
 @virtually

@@ -10,7 +10,13 @@ from registry.config.settings import Config
 from registry.model import ServiceId, ServiceName
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.resource_cache import MAX_CACHED_BYTES, ResourceCache
-from registry.protocols.xds.resources import Caller, Client, Document, Kind, Resource
+from registry.protocols.xds.resources import (
+    Caller,
+    Client,
+    Document,
+    Resource,
+    ResourceType,
+)
 from registry.routing.policies.policies import parsed
 from tests.support.api.protocols import protocol_context
 from tests.support.api.use_cases import UseCases
@@ -49,21 +55,31 @@ class Bed:
         self.driver.set_policy(name, parsed(document, ServiceName(name)))
 
     async def resource(
-        self, kind: Kind, name: str, client: Client = Client.ENVOY, zone: str = ""
+        self,
+        kind: ResourceType,
+        name: str,
+        client: Client = Client.ENVOY,
+        zone: str = "",
     ) -> Resource:
         resource = await self.cache.get(kind, name, client, Caller(zone))
         assert resource is not None
         return resource
 
     async def get(
-        self, kind: Kind, name: str, client: Client = Client.ENVOY, zone: str = ""
+        self,
+        kind: ResourceType,
+        name: str,
+        client: Client = Client.ENVOY,
+        zone: str = "",
     ) -> Document:
         return (await self.resource(kind, name, client, zone)).document
 
     async def ports(self, name: str, zone: str = "") -> list[list[int]]:
         """Return the ports of a cluster's endpoints, by priority."""
         found: dict[int, list[int]] = {}
-        for group in (await self.get(Kind.ENDPOINTS, name, zone=zone))["endpoints"]:
+        for group in (await self.get(ResourceType.ENDPOINTS, name, zone=zone))[
+            "endpoints"
+        ]:
             ports = [address_of(each)[1] for each in group["lb_endpoints"]]
             found.setdefault(group["priority"], []).extend(ports)
         return [sorted(found[priority]) for priority in range(len(found))]

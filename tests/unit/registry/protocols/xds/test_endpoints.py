@@ -7,7 +7,7 @@ import pytest
 from registry.health.probes.causes import NAME_NOT_FOUND
 from registry.model import BreakerState, ServiceName, Status
 from registry.protocols import host_addresses
-from registry.protocols.xds.resources import Client, Kind
+from registry.protocols.xds.resources import Client, ResourceType
 from tests.support.until import until
 from tests.unit.registry.protocols.xds.bed import Bed, addresses_in, running_bed
 
@@ -22,7 +22,7 @@ SPLIT = {
 async def weights(bed: Bed, client: Client) -> list[tuple[int, list[int]]]:
     """Return the weight of each locality of shop, and those of its endpoints."""
     key = "load_balancing_weight"
-    groups = (await bed.get(Kind.ENDPOINTS, "shop", client))["endpoints"]
+    groups = (await bed.get(ResourceType.ENDPOINTS, "shop", client))["endpoints"]
     return [(g[key], [each[key] for each in g["lb_endpoints"]]) for g in groups]
 
 
@@ -122,14 +122,16 @@ async def test_host_names_become_addresses_and_are_followed() -> None:
         }
         for host in ("localhost", "127.0.0.1", "six", "typo"):
             bed.add("shop", 80, host, service_id=host)
-        found = addresses_in(await bed.get(Kind.ENDPOINTS, "shop"))
+        found = addresses_in(await bed.get(ResourceType.ENDPOINTS, "shop"))
         assert found == [("127.0.0.1", 80), ("fd00::a", 80)]
 
         await until(lambda: bool(bed.told))
         bed.told.clear()
         bed.resolver.names["six"] = ("fd00::b",)
         await until(lambda: {"shop"} in bed.told)
-        assert ("fd00::b", 80) in addresses_in(await bed.get(Kind.ENDPOINTS, "shop"))
+        assert ("fd00::b", 80) in addresses_in(
+            await bed.get(ResourceType.ENDPOINTS, "shop")
+        )
 
 
 async def test_the_first_list_waits_for_host_names_but_later_ones_do_not() -> None:
@@ -156,8 +158,8 @@ async def test_a_silent_name_server_gives_no_empty_list(
     monkeypatch.setattr(host_addresses, "FIRST_LOOK_UP_S", 0.02)
     async with running_bed() as bed:
         bed.add("shop", 1, "slow")
-        assert await bed.cache.get(Kind.ENDPOINTS, "shop", Client.GRPC) is None
+        assert await bed.cache.get(ResourceType.ENDPOINTS, "shop", Client.GRPC) is None
 
         bed.resolver.names["slow"] = ("10.0.0.2",)
         await until(lambda: {"shop"} in bed.told)
-        assert addresses_in(await bed.get(Kind.ENDPOINTS, "shop", Client.GRPC))
+        assert addresses_in(await bed.get(ResourceType.ENDPOINTS, "shop", Client.GRPC))

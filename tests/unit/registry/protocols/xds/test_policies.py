@@ -4,12 +4,12 @@ import pytest
 
 from registry.balancing import NAMES
 from registry.config.settings import Config, LoadBalancingConfig
-from registry.protocols.xds.resources import Client, Document, Kind
+from registry.protocols.xds.resources import Client, Document, ResourceType
 from tests.unit.registry.protocols.xds.bed import Bed, running_bed
 
 
 async def routes(bed: Bed, client: Client) -> list[Document]:
-    (host,) = (await bed.get(Kind.ROUTE, "shop", client))["virtual_hosts"]
+    (host,) = (await bed.get(ResourceType.ROUTE, "shop", client))["virtual_hosts"]
     return list(host["routes"])
 
 
@@ -26,7 +26,7 @@ async def test_each_algorithm_has_a_policy_that_the_client_knows(
     }[algorithm]
     config = Config(load_balancing=LoadBalancingConfig(strategy=algorithm))
     async with running_bed(config) as bed:
-        envoy, grpc = [await bed.get(Kind.CLUSTER, "shop", c) for c in Client]
+        envoy, grpc = [await bed.get(ResourceType.CLUSTER, "shop", c) for c in Client]
 
         assert (envoy["lb_policy"], grpc["lb_policy"]) == expected
         assert ("LeastRequest" in str(grpc)) == (expected[0] == "LEAST_REQUEST")
@@ -37,7 +37,9 @@ async def test_each_algorithm_has_a_policy_that_the_client_knows(
 async def test_clients_get_no_limit_of_open_calls() -> None:
     async with running_bed() as bed:
         envoy, (grpc,) = [
-            (await bed.get(Kind.CLUSTER, "shop", c))["circuit_breakers"]["thresholds"]
+            (await bed.get(ResourceType.CLUSTER, "shop", c))["circuit_breakers"][
+                "thresholds"
+            ]
             for c in Client
         ]
 
@@ -54,7 +56,7 @@ async def test_breaker_settings_become_outlier_detection() -> None:
         breaker = {"failure_rate_pct": 30, "open_ms": 1_500, "consecutive_errors": 0}
         bed.set_policy("shop", breaker=breaker)
         envoy, grpc = [
-            (await bed.get(Kind.CLUSTER, "shop", c))["outlier_detection"]
+            (await bed.get(ResourceType.CLUSTER, "shop", c))["outlier_detection"]
             for c in Client
         ]
 
@@ -81,7 +83,7 @@ async def test_clients_eject_only_where_breakers_would(
     defaults = LoadBalancingConfig(enable_circuit_breaker=by_default)
     async with running_bed(Config(load_balancing=defaults)) as bed:
         bed.set_policy("shop", breaker=breaker)
-        envoy, grpc = [await bed.get(Kind.CLUSTER, "shop", c) for c in Client]
+        envoy, grpc = [await bed.get(ResourceType.CLUSTER, "shop", c) for c in Client]
 
         outliers = envoy.get("outlier_detection", {})
         assert bool(outliers) == is_shown
@@ -93,10 +95,14 @@ async def test_envoy_speaks_http2_only_if_all_instances_do() -> None:
     async with running_bed() as bed:
         bed.add("shop", 1, tags=("grpc",))
         bed.add("shop", 2, metadata={"protocol": "h2c"})
-        assert "http2_protocol_options" in str(await bed.get(Kind.CLUSTER, "shop"))
+        assert "http2_protocol_options" in str(
+            await bed.get(ResourceType.CLUSTER, "shop")
+        )
 
         bed.add("shop", 3)
-        assert "http2_protocol_options" not in str(await bed.get(Kind.CLUSTER, "shop"))
+        assert "http2_protocol_options" not in str(
+            await bed.get(ResourceType.CLUSTER, "shop")
+        )
 
 
 async def test_routes_match_by_headers_and_splits_have_no_empty_share() -> None:
@@ -148,4 +154,6 @@ async def test_the_protocol_does_not_depend_on_which_instance_speaks() -> None:
         bed.add("shop", 1, is_separate=True)
         bed.add("shop", 1, service_id="newer", tags=("grpc",), is_separate=True)
 
-        assert "http2_protocol_options" not in str(await bed.get(Kind.CLUSTER, "shop"))
+        assert "http2_protocol_options" not in str(
+            await bed.get(ResourceType.CLUSTER, "shop")
+        )

@@ -93,12 +93,12 @@ def test_no_line_is_lost_while_the_sink_is_down(stage: Stage) -> None:
 
     assert not stage.run(HOUR_S)
     assert len(stage.sink.batches) < 2 * HOUR_S / MAX_PAUSE_S
-    assert stage.delivery.trouble == "nothing listens there"
+    assert stage.delivery.last_error == "nothing listens there"
     assert stage.delivery.oldest_s() >= HOUR_S
     stage.sink.fault = lambda entries: None
     assert stage.run(60)
     assert stage.sink.numbers == list(range(1_000))
-    assert stage.delivery.trouble == ""
+    assert stage.delivery.last_error == ""
 
 
 def test_a_wrong_password_is_not_repeated_often(stage: Stage) -> None:

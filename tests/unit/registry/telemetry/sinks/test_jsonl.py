@@ -7,7 +7,7 @@ import pytest
 
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.jsonl import JsonLinesSink
-from registry.telemetry.sinks.sink import Target
+from registry.telemetry.sinks.sink import Destination
 from tests.support.sinks.contract import SinkContract
 
 
@@ -20,11 +20,11 @@ class TestJsonLinesSink(SinkContract):
 
     def make(self) -> JsonLinesSink:
         """Write into a file."""
-        return JsonLinesSink(Target(self.file.as_uri()))
+        return JsonLinesSink(Destination(self.file.as_uri()))
 
     def make_lost(self) -> JsonLinesSink:
         """Write into a folder that is not there."""
-        return JsonLinesSink(Target((self.file / "x").as_uri()))
+        return JsonLinesSink(Destination((self.file / "x").as_uri()))
 
     def written(self) -> list[LogEntry]:
         """Read the file."""

@@ -9,10 +9,10 @@ import pytest
 
 from registry.telemetry.sinks.entry import LogEntry, read
 from registry.telemetry.sinks.login import REFUSED_FILE, LoginGuard, RefusedLogin
-from registry.telemetry.sinks.sink import LoginRefused, Target, Unavailable
+from registry.telemetry.sinks.sink import Destination, LoginRefused, Unavailable
 from tests.support.sinks.fake import FakeSink, log_line
 
-OLD = Target("hdbsql://h", "LOGGER", "old-secret")
+OLD = Destination("hdbsql://h", "LOGGER", "old-secret")
 NEW = replace(OLD, password="new-secret")
 ENTRIES = [read(log_line(1))]
 
@@ -25,7 +25,7 @@ class Database:
         self.refused = 0
         self.fault: Unavailable | None = None
 
-    def sink(self, target: Target) -> FakeSink:
+    def sink(self, target: Destination) -> FakeSink:
         """Make a sink that logs in for each batch."""
 
         def log_in(entries: Sequence[LogEntry]) -> Unavailable | None:
@@ -40,7 +40,7 @@ class Database:
 
 
 def guard(
-    database: Database, folder: Path, current: Callable[[], Target]
+    database: Database, folder: Path, current: Callable[[], Destination]
 ) -> LoginGuard:
     """Make the sink of one process."""
     return LoginGuard(database.sink, current, RefusedLogin(folder))

@@ -11,9 +11,9 @@ from registry.telemetry.sinks.odata import judge, judge_batch, writes
 from registry.telemetry.sinks.odata_batch import JSON, MULTIPART, Reply, decode, encode
 from registry.telemetry.sinks.odata_model import parse
 from registry.telemetry.sinks.sink import (
+    Destination,
     Rejected,
     SinkError,
-    Target,
     TooLarge,
     Unavailable,
 )
@@ -162,7 +162,7 @@ def test_no_changed_answer_has_another_effect_than_an_error(seed: int) -> None:
 
 
 def test_a_password_in_an_answer_is_hidden() -> None:
-    target = Target("https://h/x", "u", "hunter2")
+    target = Destination("https://h/x", "u", "hunter2")
     said = target.without_secrets(
         "x" * 296 + " hunter2 and dTpodW50ZXIy", "dTpodW50ZXIy"
     )
