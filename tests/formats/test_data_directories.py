@@ -53,7 +53,9 @@ in_snapshot_and_log = pytest.mark.parametrize("place", ["saved", "logged"])
 
 def unpack(release: str, folder: Path) -> Path:
     with tarfile.open(SAMPLES / f"data-{release}" / DISKS) as packed:
-        packed.extractall(folder, filter="data")
+        # Python 3.11.2 of Debian 12 has no filters.
+        packed.extraction_filter = getattr(tarfile, "data_filter", None)
+        packed.extractall(folder)
     return folder
 
 

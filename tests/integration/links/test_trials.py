@@ -325,7 +325,7 @@ def test_a_peer_that_no_longer_trusts_us_is_noticed_while_the_link_is_up(
 def test_an_older_peer_that_sends_no_alert_counts_as_refusing(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(tls, "TellingObject", ssl.SSLObject)
+    monkeypatch.setattr(tls, "AlertingObject", ssl.SSLObject)
 
     async def scenario() -> None:
         own = own_files(tmp_path, Authority(tmp_path), "ab")

@@ -138,12 +138,12 @@ import threading
 from registry.node import node
 from registry.cli import main
 from registry.telemetry.sinks.hana import HanaSink
-from registry.telemetry.sinks.sink import Target, Unavailable
+from registry.telemetry.sinks.sink import Destination, Unavailable
 
 is_under_way = threading.Event()
 
 def ask():
-    sink = HanaSink(Target("hdbsql://127.0.0.1:1", "LOGGER", "Secret1234"))
+    sink = HanaSink(Destination("hdbsql://127.0.0.1:1", "LOGGER", "Secret1234"))
     while True:
         try:
             sink.check()

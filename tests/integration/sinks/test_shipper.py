@@ -94,7 +94,7 @@ def test_a_hanging_sink_blocks_nothing_and_loses_no_line(tmp_path: Path) -> None
 def test_a_defect_in_the_sink_does_not_look_like_success(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("registry.telemetry.sinks.shipper.TROUBLE_AFTER_S", 0.0)
+    monkeypatch.setattr("registry.telemetry.sinks.shipper.DEGRADED_AFTER_S", 0.0)
     sink = DefectiveSink()
     sink.is_mended = True
     shipper = shipper_to(sink, tmp_path)
