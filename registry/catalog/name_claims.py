@@ -140,6 +140,22 @@ class NameClaims:
                 self._drop_left((name, tag))
             counts[tag] = count + 1
 
+    def join(self, name: ServiceName, tags: tuple[str, ...]) -> bool:
+        """A quick ``add`` for a registration without annotations, whatever its rights.
+
+        Returns False and changes nothing, unless present registrations have all of its
+        claims, and had them before any rival.
+        """
+        counts, wanted = self.counts.get(name), _wanted(name, tags, "")
+        if counts is None:
+            return False
+        for claim in wanted:
+            if not counts.get(claim[1]) or (self.since and claim in self.since):
+                return False
+        for _, tag in wanted:
+            counts[tag] += 1
+        return True
+
     def remove(self, registration: Registration, position: int) -> None:
         """Take back the claims of a registration that was added."""
         if registration.bars:
@@ -271,6 +287,11 @@ def _readings(name: str, tag: str) -> list[tuple[str, str]]:
 
 
 def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
+    words = _eureka_names(described) if described.annotations else ""
+    return _wanted(described.name, described.tags, words)
+
+
+def _eureka_names(described: InstanceDescription) -> str:
     """Eureka's clients also find an instance by its application and its VIPs."""
     words = ""
     for key, value in described.annotations:
@@ -280,7 +301,7 @@ def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
             except msgspec.DecodeError:
                 continue
             words = f"{said.app},{said.vip_address},{said.secure_vip_address}"
-    return _wanted(described.name, described.tags, words)
+    return words
 
 
 @lru_cache(_CACHED)
@@ -334,13 +355,15 @@ def rights_that_matter(
     rights: tuple[str, ...], described: InstanceDescription
 ) -> tuple[str, ...]:
     """Return the rights that can cover a rival, so that a command stays small."""
-    return _that_matter(rights, described.name, _wanted_by(described))
+    words = _eureka_names(described) if described.annotations else ""
+    return _that_matter(rights, described.name, described.tags, words)
 
 
 @lru_cache(_CACHED)
 def _that_matter(
-    rights: tuple[str, ...], name: str, claims: tuple[Claim, ...]
+    rights: tuple[str, ...], name: ServiceName, tags: tuple[str, ...], words: str
 ) -> tuple[str, ...]:
+    claims = _wanted(name, tags, words)
     rivals = {other for claim in claims for other, _ in _readings(*claim)}
     return tuple(
         right

@@ -163,11 +163,12 @@ def register_new(
             ttl_seconds=ttl_s and shared_seconds(ttl_s),
             initial_status=healthy if sent.schema < OWN_CHECKS else status,
         )
-        rights = sent.rights
-        if guards_names and rights is not None and claims.bars(registration, rights):
-            break
+        if sent.annotations or not claims.join(name, sent.tags):
+            rights = sent.rights if guards_names else None
+            if rights is not None and claims.bars(registration, rights):
+                break
+            claims.add(registration, position if guards_names else 0)
         leases[service_id] = Lease(registration, position, at_ms, size_bytes)
-        claims.add(registration, position if guards_names else 0)
         if sent.is_separate:
             shown = _separate(state, key, registration, status)
             status = shown.status

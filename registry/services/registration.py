@@ -390,7 +390,9 @@ class Registrar:
         if rights == (name,):
             return ()
         found = rights_that_matter(rights, request)
-        last = self._catalog.last_holder(request.service_id or "")
+        if not request.service_id:
+            return found
+        last = self._catalog.last_holder(request.service_id)
         if last is not None and last.name != name and covers(rights, last.name):
             return (*found, last.name)
         return found

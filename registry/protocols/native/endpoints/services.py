@@ -81,7 +81,8 @@ class ServicesApi(Endpoints):
         if grant is not None and not may_replace:
             rights = grant.services.get(Right.REGISTER, ())
             permit(request, Right.REGISTER, wanted.name)
-            permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
+            if wanted.service_id is not None:
+                permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
         connection: Any = request.protocol
         service_id, index = await registrar.register(
             wanted,
@@ -91,7 +92,7 @@ class ServicesApi(Endpoints):
             # Its client could never learn the id, and would register again.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
         )
-        if rights is not None:
+        if rights is not None and context.catalog.claims.barred:
             for text in barred_warnings(context.catalog.registration(service_id)):
                 warn(request, text)
         return written(service_id, "registered", index)
