@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Literal, Protocol
 
 from cluster.state_machine import LEFT_OUT as LEFT_OUT
 from cluster.state_machine import Applied as Applied
@@ -21,6 +21,7 @@ class PartlyReachable:
     host: str
     port: int
     cause: str
+    cause_kind: Literal["partly_reachable"] = "partly_reachable"
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,8 @@ def test_the_console_decides_nothing_by_the_text_of_a_cause() -> None:
 
     assert search('one.cause.startsWith("lease_expired")')
     assert len(scripts) > 20
-    assert [line for file in scripts for line in search(file.read_text())] == []
+    for file in scripts:
+        assert not search(file.read_text()), f"{file.name} must decide by cause_kind"
 
 
 def test_a_circle_is_found_also_through_a_third_module() -> None:

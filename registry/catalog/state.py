@@ -675,6 +675,7 @@ class State:
         maps: tuple[MutableMapping[Any, Any], ...] = (
             self.leases,
             self.gone.entries,
+            self.gone.maintenance,
             self.ended.entries,
             self.drains,
             self.bodies,

@@ -48,6 +48,18 @@ async def test_a_failure_has_its_kind_in_each_answer_whatever_its_note(by_catalo
         assert await kinds_at(api, f"/instances/{service_id}") == {"deregistered"}
 
 
+async def test_no_described_answer_has_a_cause_without_its_kind():
+    async with consul_api() as consul:
+        document = (await consul.api.get("/openapi.json")).json
+    types = [
+        one.get("properties", {}) for one in document["components"]["schemas"].values()
+    ]
+    with_cause = [fields for fields in types if "cause" in fields]
+
+    assert len(with_cause) > 5
+    assert all("cause_kind" in fields for fields in with_cause)
+
+
 def test_the_manual_explains_every_kind():
     page = (TOP / "docs/http-api.md").read_text()
     section = page.partition("### Causes")[2].partition("###")[0]

@@ -67,14 +67,22 @@ def compared(seed: int) -> Iterator[tuple[type, bool]]:
 
 
 def test_the_catalogs_agree_on_every_type_of_command() -> None:
-    seen = {each for seed in range(QUICK_SEEDS) for each in compared(seed)}
+    undrawn = set(get_args(AnyCommand))
+    # The naive catalog carries out the first four, too, but they change other state.
+    others = {Forget, ReportSync, SetPolicy, Shipped, *CHANGE_NO_INSTANCE}
+    without_effect = undrawn - others
+    # A new command changes every log, so rare commands may need further seeds.
+    for seed in range(10 * QUICK_SEEDS):
+        for kind, has_changed in compared(seed):
+            undrawn.discard(kind)
+            if has_changed:
+                assert kind not in others
+                without_effect.discard(kind)
+        if seed + 1 >= QUICK_SEEDS and not undrawn | without_effect:
+            break
 
-    every = set(get_args(AnyCommand))
-    assert {kind for kind, _ in seen} == every, "let VariedCommands draw each command"
-    # The naive catalog carries these out, too, but they change other state.
-    others = {Forget, ReportSync, SetPolicy, Shipped}
-    effective = {kind for kind, has_changed in seen if has_changed}
-    assert effective == every - others - set(CHANGE_NO_INSTANCE)
+    assert not undrawn, "let VariedCommands draw these commands"
+    assert not without_effect
 
 
 @pytest.mark.slow

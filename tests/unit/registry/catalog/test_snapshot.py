@@ -235,14 +235,28 @@ def test_a_truncated_or_reordered_stream_is_refused() -> None:
             restored(stream)
 
 
-def test_a_snapshot_is_refused_whichever_section_it_lacks() -> None:
+def recorded_snapshots() -> list[list[bytes]]:
     samples = [h.snapshot for h in read(SAMPLES / "histories-0.3.0.msgpack.xz")]
     samples += [
         msgspec.msgpack.decode(file.read_bytes())
         for file in sorted(SAMPLES.glob("catalog_schema_1?/*snapshot*.msgpack"))
     ]
+    return samples
+
+
+def test_every_section_of_a_replaced_state_is_freed_in_steps() -> None:
+    for sample in recorded_snapshots():
+        state = restored(sample).state
+        while not state.discard(100):
+            pass
+
+        left = [section.tag for section in SECTIONS if section.items(state)]
+        assert not left, "add these to State.discard"
+
+
+def test_a_snapshot_is_refused_whichever_section_it_lacks() -> None:
     untried = {section.tag for section in SECTIONS}
-    for sample in samples:
+    for sample in recorded_snapshots():
         chunks = list(restored(sample).snapshot())
         for place, chunk in enumerate(chunks):
             if (tag := msgspec.msgpack.decode(chunk)[0]) in untried:
