@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import cause_rules, import_rules
+from tests.support import cause_rules, import_rules, suite_rules
 from tests.support.import_rules import OWN, Module, Rule, circles
 
 # In one worker, which parses the project once.
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("architecture")]
 
-RULES = (*import_rules.RULES, *cause_rules.RULES)
+RULES = (*import_rules.RULES, *cause_rules.RULES, *suite_rules.RULES)
 TOP = Path(__file__).parent.parent
 
 
@@ -151,6 +151,21 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/health/x.py", "SetStatus(cause='it is tired')"),
         ("registry/health/x.py", "cause = f'check_failed: {output}'"),
     ],
+    "only_realtime_tests_assert_a_wall_time": [
+        ("tests/test_a.py", f"async def test_a():\n {body}")
+        for body in (
+            "assert time.monotonic() - began_s < 3",
+            "took = loop.time() - began\n assert LIMIT_S >= took",
+            "end = perf_counter()\n took = end - began\n assert 1 < took < 2",
+            "assert time.time() - began_s == pytest.approx(1, abs=0.1)",
+            "assert await f() < 1\nasync def f():\n return monotonic() - began_s",
+            "_, gap_s = f()\n assert gap_s < 1\ndef f():\n return 0, x.longest_gap_s()",
+            "assert at_best_s(measure, 1.0) < 1.0",
+            "site.expect_failure_is_noticed(uses, ports)",
+            "async with asyncio.timeout(5.0): pass",
+            "await asyncio.wait_for(task, timeout=SOON_S)\nSOON_S = 2",
+        )
+    ],
     "no_file_imports_a_test": [
         ("tests/e2e/test_a.py", "from tests.e2e.test_b import cluster"),
         ("tests/e2e/test_a.py", "from tests.e2e import test_b"),
@@ -195,6 +210,12 @@ ALLOWED = [
     ("registry/commands/watch.py", "from registry.client import AsyncRegistry"),
     ("registry/node/x.py", "aiohttp.TCPConnector(ssl=tls or client_tls.verifying())"),
     ("tests/x.py", "import pysyncobj, cluster, registry"),
+    ("tests/x.py", "def f():\n assert time.monotonic() - began_s >= TTL_S"),
+    ("tests/x.py", "def f():\n while waits():\n  assert time.monotonic() < end_s"),
+    ("tests/x.py", "async def f():\n await asyncio.wait_for(task, 60)"),
+    ("tests/x.py", "@virtually\nasync def f():\n assert loop.time() < 1"),
+    ("tests/x.py", "@pytest.mark.realtime\ndef f():\n assert at_best_s(g, 1) < 1"),
+    ("tests/x.py", "pytestmark = mark.realtime\ndef f():\n assert at_best_s(g, 1) < 1"),
 ]
 
 

@@ -51,6 +51,7 @@ class Looks(Background):
 
 
 @pytest.mark.parametrize("leader_is_bridge", [True, False], ids=["bridge", "side"])
+@pytest.mark.realtime
 def test_bridge_partition_keeps_one_leader_and_all_writes(
     five: ContainerBed, leader_is_bridge: bool
 ) -> None:

@@ -45,6 +45,7 @@ def test_killed_replica_restarts_with_its_data(bed: ContainerBed) -> None:
     assert {before, meanwhile} <= listed(bed.url(victim), SERVICE)
 
 
+@pytest.mark.realtime
 def test_stopped_leader_hands_over_and_exits(bed: ContainerBed) -> None:
     victim = leader_of(bed)
     began_s = time.monotonic()

@@ -66,6 +66,7 @@ def printed(program: Program) -> list[set[int]]:
 
 
 @pytest.mark.parametrize("language", [python, node, go])
+@pytest.mark.realtime
 def test_a_library_registers_and_follows_the_instances(
     site: Site, language: Callable[[], Library]
 ) -> None:

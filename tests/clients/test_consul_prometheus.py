@@ -16,6 +16,7 @@ pytestmark = pytest.mark.clients
 POLLING_S = 1.0 + 5.0 + 5.0
 
 
+@pytest.mark.realtime
 def test_prometheus_scrapes_the_listed_instances(site: Site) -> None:
     prometheus = installed("conda") / "bin" / "prometheus"
     token, address = site.start(Right.DISCOVER), f"{LOOPBACK}:{site.ports.take()}"

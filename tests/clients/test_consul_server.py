@@ -193,22 +193,23 @@ def test_each_check_has_its_own_schedule_and_thresholds(server: Server) -> None:
         # Consul 1.7.3 applies no threshold to a check's very first result.
         wait_until(have_results, "the first results")
     pages.failing ^= {"falling", "rising"}
-    pages.probes["falling"] = pages.probes["rising"] = 0
+    pages.probes["falling"] = pages.probes["rising"] = pages.probes["beside"] = 0
     began_s = time.monotonic()
     awaited = {"falling": CRITICAL, "closing": CRITICAL, "rising": PASSING}
-    # When each check changed, and after how many probes.
-    changes: dict[str, tuple[float, int]] = {}
+    # When each check changed, after how many of its probes, and of its neighbour's.
+    changes: dict[str, tuple[float, int, int]] = {}
 
     def changed() -> object:
         for name, check in checks().items():
             if check["Status"] == awaited.get(name):
-                now = (time.monotonic() - began_s, pages.probes[name])
-                changes.setdefault(name, now)
+                probes = pages.probes[name], pages.probes["beside"]
+                changes.setdefault(name, (time.monotonic() - began_s, *probes))
         return changes.keys()
 
     expect(changed, awaited.keys())
     # Four probes have three intervals between them. A busy machine may look late.
-    assert all(2.5 < after_s < 8.0 for after_s, _ in changes.values()), changes
+    assert all(after_s > 2.5 for after_s, _, _ in changes.values()), changes
+    assert all(beside <= 8 for _, _, beside in changes.values()), changes
     assert {changes["falling"][1], changes["rising"][1]} <= {4, 5}, changes
     assert pages.probes["quick"] >= 3
     assert pages.probes["slow"] <= 1

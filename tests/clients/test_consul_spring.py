@@ -24,6 +24,7 @@ def has_started(program: Program) -> bool:
     return b"Started Shop" in program.log.read_bytes()
 
 
+@pytest.mark.realtime
 def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
     folder = installed("spring")
     token = site.start(Right.REGISTER, Right.DISCOVER)

@@ -34,6 +34,7 @@ def default_certificate(folder: Path) -> dict[str, str]:
     return {"filename": str(folder / "tls.yaml")}
 
 
+@pytest.mark.realtime
 def test_traefik_routes_to_the_listed_instances(site: Site) -> None:
     traefik = installed("conda") / "bin" / "traefik"
     token, port = site.start(Right.DISCOVER), site.ports.take()

@@ -168,6 +168,7 @@ def platform(tmp_path: Path) -> Iterator[Platform]:
         yield Platform(tmp_path, stack, ports, cluster, follower, ports.take())
 
 
+@pytest.mark.realtime
 def test_programs_follow_the_catalog_and_outlast_a_replica(
     platform: Platform, record_property: Callable[[str, object], None]
 ) -> None:

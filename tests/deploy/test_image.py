@@ -184,6 +184,7 @@ def test_the_command_line_is_inside(lone: Lone) -> None:
     assert (code, "leader" in said) == (0, True), said
 
 
+@pytest.mark.realtime
 def test_it_ends_well_on_sigterm_and_keeps_what_was_written(lone: Lone) -> None:
     kept = register(lone.url, "kept", "10.0.0.1", 80, ttl_seconds=0)
     began_s = time.monotonic()

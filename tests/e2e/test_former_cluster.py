@@ -3,7 +3,6 @@
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -72,16 +71,14 @@ def test_its_disk_is_blamed_at_once_and_it_joins_with_an_empty_one(
     former: ReplicaProcess, cluster: ProcessCluster
 ) -> None:
     wait_until(lambda: is_refused(former), "its reason to wait")
-    began_s = time.monotonic()
-    added = run(cluster, "member", "add", "d", "--wait", str(WAIT_S))
-    took_s = time.monotonic() - began_s
+    # The test would time out if the command waited that long.
+    added = run(cluster, "member", "add", "d", "--wait", "3600")
     found = problems(run(cluster, "doctor", "--output", "json").stdout)
     members = cluster["a"].state()["members"]
 
     assert added.returncode == UNAVAILABLE
     assert "d cannot join, as its data directory is of another cluster" in added.stderr
     assert "empty its data directory" in added.stderr
-    assert took_s < WAIT_S / 4
     assert "empty its data directory" in found["other_cluster"]
     assert former.logged("Data of another cluster")
     assert "it has a data directory of another cluster" in str(members)

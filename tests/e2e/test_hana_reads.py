@@ -40,6 +40,7 @@ def read_round(replica: ReplicaProcess, name: str) -> tuple[float, float]:
     return cpu_s / READS, quantiles(took_s, n=100)[98]
 
 
+@pytest.mark.realtime
 def test_hanging_hana_does_not_slow_reads(
     tmp_path: Path, tell: Callable[[str], None]
 ) -> None:

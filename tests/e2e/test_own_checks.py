@@ -152,6 +152,7 @@ def test_each_check_has_its_own_interval(replica: Replica, service: Service) -> 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("field", ["check", "checks"])
+@pytest.mark.realtime
 def test_long_failure_keeps_its_cause_and_ends_within_two_intervals(
     replica: Replica, service: Service, field: str
 ) -> None:

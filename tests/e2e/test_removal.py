@@ -37,6 +37,7 @@ def wait_unready(replica: ReplicaProcess) -> float:
     return time.monotonic()
 
 
+@pytest.mark.realtime
 def test_removed_leader_serves_reads_and_then_stops_in_order(
     cluster: ProcessCluster,
 ) -> None:

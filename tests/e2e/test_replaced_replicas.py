@@ -24,7 +24,7 @@ from tests.support.processes.doctor import problems
 from tests.support.processes.replica import COMMAND, ReplicaProcess, environment
 from tests.support.processes.waiting import at_best_s, wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 IDS = ("a", "b", "c")
 

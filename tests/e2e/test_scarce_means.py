@@ -126,6 +126,7 @@ def test_connections_leave_enough_file_descriptors(
         assert register(url, 1) == 200
 
 
+@pytest.mark.realtime
 def test_replica_stops_in_time_with_slow_clients(tmp_path: Path) -> None:
     with (
         (tmp_path / "log").open("wb") as log,

@@ -5,6 +5,7 @@ import gzip
 import os
 import re
 import socket
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -185,13 +186,15 @@ async def test_a_token_has_a_rate_limit() -> None:
     gate.tokens = token_file.read(entry % digest + ENTRIES["ops"] % TOKENS["ops"][1])
     async with running(gate=gate) as harness:
         busy = {"Authorization": f"Bearer {token}"}
+        began_s = time.monotonic()
         first = await harness.request("POST", "/register", body=SHOP, headers=busy)
         second = await harness.request("POST", "/heartbeat/shop-1", headers=busy)
         others = await ask(harness, "ops", "GET", "/services")
 
     assert first.status == others.status == 200
     assert (second.status, second.code) == (429, "too_many_requests")
-    assert 90 <= int(second.headers["Retry-After"]) <= 100
+    retry_after_s = int(second.headers["Retry-After"])
+    assert retry_after_s <= 100 <= retry_after_s + time.monotonic() - began_s
 
 
 @pytest.mark.parametrize("header", ["X-Forwarded-For", "Forwarded", "x-real-ip"])

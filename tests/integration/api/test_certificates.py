@@ -16,10 +16,10 @@ from structlog.testing import capture_logs
 from registry.http.access import token_file
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
-from registry.http.server import HANDSHAKE_S
 from tests.integration.links.certificates import DAY, Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.tls import files_of, serving
+from tests.support.until import STEP_DEADLINE_S
 
 OPS = '[[token]]\nname = "ops"\ncertificate = "ops.example.com"\nadmin = true\n'
 
@@ -99,8 +99,11 @@ async def test_failed_handshakes_do_not_count_as_connections(tmp_path: Path) -> 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
 def test_connections_beyond_the_limit_are_closed_before_their_handshake(
-    tmp_path: Path, run: Callable[[Coroutine[object, object, None]], None]
+    tmp_path: Path,
+    run: Callable[[Coroutine[object, object, None]], None],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr("registry.http.server.HANDSHAKE_S", 3_600.0)
     certificates = Certificates(
         files_of(Authority(tmp_path)), are_clients_known_otherwise=True
     )
@@ -108,7 +111,7 @@ def test_connections_beyond_the_limit_are_closed_before_their_handshake(
     async def scenario() -> None:
         async with serving(certificates, max_connections=2) as port:
             silent = [await asyncio.open_connection(LOOPBACK, port) for _ in "abc"]
-            async with asyncio.timeout(HANDSHAKE_S / 2):
+            async with asyncio.timeout(STEP_DEADLINE_S):
                 with contextlib.suppress(ConnectionError):
                     assert await silent[2][0].read() == b""
             for _, writer in silent:

@@ -8,6 +8,7 @@ import pytest
 from aiohttp import web
 
 from tests.support.api.harness import LOOPBACK, Harness, running
+from tests.support.until import STEP_DEADLINE_S
 
 PARTIAL = b"POST /register HTTP/1.1\r\nHost: x\r\nContent-Length: 50\r\n\r\n{"
 
@@ -77,7 +78,7 @@ async def test_a_handler_that_outlives_the_stop_is_cut_off() -> None:
         while not harness.consensus.proposed:
             await asyncio.sleep(0.001)
 
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(STEP_DEADLINE_S):
             await harness.server.stop()
 
         assert await request == b""
@@ -89,7 +90,7 @@ async def _exchange(harness: Harness, sent: bytes) -> bytes:
     reader, writer = await asyncio.open_connection(LOOPBACK, harness.port)
     writer.write(sent)
     try:
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(STEP_DEADLINE_S):
             return await reader.read()
     finally:
         writer.close()

@@ -15,6 +15,7 @@ from tests.support.api.harness import LOOPBACK, reset, running
 from tests.support.api.http_bytes import get, register, request
 from tests.support.api.tls import files_of
 from tests.support.api.tokens import by, gate_of
+from tests.support.until import STEP_DEADLINE_S
 
 # Nearly every request has to wait for its turn.
 CROWDED = dict.fromkeys(SHARES, Share(1, 8, 60.0)) | {Priority.FIRST: Share(1, 2, 60.0)}
@@ -26,14 +27,14 @@ async def _half_closed(port, sent):
     reader, writer = await asyncio.open_connection(LOOPBACK, port)
     writer.write(sent)
     writer.write_eof()
-    async with asyncio.timeout(5.0):
+    async with asyncio.timeout(STEP_DEADLINE_S):
         received = await reader.read()
     writer.close()
     return received
 
 
 async def _listed(harness, count):
-    async with asyncio.timeout(5.0):
+    async with asyncio.timeout(STEP_DEADLINE_S):
         while len((await harness.get("/services/web")).json["instances"]) < count:
             await asyncio.sleep(0.01)
 
@@ -50,7 +51,7 @@ async def test_requests_that_wait_for_their_turn_are_answered(plain):
 
 @both_paths
 async def test_all_whole_requests_are_answered_and_half_a_one_is_not(plain):
-    async with running(plain=plain) as harness:
+    async with running(plain=plain, body_within_s=3_600.0) as harness:
         whole = register(1) + get("/ready") + register(2)
         received = await _half_closed(harness.port, whole + register(3)[:-5])
         listed = (await harness.get("/services/web")).json["instances"]
@@ -95,7 +96,7 @@ def test_writes_after_a_reset_keep_their_client_on_both_paths(has_tls, tmp_path)
             writer.write(
                 register(1, token, service_id="a") + drain + register(2, token)
             )
-            async with asyncio.timeout(5.0):
+            async with asyncio.timeout(STEP_DEADLINE_S):
                 while not harness.consensus.proposed:
                     await asyncio.sleep(0.001)
                 reset(writer)

@@ -13,6 +13,7 @@ from tests.support.api.differential_sockets import (
 )
 from tests.support.api.http_bytes import cut, get, heartbeat, register, request
 from tests.support.oracles.alike import effects, masked
+from tests.support.until import STEP_DEADLINE_S
 
 GONE = get("/services/gone/")
 EVERY = get("/services/web?status=all")
@@ -125,7 +126,7 @@ async def _begin_write(replica: Replica, client: Client, sent: bytes) -> None:
     known = len(consensus.proposed)
     consensus.hold()
     await client.send(sent)
-    async with asyncio.timeout(5.0):
+    async with asyncio.timeout(STEP_DEADLINE_S):
         while len(consensus.proposed) == known:
             await asyncio.sleep(0.001)
 
@@ -160,7 +161,7 @@ async def test_a_write_takes_effect_after_its_client_has_disconnected(
             async with Client.of(replica) as client:
                 await _begin_write(replica, client, sent)
             replica.cases.consensus.release()
-            async with asyncio.timeout(5.0):
+            async with asyncio.timeout(STEP_DEADLINE_S):
                 while replica.cases.consensus.index == index:
                     await asyncio.sleep(0.001)
             await replica.exchange([get()])

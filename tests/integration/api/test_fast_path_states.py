@@ -44,6 +44,7 @@ from tests.support.api.random_lives import courses
 from tests.support.examples import examples
 from tests.support.fakes.recording_wire import Wire
 from tests.support.oracles.alike import masked
+from tests.support.until import STEP_DEADLINE_S
 
 # aiohttp answers it.
 GONE = get("/services/gone/")
@@ -247,7 +248,7 @@ async def test_all_writes_that_arrived_continue_after_a_disconnect(
             wire.close()
             await side.settled(wire)
             side.cases.consensus.release()
-            async with asyncio.timeout(5.0):
+            async with asyncio.timeout(STEP_DEADLINE_S):
                 while side.cases.consensus.index < before + 3:
                     await side.settled(wire)
             assert wire.sent == b""

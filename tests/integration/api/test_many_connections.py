@@ -9,13 +9,16 @@ import pytest
 import uvloop
 from structlog.testing import capture_logs
 
+from registry.http.server import STUCK_SHARE
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.surface import server_of
+from tests.support.until import STEP_DEADLINE_S
 
 LARGE = "/services/large"
 INSTANCES = 650
 TAGS = [f"{n:02d}".ljust(100, "x") for n in range(30)]
 CROWD = 200
+CUT_OFF = "Requests cut off by the stop"
 GET_HEALTH = b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
@@ -80,23 +83,33 @@ async def test_a_client_that_reads_slowly_gets_its_whole_answer() -> None:
 
 
 @pytest.mark.slow
-async def test_a_client_that_does_not_read_does_not_delay_the_stop() -> None:
-    async with running(stop_within_s=3.0) as harness:
+async def test_a_client_that_does_not_read_does_not_delay_the_stop(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("registry.http.server.STUCK_SHARE", STUCK_SHARE / 3_600)
+    async with running(stop_within_s=3_600.0, stuck_s=3_600.0) as harness:
         await register_large(harness)
         async with unread_answer(harness):
-            assert await stop_duration_s(harness) < 2.8
+            with capture_logs() as logs:
+                await harness.server.stop()
+
+    assert CUT_OFF not in [line["event"] for line in logs]
 
 
 @pytest.mark.slow
 async def test_a_stop_takes_at_most_its_time() -> None:
-    async with running(stop_within_s=2.0) as harness:
+    async with running(stop_within_s=0.5) as harness:
         harness.consensus.hold()
         reader, writer = await asyncio.open_connection(LOOPBACK, harness.port)
         writer.write(b"POST /heartbeat/x HTTP/1.1\r\nHost: x\r\n\r\n")
         while not harness.consensus.proposed:
             await asyncio.sleep(0.001)
 
-        assert await stop_duration_s(harness) < 3.9
+        with capture_logs() as logs:
+            await harness.server.stop()
+
+        # The stop's own limit has ended it. aiohttp alone would wait longer.
+        assert CUT_OFF in [line["event"] for line in logs]
         assert await reader.read() == b""
         harness.consensus.release()
         writer.close()
@@ -221,7 +234,7 @@ async def answer_or_end(harness: Harness) -> bytes:
     reader, writer = await asyncio.open_connection(LOOPBACK, harness.port)
     try:
         writer.write(GET_HEALTH)
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(STEP_DEADLINE_S):
             return await reader.readline()
     except ConnectionError:
         return b""
@@ -234,14 +247,6 @@ async def until_answered(harness: Harness) -> None:
     async with asyncio.timeout(10.0):
         while not await answer_or_end(harness):
             await asyncio.sleep(0.005)
-
-
-async def stop_duration_s(harness: Harness) -> float:
-    """Stop the server and return how long that took."""
-    loop = asyncio.get_running_loop()
-    began_s = loop.time()
-    await harness.server.stop()
-    return loop.time() - began_s
 
 
 def test_many_connections_are_accepted_in_a_few_turns() -> None:

@@ -1,8 +1,7 @@
 """`GET /metrics` and `GET /activity` over HTTP: the number and duration of requests."""
 
 import re
-import time
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 
 from registry.telemetry.activity import EVERY_S, Activity, Sample
 from tests.support.api.harness import Harness, running
@@ -58,12 +57,13 @@ async def test_activity_counts_the_requests_of_both_paths() -> None:
 
 
 async def test_activity_has_a_list_for_each_field() -> None:
+    began = datetime.now(UTC)
     async with running() as harness:
         harness.cases.activity.samples += [Sample(1.5, 0.5, 0.0, 0.05, 2.5), Sample()]
         document = (await harness.get("/activity")).json
 
-    age_s = time.time() - datetime.fromisoformat(str(document.pop("at"))).timestamp()
-    assert -1 < age_s < 60
+    at = datetime.fromisoformat(str(document.pop("at")))
+    assert began - timedelta(minutes=1) < at < datetime.now(UTC) + timedelta(seconds=1)
     assert document == {
         "node_id": "a",
         "every_seconds": 5,

@@ -27,6 +27,7 @@ from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.http_bytes import get
 from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
+from tests.support.until import STEP_DEADLINE_S
 
 HERE, THERE, ELSEWHERE = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 RIGHTS = {
@@ -303,7 +304,7 @@ async def test_no_event_names_a_hidden_service() -> None:
         writer.write(
             get("/events?service=a", f"Authorization: Bearer {TOKENS['narrow'][0]}")
         )
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(STEP_DEADLINE_S):
             await reader.readuntil(b'"service_id":"x"')
             await send(api, own_api("h", "hidden", token="ops"))
             await reader.readuntil(b" belongs to ")

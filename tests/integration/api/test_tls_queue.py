@@ -19,6 +19,7 @@ from tests.support.api.surface import context_of, server_of
 from tests.support.api.tls import files_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
+from tests.support.until import STEP_DEADLINE_S
 
 CROWD = 20
 NEVER = Share(1, 10**9, 60.0)
@@ -42,7 +43,7 @@ def test_disconnected_clients_leave_the_tls_queue(run: Run) -> None:
         clients = [await asyncio.open_connection(LOOPBACK, port) for _ in range(CROWD)]
         for _, writer in clients:
             writer.write(b"hello")
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(STEP_DEADLINE_S):
             while len(queue) < CROWD:
                 await asyncio.sleep(0.001)
             for _, writer in clients:

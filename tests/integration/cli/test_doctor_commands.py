@@ -11,11 +11,11 @@ from registry.client.asking.reasons import NOT_LISTENING
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.commands import all_replicas
 from registry.commands.all_replicas import (
-    EACH_TIMEOUT_S,
     Place,
     Replica,
     cluster_state,
 )
+from tests.integration.cli.time_outs import recorded_time_outs
 from tests.support.command_line import run, unused_url
 from tests.support.fakes.canned_server import canned_server
 
@@ -185,16 +185,17 @@ def test_every_named_address_is_checked() -> None:
     assert f"not checked: {NOT_LISTENING}" in result.output
 
 
-def test_replica_that_hangs_is_not_waited_for_longer_than_asked() -> None:
+def test_replica_that_hangs_is_not_waited_for_longer_than_asked(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    time_outs_s = recorded_time_outs(monkeypatch)
     with socket.create_server(("127.0.0.1", 0)) as hung, canned_server({}) as first:
         url = f"http://127.0.0.1:{hung.getsockname()[1]}"
         first.answers["GET /cluster"] = cluster("a", a=first.url, b=url)
-        began_s = time.monotonic()
-        _, silent = cluster_state([first.url], timeout_s=0.1).replicas
-        took_s = time.monotonic() - began_s
+        _, silent = cluster_state([first.url], timeout_s=0.5).replicas
 
     assert silent.reason == "no answer in time"
-    assert took_s < EACH_TIMEOUT_S
+    assert set(time_outs_s) == {0.5}
 
 
 def test_well_cluster_is_told_from_services_without_instances() -> None:

@@ -4,7 +4,9 @@ import asyncio
 import json
 import socket
 import time
+from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,6 +16,7 @@ from registry.commands.all_replicas import EACH_TIMEOUT_S, Place, replica_at
 from registry.commands.replicas import authorization_for
 from registry.http.access.certificates import Certificates
 from tests.integration.cli.own_replica import CERTIFICATE, run
+from tests.integration.cli.time_outs import recorded_time_outs
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.tls import files_of, serving
@@ -98,13 +101,15 @@ async def test_token_is_sent_there_only_if_the_url_gets_it(
     assert withheld.missing_setting == URL_SETTING
 
 
-def test_both_attempts_share_the_time() -> None:
+def test_both_attempts_share_the_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody answers at the name's address, nor at the other one."""
+    time_outs_s = recorded_time_outs(monkeypatch)
+    # Each look at this clock takes 0.1 s.
+    clock = SimpleNamespace(monotonic=count(0.0, 0.1).__next__, time=time.time)
+    monkeypatch.setattr("registry.commands.all_replicas.time", clock)
     with socket.create_server((LOOPBACK, 0)) as hung:
         place = Place(f"http://registry-b:{hung.getsockname()[1]}", LOOPBACK)
-        began_s = time.monotonic()
         answer = replica_at(place, authorization_for([]), timeout_s=0.3)
-        took_s = time.monotonic() - began_s
 
     assert answer.reason.startswith("the host name cannot be resolved")
-    assert took_s < 0.6
+    assert time_outs_s == pytest.approx([0.3, 0.2])

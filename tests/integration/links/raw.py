@@ -8,6 +8,7 @@ from cluster.links.framing import framed
 from cluster.links.handshake import Established, Initiator, Party, Responder
 from cluster.links.settings import Security, Tls
 from cluster.links.tls import server_context
+from tests.support.until import STEP_DEADLINE_S
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -77,7 +78,7 @@ async def reading_nothing(own: str, security: Security) -> AsyncIterator[int]:
 
 async def closed(reader: asyncio.StreamReader) -> bool:
     """Return once the other side has closed, whatever it sent before."""
-    async with asyncio.timeout(8.0):
+    async with asyncio.timeout(STEP_DEADLINE_S):
         with contextlib.suppress(OSError):
             await reader.read()
     return True

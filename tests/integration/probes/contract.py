@@ -1,9 +1,11 @@
 """Tests for every kind of probe."""
 
 import asyncio
-import time
 from contextlib import AbstractAsyncContextManager
 
+import pytest
+
+from registry.health.probes import resolver
 from tests.integration.probes import servers
 from tests.integration.probes.names import NameServer
 
@@ -78,19 +80,22 @@ class ProbeContract:
 
         assert result.passed, result
 
-    async def test_dead_name_server_fails_at_the_time_out(self) -> None:
+    async def test_dead_name_server_fails_at_the_time_out(
+        self, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        # Only the probe's own time-out can end the look-up.
+        monkeypatch.setattr(resolver, "LOOKUP_LIMIT_S", 3_600.0)
+        monkeypatch.setattr(resolver, "_TRIES", 1_000)
         async with (
             NameServer(is_silent=True) as names,
             servers.prober(nameservers=names.at) as prober,
         ):
-            begun_s = time.monotonic()
             result = await prober.probe(
                 servers.target(
                     servers.closed_port(), self.kind, host="web.example", timeout_s=0.3
                 )
             )
 
-            assert time.monotonic() - begun_s < 1.5
         assert result.cause == "name server does not answer"
 
     async def test_probe_can_be_cancelled(self) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 import gzip
-import time
 import zlib
 
 import pytest
@@ -102,11 +101,13 @@ async def test_after_a_redirect_the_address_that_answered_counts(
     assert (result.cause, result.body) == ("503", kept.decode())
 
 
-@pytest.mark.parametrize("timeout_s", [0.4, 10.0])
-@pytest.mark.parametrize("pause_s", [0.0, 0.05, 60.0])
+@pytest.mark.parametrize("timeout_s", [0.4, 3_600.0])
+@pytest.mark.parametrize("pause_s", [0.0, 0.05, 3_600.0])
 async def test_slow_or_endless_body_leaves_the_status_as_the_cause(
     pause_s: float, timeout_s: float
 ) -> None:
+    """A probe that waited for the body until the long time-out would hang the test."""
+
     async def endless(reader: Reader, writer: Writer) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 503 X\r\n\r\nbusy")
@@ -116,9 +117,7 @@ async def test_slow_or_endless_body_leaves_the_status_as_the_cause(
             writer.write(b".")
 
     async with servers.serving(endless) as running, servers.prober() as prober:
-        began_s = time.monotonic()
         target = servers.target(running.port, origin=HERE, timeout_s=timeout_s)
         result = await prober.probe(target)
 
     assert (result.cause, result.body[:4]) == ("503", "busy")
-    assert time.monotonic() - began_s < 3

@@ -10,6 +10,7 @@ from grpc_health.v1 import health_pb2
 from tests.integration.probes import servers
 from tests.integration.probes.contract import ProbeContract
 from tests.integration.probes.grpc_server import grpc_serving
+from tests.support.until import STEP_DEADLINE_S
 
 STATUS = health_pb2.HealthCheckResponse
 
@@ -78,7 +79,7 @@ async def test_hanging_connection_ends_with_its_probe() -> None:
     async with servers.serving(hang) as running, servers.prober() as prober:
         await prober.probe(servers.target(running.port, "grpc", timeout_s=0.3))
 
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(STEP_DEADLINE_S):
             await is_over.wait()
 
 

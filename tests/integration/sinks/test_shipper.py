@@ -3,7 +3,6 @@
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -26,11 +25,13 @@ class StuckSink(FakeSink):
         super().__init__()
         self.is_asked = threading.Event()
         self.may_go_on = threading.Event()
+        self.has_returned = False
 
     def send(self, entries: Sequence[LogEntry]) -> None:
         """Hang."""
         self.is_asked.set()
         self.may_go_on.wait(WITHIN_S)
+        self.has_returned = True
 
 
 class DefectiveSink(FakeSink):
@@ -78,10 +79,9 @@ def test_a_hanging_sink_blocks_nothing_and_loses_no_line(tmp_path: Path) -> None
     put(shipper, 0, 10)
     assert stuck.is_asked.wait(WITHIN_S)
     put(shipper, 10, 1_000)
-    began_s = time.monotonic()
     shipper.stop(0.2)
 
-    assert time.monotonic() - began_s < WITHIN_S / 2
+    assert not stuck.has_returned
     sink = FakeSink()
     successor = shipper_to(sink, tmp_path)
     successor.start()

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.errors import StartRefused
 from cluster.storage.thread import ThreadWorker
+from tests.support.until import STEP_DEADLINE_S
 
 
 def run_job(worker: ThreadWorker, job: Callable[[], object]) -> asyncio.Future[object]:
@@ -28,7 +29,7 @@ async def test_a_job_runs_in_the_thread_and_its_result_arrives_on_the_loop() -> 
         future.set_result(ident)
 
     worker.submit(threading.get_ident, done, future.set_exception)
-    ran_in = await asyncio.wait_for(future, 5)
+    ran_in = await asyncio.wait_for(future, STEP_DEADLINE_S)
     await worker.close()
 
     assert ran_in != loop_thread
@@ -43,7 +44,7 @@ async def test_jobs_run_in_order() -> None:
         return lambda: ran.append(number)
 
     futures = [run_job(worker, append(number)) for number in range(100)]
-    await asyncio.wait_for(asyncio.gather(*futures), 5)
+    await asyncio.wait_for(asyncio.gather(*futures), STEP_DEADLINE_S)
     await worker.close()
 
     assert ran == list(range(100))
@@ -56,8 +57,8 @@ async def test_an_error_is_returned_and_the_thread_continues() -> None:
         raise OSError("simulated")
 
     with pytest.raises(OSError, match="simulated"):
-        await asyncio.wait_for(run_job(worker, fail), 5)
-    assert await asyncio.wait_for(run_job(worker, lambda: 7), 5) == 7
+        await asyncio.wait_for(run_job(worker, fail), STEP_DEADLINE_S)
+    assert await asyncio.wait_for(run_job(worker, lambda: 7), STEP_DEADLINE_S) == 7
     await worker.close()
 
 
@@ -104,13 +105,13 @@ def test_a_result_for_a_closed_loop_is_dropped() -> None:
     loop = asyncio.new_event_loop()
     worker = ThreadWorker(loop, name="test-orphan")
     release = threading.Event()
-    worker.submit(lambda: release.wait(5), lambda _: None, lambda _: None)
+    worker.submit(lambda: release.wait(STEP_DEADLINE_S), lambda _: None, lambda _: None)
     loop.run_until_complete(_close_soon(worker))
     loop.close()
     release.set()
     threads = [t for t in threading.enumerate() if t.name == "test-orphan"]
     for thread in threads:
-        thread.join(5)
+        thread.join(STEP_DEADLINE_S)
 
     assert not any(thread.is_alive() for thread in threads)
 

@@ -99,6 +99,7 @@ def test_no_request_fails_from_three_replicas_to_five_and_back(
     record_property(FIGURE, seen.verdict)
 
 
+@pytest.mark.realtime
 def test_two_replicas_that_are_replaced_at_once_soon_take_writes(
     kubernetes: Kubernetes, record_property: Tell
 ) -> None:

@@ -25,6 +25,7 @@ from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import LoopClock
+from tests.support.until import STEP_DEADLINE_S
 
 LOOPBACK = "127.0.0.1"
 
@@ -115,7 +116,7 @@ class Harness:
         """Send bytes as they are; read the answer until the server hangs up."""
         reader, writer = await asyncio.open_connection(LOOPBACK, self.port)
         writer.write(head + b"Connection: close\r\n\r\n" + body)
-        async with asyncio.timeout(5.0):
+        async with asyncio.timeout(STEP_DEADLINE_S):
             received = await reader.read()
         writer.close()
         await writer.wait_closed()

@@ -11,7 +11,7 @@ import time
 from typing import Self
 
 LOOPBACK = "127.0.0.1"
-START_S = 5.0
+START_S = 60.0
 JOIN_S = 10.0
 
 

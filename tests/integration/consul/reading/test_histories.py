@@ -42,6 +42,7 @@ from tests.support.catalog_driver import CatalogDriver
 from tests.support.examples import examples
 from tests.support.fakes.clock import FakeClock, stepping_pacer
 from tests.support.fakes.consensus import FakeConsensus
+from tests.support.until import STEP_DEADLINE_S
 
 STEPS = 120
 # Causes for which the failing checks speak with their own outputs.
@@ -254,7 +255,7 @@ async def test_a_watcher_follows_all_spellings_after_a_snapshot() -> None:
         assert not watcher.done()
         driver.deregister("Web-2")
 
-        await asyncio.wait_for(watcher, 2.0)
+        await asyncio.wait_for(watcher, STEP_DEADLINE_S)
 
 
 async def test_a_snapshot_wakes_only_the_watchers_of_what_it_changes() -> None:

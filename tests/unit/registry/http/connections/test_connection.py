@@ -15,6 +15,7 @@ from registry.http.fast.fast_path import FastPath
 from registry.http.fast.protocol import FastProtocol
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
+from tests.support.until import STEP_DEADLINE_S
 
 LOOKS = 3
 
@@ -119,7 +120,7 @@ async def test_a_client_that_reads_is_not_cut_off_while_more_is_sent() -> None:
         socket.create_server(("127.0.0.1", 0)) as listener,
         socket.create_connection(listener.getsockname()) as client,
     ):
-        client.settimeout(5.0)
+        client.settimeout(STEP_DEADLINE_S)
         ours, _ = listener.accept()
         with ours:
             transport.socket, transport.unsent_bytes = ours, 100

@@ -9,6 +9,7 @@ from registry.http.connections.turn_queue import (
     TurnQueue,
 )
 from tests.support.fakes.clock import FakeClock
+from tests.support.until import STEP_DEADLINE_S
 
 MAX_WAIT_S = 2.0
 
@@ -136,7 +137,7 @@ async def test_a_defect_in_one_callback_does_not_stop_the_others() -> None:
 
     queue.call(fail)
     queue.call(called.set)
-    async with asyncio.timeout(5.0):
+    async with asyncio.timeout(STEP_DEADLINE_S):
         await called.wait()
 
     assert len(reported) == 1
