@@ -15,7 +15,7 @@ def start_consul(
     program: Path, folder: Path, ports: ReservedPorts, dns_port: int, stack: ExitStack
 ) -> str:
     """Return its URL. It runs until ``stack`` is closed."""
-    own = {name: ports.take() for name in ("http", "server", "serf_lan")}
+    own = {name: ports.take_with_udp() for name in ("http", "server", "serf_lan")}
     config = {
         "node_name": "here",
         "bind_addr": LOOPBACK,

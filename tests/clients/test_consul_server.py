@@ -25,7 +25,7 @@ from tests.clients.consul_server import start_consul
 from tests.clients.running import END_S, installed
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
+from tests.support.processes.ports import LOOPBACK, ReservedPorts, reserved_port
 from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.clients
@@ -120,7 +120,7 @@ def server(
     folder, ports = tmp_path_factory.mktemp(request.param), ReservedPorts()
     with ExitStack() as stack:
         stack.callback(ports.close)
-        pages, dns_port = stack.enter_context(Pages()), ports.take()
+        pages, dns_port = stack.enter_context(Pages()), ports.take_with_udp()
         threading.Thread(target=pages.serve_forever, args=(LOOK_EVERY_S,)).start()
         stack.callback(pages.shutdown)
         if request.param == "consul":
@@ -181,7 +181,7 @@ def test_each_check_has_its_own_schedule_and_thresholds(server: Server) -> None:
         is_up = found["falling"]["Status"] == found["closing"]["Status"] == PASSING
         return is_up and "503" in found["rising"]["Output"]
 
-    with socket.create_server((LOOPBACK, 0)) as listener:
+    with socket.create_server((LOOPBACK, reserved_port())) as listener:
         tcp = {"TCP": f"{LOOPBACK}:{listener.getsockname()[1]}", "Interval": "1s"}
         for name, own in {
             "paced": [pages.check("quick"), slow],

@@ -160,7 +160,7 @@ def platform(tmp_path: Path) -> Iterator[Platform]:
             process_cluster(
                 tmp_path,
                 settings=lambda _: {
-                    "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{ports.take()}"
+                    "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{ports.take_with_udp()}"
                 },
             )
         )

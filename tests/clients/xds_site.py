@@ -136,7 +136,8 @@ class XdsSite:
 
     def start(self, tokens_file: Path | None = None, admin_token: str = "") -> None:
         """Start the replicas. With tokens they also have a certificate."""
-        xds_port, name_server = self._ports.take(), f"{LOOPBACK}:{self._ports.take()}"
+        xds_port = self._ports.take()
+        name_server = f"{LOOPBACK}:{self._ports.take_with_udp()}"
         common, ca_file = {}, None
         if tokens_file:
             tls = Authority(self.folder).issue("replica", dns=(REPLICAS_NAME,))

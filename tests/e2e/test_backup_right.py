@@ -10,16 +10,24 @@ from registry.commands.root import root
 from tests.integration.cli.own_replica import run
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
+from tests.support.processes.ports import refusing_port
 from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
 CHECKS = {
-    "body": {"HTTP": "http://localhost:1/", "Method": "POST", "Body": "secret"},
-    "header": {"HTTP": "http://localhost:1/", "Header": {"X-Key": ["secret"]}},
-    "password": {"HTTP": "http://me:secret@localhost:1/"},
-    "plain": {"HTTP": "http://localhost:1/"},
-    "query": {"HTTP": "http://localhost:1/?key=secret"},
+    "body": {
+        "HTTP": f"http://localhost:{refusing_port()}/",
+        "Method": "POST",
+        "Body": "secret",
+    },
+    "header": {
+        "HTTP": f"http://localhost:{refusing_port()}/",
+        "Header": {"X-Key": ["secret"]},
+    },
+    "password": {"HTTP": f"http://me:secret@localhost:{refusing_port()}/"},
+    "plain": {"HTTP": f"http://localhost:{refusing_port()}/"},
+    "query": {"HTTP": f"http://localhost:{refusing_port()}/?key=secret"},
 }
 
 

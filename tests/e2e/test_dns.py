@@ -38,7 +38,7 @@ def test_i10_servfail_without_a_quorum_and_a_warning_beside_tokens(
 ) -> None:
     ports = ReservedPorts()
     request.addfinalizer(ports.close)
-    port = ports.take()
+    port = ports.take_with_udp()
     tokens = tmp_path / "tokens.toml"
     tokens.write_text(token_file.entry("ops", {}, admin=True) % token_file.mint()[1])
     settings = {

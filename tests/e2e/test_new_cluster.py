@@ -12,11 +12,17 @@ from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.http import Reply, ask
+from tests.support.processes.ports import refusing_port
 from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-CHECKED = {"name": "web", "host": "127.0.0.1", "port": 9, "check": {"path": "/health"}}
+CHECKED = {
+    "name": "web",
+    "host": "127.0.0.1",
+    "port": refusing_port(),
+    "check": {"path": "/health"},
+}
 
 
 def findings(cluster: ProcessCluster) -> dict[str, str]:

@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import TIMEOUT_S, ask
-from tests.support.processes.ports import LOOPBACK, reserved_port
+from tests.support.processes.ports import LOOPBACK, reserved_port, until_exit
 from tests.support.processes.waiting import wait_for, wait_until
 
 pytestmark = pytest.mark.e2e
@@ -83,7 +83,7 @@ def service() -> Iterator[Service]:
 
 @pytest.fixture(scope="module")
 def replica(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replica]:
-    dns_port = reserved_port()
+    dns_port = until_exit.take_with_udp()
     settings = {
         "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{dns_port}",
         "SERVICE_REGISTRY_XDS_BIND": f"{LOOPBACK}:{reserved_port()}",

@@ -36,7 +36,7 @@ def test_one_of_two_spellings_gets_the_name_and_keeps_it_after_a_restart(
 ):
     ports = ReservedPorts()
     request.addfinalizer(ports.close)
-    dns_ports = {node_id: ports.take() for node_id in "abc"}
+    dns_ports = {node_id: ports.take_with_udp() for node_id in "abc"}
     tokens = tmp_path / "tokens.toml"
     tokens.write_text(
         "".join(

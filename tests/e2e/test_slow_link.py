@@ -106,7 +106,7 @@ class Site:
 def site(tmp_path: Path) -> Iterator[Site]:
     with closing(ReservedPorts()) as ports:
         raft = {name: ports.take() for name in "abc"}
-        dns_ports = {name: ports.take() for name in raft}
+        dns_ports = {name: ports.take_with_udp() for name in raft}
         nowhere = ports.take()  # Its own address would lead its peers past the relays.
 
         def settings(me: str) -> dict[str, str]:

@@ -63,7 +63,7 @@ class Readers:
 @asynccontextmanager
 async def replica(folder: Path, is_reversed: bool) -> AsyncIterator[Readers]:
     with closing(ReservedPorts()) as ports:
-        dns_port = ports.take()
+        dns_port = ports.take_with_udp()
         config = Config(
             bind_address=Address(LOOPBACK, 0),
             cluster=ClusterSettings(node_id="a", data_dir=str(folder), single=True),

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, reserved_port
+from tests.support.processes.ports import LOOPBACK, reserved_port, until_exit
 
 # Between them, the instances have every optional field, and lack it, too. No instance
 # is probed, and no lease ends during a test.
@@ -93,7 +93,7 @@ class Replica:
 @contextmanager
 def running_replica(folder: Path) -> Iterator[Replica]:
     """Run a cluster of one that serves all protocols and ships its log to a file."""
-    dns_port, xds_port = reserved_port(), reserved_port()
+    dns_port, xds_port = until_exit.take_with_udp(), reserved_port()
     settings = {
         "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{dns_port}",
         "SERVICE_REGISTRY_XDS_BIND": f"{LOOPBACK}:{xds_port}",

@@ -7,6 +7,7 @@ from click.testing import CliRunner, Result
 from registry.commands.root import root
 from tests.integration.api.policies_app import served
 from tests.support.fakes.canned_server import canned_server
+from tests.support.processes.ports import refusing_port
 
 PICKED = {
     "service": "web",
@@ -69,7 +70,7 @@ async def test_an_order_that_is_refused_ends_with_one_line() -> None:
 
 
 async def test_options_may_stand_before_the_action() -> None:
-    nowhere = {"SERVICE_REGISTRY_URL": "http://127.0.0.1:9"}
+    nowhere = {"SERVICE_REGISTRY_URL": f"http://127.0.0.1:{refusing_port()}"}
     async with served() as at:
         await at.cases.register()
         done = await at.run(

@@ -12,6 +12,7 @@ from structlog.testing import capture_logs
 from registry.http.server import STUCK_SHARE
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.surface import server_of
+from tests.support.processes.ports import until_exit
 from tests.support.until import STEP_DEADLINE_S
 
 LARGE = "/services/large"
@@ -156,7 +157,7 @@ async def test_an_address_that_cannot_be_bound_has_a_readable_error() -> None:
 
 async def test_all_ipv6_addresses_mean_all_ipv4_addresses_too() -> None:
     async with running() as harness:
-        server = server_of(harness.context, host="::", port=0)
+        server = server_of(harness.context, host="::", port=until_exit.take("::"))
         await server.start()
         try:
             assert await answers("::1", server.port)

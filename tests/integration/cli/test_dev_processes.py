@@ -169,7 +169,7 @@ def test_a_port_beyond_the_last_one_is_named() -> None:
 
 
 def test_taken_ports_come_with_a_command_for_free_ones(tmp_path: Path) -> None:
-    base = free_base()
+    base = free_base(with_next=True)
     with socket.create_server((HOST, base)):
         arguments = ["dev", "--base-port", str(base), "--data-dir", str(tmp_path)]
         result = CliRunner().invoke(root, arguments)

@@ -15,6 +15,7 @@ from tests.support.api.harness import running
 from tests.support.api.tls import files_of, serving
 from tests.support.api.tokens import gate_of
 from tests.support.fakes.canned_server import canned_server
+from tests.support.processes.ports import refusing_port
 
 CLIENTS = "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE"
 BIND, DATA_DIR = "SERVICE_REGISTRY_BIND", "SERVICE_REGISTRY_DATA_DIR"
@@ -99,7 +100,11 @@ def test_member_with_an_address_of_its_host_is_asked_where_its_peers_reach_it(
     with canned_server({}) as first, canned_server({}) as second:
         members = [
             {"node_id": "a", "http": first.url, "raft": "replica-a:8101"},
-            {"node_id": "b", "http": "http://localhost:1", "raft": "replica-b:8101"},
+            {
+                "node_id": "b",
+                "http": f"http://localhost:{refusing_port()}",
+                "raft": "replica-b:8101",
+            },
         ]
         for server, node_id in ((first, "a"), (second, "b")):
             answer = json.dumps(told | {"node_id": node_id, "members": members})

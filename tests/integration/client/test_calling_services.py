@@ -15,7 +15,7 @@ from registry.client import InvalidRequest, NoInstance, Registry
 from registry.client.calling.names import quoted
 from tests.integration.links.certificates import Authority
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
-from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.ports import LOOPBACK, refusing_port
 from tests.support.services.calling import (
     CALLERS,
     Caller,
@@ -26,7 +26,7 @@ from tests.support.services.calling import (
 )
 from tests.support.until import until
 
-DEAD = {"service_id": "dead", "host": LOOPBACK, "port": 1}
+DEAD = {"service_id": "dead", "host": LOOPBACK, "port": refusing_port()}
 Open = Callable[[], AbstractAsyncContextManager[tuple[ScriptedRegistry, Caller]]]
 
 
@@ -243,10 +243,10 @@ async def test_requests_go_to_another_instance_if_one_cannot_be_reached(
             with upload.open("rb") as file:
                 reply = await call("POST", "registry://shop/", body=file)
             assert reply.status == 200
-        await until(lambda: bool(reported(registry, Service(port=1))))
+        await until(lambda: bool(reported(registry, Service(port=refusing_port()))))
 
     assert [one.body for one in shop.seen] == [b"x" * 5_000] * 2
-    assert reported(registry, Service(port=1)) == {"connect_error": 1}
+    assert reported(registry, Service(port=refusing_port())) == {"connect_error": 1}
 
 
 @contextmanager
@@ -381,7 +381,7 @@ async def test_instances_are_called_without_the_proxy_of_the_environment(
     opened: Open, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY"):
-        monkeypatch.setenv(name, f"http://{LOOPBACK}:1")
+        monkeypatch.setenv(name, f"http://{LOOPBACK}:{refusing_port()}")
     async with service() as shop, opened() as (registry, call):
         lists(registry, {"shop": [shop.listed()]})
         assert (await call("GET", "registry://shop/")).status == 200

@@ -21,7 +21,7 @@ from registry.client.integrations.httpx import (
 )
 from registry.client.integrations.starlette import registered
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
-from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.ports import LOOPBACK, refusing_port
 from tests.support.services.calling import lists, service
 from tests.support.until import until
 
@@ -41,7 +41,7 @@ async def test_aiohttp_request_with_a_failed_redirect_is_not_repeated() -> None:
         host, _, port = service.url.removeprefix("http://").partition(":")
         living = {"service_id": "living", "host": host, "port": int(port)}
         replica.answers["GET /services/billing"] = (200, {"instances": [living]})
-        service.headers = {"Location": "http://127.0.0.1:2/receipt"}
+        service.headers = {"Location": f"http://127.0.0.1:{refusing_port()}/receipt"}
         service.answers["POST /orders"] = (303, {})
         async with (
             AsyncRegistry(replica.url) as registry,
@@ -70,7 +70,7 @@ async def test_aiohttp_takes_websockets_and_a_base_url() -> None:
     await runner.setup()
     await web.TCPSite(runner, LOOPBACK, 0).start()
     port = runner.addresses[0][1]
-    dead = {"service_id": "dead", "host": LOOPBACK, "port": 1}
+    dead = {"service_id": "dead", "host": LOOPBACK, "port": refusing_port()}
     living = {"service_id": "living", "host": LOOPBACK, "port": port}
     async with (
         scripted_registry() as replica,

@@ -22,6 +22,7 @@ from registry.client.asking.transport import HttpTransport
 from registry.client.presence.registrations import Registrations
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
 from tests.support.fakes.web_server import web_server
+from tests.support.processes.ports import refusing_port
 from tests.support.until import until
 
 REGISTER, LIST = "POST /register", "GET /services/billing"
@@ -326,7 +327,7 @@ async def test_new_cluster_is_read_without_the_old_index() -> None:
 async def test_unavailable_names_the_reason_for_each_replica() -> None:
     async with scripted_registry() as replica:
         replica.answers[LIST] = NO_LEADER
-        dead = "http://127.0.0.1:1"
+        dead = f"http://127.0.0.1:{refusing_port()}"
         async with AsyncRegistry([replica.url, dead], timeout_s=0.5) as registry:
             with pytest.raises(Unavailable) as failed:
                 await registry.discover("billing")
@@ -354,7 +355,9 @@ async def test_reports_go_to_a_working_replica() -> None:
     async with scripted_registry() as replica:
         one = {"service_id": "x", "host": "10.0.0.1", "port": 1}
         replica.answers[LIST] = (200, {"instances": [one]})
-        async with AsyncRegistry([replica.url, "http://127.0.0.1:1"]) as registry:
+        async with AsyncRegistry(
+            [replica.url, f"http://127.0.0.1:{refusing_port()}"]
+        ) as registry:
             for _ in range(3):
                 with pytest.raises(ConnectionResetError):
                     async with registry.call("billing"):
@@ -409,7 +412,7 @@ async def test_cancelled_close_leaves_no_task() -> None:
 
 
 async def test_closed_client_raises_client_closed() -> None:
-    registry = AsyncRegistry("http://127.0.0.1:1")
+    registry = AsyncRegistry(f"http://127.0.0.1:{refusing_port()}")
     await registry.close()
     await registry.close()
     with pytest.raises(ClientClosed):

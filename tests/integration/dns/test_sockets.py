@@ -26,7 +26,7 @@ FRAMED = QUERY.to_wire(prepend_length=True)
 @pytest.fixture
 def port() -> Iterator[int]:
     ports = ReservedPorts()
-    yield ports.take()
+    yield ports.take_with_udp()
     ports.close()
 
 

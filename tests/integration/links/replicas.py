@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from random import Random
 from typing import Any
@@ -15,9 +16,10 @@ from cluster.links.settings import (
     TlsAndKey,
 )
 from cluster.links.tcp import TcpLinks
+from tests.support.processes.ports import ReservedPorts, refusing_port
 
 DEADLINE_S = 60.0
-NOWHERE: Address = ("127.0.0.1", 1)
+NOWHERE: Address = ("127.0.0.1", refusing_port())
 LIMITS = LinkLimits(
     retry_min_s=0.01, retry_max_s=0.05, replace_every_s=0.1, look_every_s=0.05
 )
@@ -39,7 +41,7 @@ class Replica:
         peers: dict[str, Address],
         security: Security | TlsAndKey,
         limits: LinkLimits,
-        bind: Address = ("127.0.0.1", 0),
+        bind: Address | None = None,
     ) -> None:
         self.node_id = node_id
         self.peers = peers
@@ -55,6 +57,10 @@ class Replica:
         self.problems: list[tuple[str, str]] = []
         self.setbacks: list[tuple[str, str]] = []
         self.events: list[str] = []
+        # Its peers keep dialling after it has closed, and must not reach another test.
+        ports = ReservedPorts()
+        weakref.finalize(self, ports.close)
+        bind = bind or ("127.0.0.1", ports.take())
         self.links = TcpLinks(
             LinkConfig(node_id, peers, bind, security, limits),
             random=Random(node_id),

@@ -56,7 +56,7 @@ def test_a_peer_is_found_at_its_new_or_its_configured_address(
     async def scenario() -> None:
         async with replicas("ab") as (a, b):
             await meshed([a, b])
-            a.links.reach("b", "127.0.0.1:1")
+            a.links.reach("b", f"127.0.0.1:{NOWHERE[1]}")
             a.links.drop("b")
             await until(lambda: a.breaks == 1)
             await meshed([a, b])
@@ -141,7 +141,9 @@ def test_address_where_another_replica_listens_is_not_dialled_again(run: Run) ->
             dials = c.links.stats().dials
             await until(lambda: c.links.stats().dials > dials + 3)
             assert a.refused("other_node") == 1
-            assert c.links.problems() == {"x": "127.0.0.1:1: connection refused"}
+            assert c.links.problems() == {
+                "x": f"127.0.0.1:{NOWHERE[1]}: connection refused"
+            }
             await c.links.close()
 
     run(scenario())

@@ -8,6 +8,7 @@ import pytest
 from registry.health.probes import resolver
 from tests.integration.probes import servers
 from tests.integration.probes.names import NameServer
+from tests.support.processes.ports import refusing_port
 
 
 class ProbeContract:
@@ -37,9 +38,7 @@ class ProbeContract:
 
     async def test_refused_connection_fails_at_once(self) -> None:
         async with servers.prober() as prober:
-            result = await prober.probe(
-                servers.target(servers.closed_port(), self.kind)
-            )
+            result = await prober.probe(servers.target(refusing_port(), self.kind))
 
         assert (result.passed, result.cause) == (False, "connect refused")
         assert result.is_unreachable
@@ -63,7 +62,7 @@ class ProbeContract:
     async def test_unknown_name_fails_with_a_cause(self) -> None:
         async with NameServer() as names, servers.prober(nameservers=names.at) as p:
             result = await p.probe(
-                servers.target(servers.closed_port(), self.kind, host="gone.example")
+                servers.target(refusing_port(), self.kind, host="gone.example")
             )
 
         assert (result.passed, result.cause) == (False, "name not found")
@@ -92,7 +91,7 @@ class ProbeContract:
         ):
             result = await prober.probe(
                 servers.target(
-                    servers.closed_port(), self.kind, host="web.example", timeout_s=0.3
+                    refusing_port(), self.kind, host="web.example", timeout_s=0.3
                 )
             )
 
@@ -105,7 +104,7 @@ class ProbeContract:
         ):
             probe = asyncio.create_task(
                 prober.probe(
-                    servers.target(servers.closed_port(), self.kind, host="web.example")
+                    servers.target(refusing_port(), self.kind, host="web.example")
                 )
             )
             await asyncio.sleep(0.05)

@@ -10,7 +10,7 @@ from pathlib import Path
 from registry.health.networks import NetworkRules
 from registry.health.probes.prober import TableProber, tls_context
 from registry.ports import ProbeTarget
-from tests.support.processes.ports import reserved_port
+from tests.support.processes.ports import ReservedPorts
 
 Reader = asyncio.StreamReader
 Writer = asyncio.StreamWriter
@@ -82,10 +82,11 @@ async def serving(handler: Handler, **options: object) -> AsyncIterator[Serving]
         tasks.discard(task)
         writer.close()
 
+    ports = ReservedPorts()
     server = await asyncio.start_server(
         connected,
         "127.0.0.1",
-        0,
+        ports.take(),
         **options,  # type: ignore[arg-type]
     )
     running.listener = server
@@ -94,6 +95,7 @@ async def serving(handler: Handler, **options: object) -> AsyncIterator[Serving]
         yield running
     finally:
         server.close()
+        ports.close()
         for task in list(tasks):
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -126,8 +128,3 @@ def reset(writer: Writer) -> None:
     connection = writer.get_extra_info("socket")
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     writer.transport.abort()
-
-
-def closed_port() -> int:
-    """Return a port on which nothing listens."""
-    return reserved_port()

@@ -10,6 +10,7 @@ from grpc_health.v1 import health_pb2
 from tests.integration.probes import servers
 from tests.integration.probes.contract import ProbeContract
 from tests.integration.probes.grpc_server import grpc_serving
+from tests.support.processes.ports import refusing_port
 from tests.support.until import STEP_DEADLINE_S
 
 STATUS = health_pb2.HealthCheckResponse
@@ -85,7 +86,7 @@ async def test_hanging_connection_ends_with_its_probe() -> None:
 
 async def test_unknown_kind_does_not_count_against_the_target() -> None:
     async with servers.prober() as prober:
-        result = await prober.probe(servers.target(servers.closed_port(), "smtp"))
+        result = await prober.probe(servers.target(refusing_port(), "smtp"))
 
     assert result.cause == "this kind cannot be checked here"
     assert result.is_inconclusive

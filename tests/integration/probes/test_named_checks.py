@@ -20,6 +20,7 @@ from tests.integration.links.certificates import Authority
 from tests.integration.probes import servers
 from tests.integration.probes.grpc_server import grpc_serving
 from tests.integration.probes.servers import OK, Reader, Serving, Writer
+from tests.support.processes.ports import refusing_port
 
 SECRET = (("Authorization", "Bearer s3cret"), ("host", "shop.example"))
 
@@ -169,7 +170,7 @@ async def test_redirect_to_another_place_is_followed_without_the_headers() -> No
     ],
 )
 async def test_network_rules_apply_to_redirects(host: str, cause: str) -> None:
-    there = status(302, f"http://{host}:{servers.closed_port()}/")
+    there = status(302, f"http://{host}:{refusing_port()}/")
     async with recording(there) as web:
         result = await probed(named(web.port), deny=["127.0.0.2"])
 

@@ -15,6 +15,7 @@ from registry.health.probes.resolver import (
 from tests.integration.probes import servers
 from tests.integration.probes.names import NameServer
 from tests.support.fakes.clock import FakeClock
+from tests.support.processes.ports import refusing_port
 
 OPEN = NetworkRules(allow=(), deny=())
 
@@ -113,7 +114,7 @@ async def test_dead_name_server_delays_no_check_that_needs_no_look_up() -> None:
     ):
         await prober.probe(servers.target(web.port, host="web.example"))
         names.is_silent = True
-        port = servers.closed_port()
+        port = refusing_port()
         lost = [
             asyncio.create_task(
                 prober.probe(servers.target(port, host=f"n{i}.example", timeout_s=30.0))

@@ -139,11 +139,13 @@ from registry.node import node
 from registry.cli import main
 from registry.telemetry.sinks.hana import HanaSink
 from registry.telemetry.sinks.sink import Destination, Unavailable
+from tests.support.processes.ports import refusing_port
 
 is_under_way = threading.Event()
 
 def ask():
-    sink = HanaSink(Destination("hdbsql://127.0.0.1:1", "LOGGER", "Secret1234"))
+    url = f"hdbsql://127.0.0.1:{refusing_port()}"
+    sink = HanaSink(Destination(url, "LOGGER", "Secret1234"))
     while True:
         try:
             sink.check()

@@ -4,7 +4,7 @@ import asyncio
 import socket
 import struct
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import LoopClock
+from tests.support.processes.ports import ReservedPorts
 from tests.support.until import STEP_DEADLINE_S
 
 LOOPBACK = "127.0.0.1"
@@ -177,11 +178,13 @@ async def running(
     if protocols:
         prepare_for_protocols(cases, context)
     frontends = [make(context) for make in protocols]
+    # The port stays ours if a test stops the server, or starts another one there.
+    ports = ReservedPorts()
     server = server_of(
         context,
         frontends,
         host=LOOPBACK,
-        port=0,
+        port=ports.take(),
         stop_within_s=stop_within_s,
         stuck_s=stuck_s,
         max_connections=max_connections,
@@ -189,9 +192,10 @@ async def running(
         admin_socket=admin_socket,
         tls=tls,
     )
-    await server.start()
-    try:
-        async with ClientSession(timeout=ClientTimeout(total=20.0)) as session:
-            yield Harness(cases, context, server, session, frontends)
-    finally:
-        await server.stop()
+    with closing(ports):
+        await server.start()
+        try:
+            async with ClientSession(timeout=ClientTimeout(total=20.0)) as session:
+                yield Harness(cases, context, server, session, frontends)
+        finally:
+            await server.stop()

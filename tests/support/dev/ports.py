@@ -1,26 +1,29 @@
 """Ports for a `registry dev` of a test."""
 
-import os
 from random import Random
 
+from registry.commands.dev import BASE_PORT_STEP
 from registry.commands.dev_cluster import plan, taken_ports
+from tests.support.processes.ports import until_exit
 
 # Below the ports that the system gives to the near ends of connections: other tests
 # open thousands. One `registry dev` needs less than a step.
-BASES = range(10_000, 32_000, 25)
+BASES = range(10_000, 30_000, 25)
 
 
-def free_base() -> int:
-    """Return a port from which all that `registry dev` uses are free.
+def free_base(*, with_next: bool = False) -> int:
+    """Reserve all ports of one `registry dev`, and return the first.
 
-    Nothing holds these ports until the replicas listen, so each worker of pytest has
-    its own. A closed connection may linger on them: bind with SO_REUSEADDR, as
-    ``socket.create_server`` does.
+    ``with_next`` also reserves those that it suggests if its own are taken. Bind with
+    SO_REUSEADDR, as ``socket.create_server`` does.
     """
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "0").removeprefix("gw"))
-    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-    own = BASES[worker % workers :: workers]
-    for base in Random().sample(own, len(own)):
-        if not taken_ports(plan(base, dns=True)):
+    for base in Random().sample(BASES, len(BASES)):
+        if _claim(base) and (not with_next or _claim(base + BASE_PORT_STEP)):
             return base
     raise AssertionError("no free ports")
+
+
+def _claim(base: int) -> bool:
+    members = plan(base, xds=True, dns=True)
+    ports = [port for member in members for port in member.ports.values()]
+    return all(map(until_exit.claim, ports)) and not taken_ports(members)

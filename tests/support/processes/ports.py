@@ -2,8 +2,13 @@
 
 import atexit
 import socket
+from contextlib import suppress
+from functools import cache
+from random import Random
 
 LOOPBACK = "127.0.0.1"
+# Below the ports that the system hands out, and above those of tests/support/dev.
+PORTS_WITH_UDP = range(30_000, 32_000)
 
 
 class ReservedPorts:
@@ -18,14 +23,38 @@ class ReservedPorts:
     def __init__(self) -> None:
         self._held: list[socket.socket] = []
 
-    def take(self) -> int:
+    def take(self, host: str = LOOPBACK) -> int:
         """Reserve one more port."""
-        sock = socket.socket()
+        sock = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         self._held.append(sock)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind((LOOPBACK, 0))
+        sock.bind((host, 0))
         port: int = sock.getsockname()[1]
         return port
+
+    def take_with_udp(self) -> int:
+        """Reserve a port for a server that uses both TCP and UDP.
+
+        Holding the UDP port would lock the server out. So this is a number that the
+        system never hands out, and holding it for TCP keeps other tests away.
+        """
+        for port in Random().sample(PORTS_WITH_UDP, len(PORTS_WITH_UDP)):
+            if self.claim(port) and _is_free_for_udp(port):
+                return port
+        raise AssertionError("no free port")
+
+    def claim(self, port: int) -> bool:
+        """Reserve this port. False if it is in use, or reserved by any process."""
+        sock = socket.socket()
+        try:
+            sock.bind((LOOPBACK, port))
+        except OSError:
+            sock.close()
+            return False
+        # Set after binding, so that a server may share the port but no second claim.
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self._held.append(sock)
+        return True
 
     def close(self) -> None:
         """Give all ports free."""
@@ -34,10 +63,23 @@ class ReservedPorts:
         self._held.clear()
 
 
-_until_exit = ReservedPorts()
-atexit.register(_until_exit.close)
+def _is_free_for_udp(port: int) -> bool:
+    with socket.socket(type=socket.SOCK_DGRAM) as sock, suppress(OSError):
+        sock.bind((LOOPBACK, port))
+        return True
+    return False
+
+
+until_exit = ReservedPorts()
+atexit.register(until_exit.close)
 
 
 def reserved_port() -> int:
     """Return a port that no other test gets as long as this process runs."""
-    return _until_exit.take()
+    return until_exit.take()
+
+
+@cache
+def refusing_port() -> int:
+    """Return a port that refuses connections. Tests share it, so none may listen."""
+    return reserved_port()

@@ -43,9 +43,9 @@ class SmallService:
         """How many requests it has read."""
         return len(self.asked_s)
 
-    async def open(self) -> None:
-        """Listen at a free port."""
-        self._server = await asyncio.start_server(self._serve, self.host, 0)
+    async def open(self, port: int = 0) -> None:
+        """Listen at this port, or at a free one."""
+        self._server = await asyncio.start_server(self._serve, self.host, port)
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def _serve(

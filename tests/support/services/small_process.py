@@ -10,6 +10,7 @@ import subprocess
 import sys
 from typing import Self
 
+from tests.support.processes.ports import reserved_port
 from tests.support.processes.replica import TOP
 from tests.support.services.small import LOOPBACK, SmallService
 
@@ -21,18 +22,18 @@ class SmallServiceProcess:
 
     def __init__(self) -> None:
         self.host = LOOPBACK
-        self.port = 0
+        self.port = reserved_port()
         self._process: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> Self:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", __name__],
+            [sys.executable, "-m", __name__, str(self.port)],
             cwd=TOP,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
         assert self._process.stdout is not None
-        self.port = int(self._process.stdout.readline())
+        assert int(self._process.stdout.readline()) == self.port
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -52,7 +53,7 @@ class SmallServiceProcess:
 
 async def _serve() -> None:
     service = SmallService()
-    await service.open()
+    await service.open(int(sys.argv[1]))
     sys.stdout.write(f"{service.port}\n")
     sys.stdout.flush()
     await asyncio.to_thread(sys.stdin.read)

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from registry.client.presence.listeners import is_reached_at, listening_hosts
+from tests.support.processes.ports import until_exit
 
 pytestmark = pytest.mark.skipif("sys.platform != 'linux'")
 
@@ -16,7 +17,7 @@ def listening(host: str, *, takes_both: bool = False) -> Iterator[int]:
     """Listen at a free port."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.create_server(
-        (host, 0), family=family, dualstack_ipv6=takes_both
+        (host, until_exit.take(host)), family=family, dualstack_ipv6=takes_both
     ) as server:
         yield server.getsockname()[1]
 
