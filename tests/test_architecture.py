@@ -166,6 +166,10 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
             "await asyncio.wait_for(task, timeout=SOON_S)\nSOON_S = 2",
         )
     ],
+    "registrations_use_the_shared_helper": [
+        ("tests/e2e/test_a.py", "def register(url): pass"),
+        ("tests/unit/test_a.py", "class World:\n async def _register(self): pass"),
+    ],
     "no_file_imports_a_test": [
         ("tests/e2e/test_a.py", "from tests.e2e.test_b import cluster"),
         ("tests/e2e/test_a.py", "from tests.e2e import test_b"),

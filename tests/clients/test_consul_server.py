@@ -30,6 +30,7 @@ from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.clients
 
+REGISTER = "agent/service/register"
 PASSING, CRITICAL = "passing", "critical"
 WITHIN_S = 15.0
 
@@ -75,9 +76,6 @@ class Server:
 
     def get(self, path: str) -> Any:
         return orjson.loads(ask(self.url, f"/v1/{path}").body)
-
-    def register(self, name: str, **fields: object) -> None:
-        self.put("agent/service/register", {"Name": name, **fields})
 
     def passing(self, name: str) -> list[str]:
         found = self.get(f"health/service/{name}?passing")
@@ -148,7 +146,16 @@ def test_the_role_whose_check_passes_is_found(server: Server) -> None:
     for role in ("master", "replica"):
         check = server.pages.check(role)
         address = {"Address": LOOPBACK, "Port": 5432}
-        server.register("pg", ID=f"pg-{role}", Tags=[role], Check=check, **address)
+        server.put(
+            REGISTER,
+            {
+                "Name": "pg",
+                "ID": f"pg-{role}",
+                "Tags": [role],
+                "Check": check,
+                **address,
+            },
+        )
 
     expect(lambda: server.passing("pg"), ["pg-master"])
     assert sorted(server.get("catalog/services")["pg"]) == ["master", "replica"]
@@ -159,7 +166,7 @@ def test_the_role_whose_check_passes_is_found(server: Server) -> None:
 def test_targets_without_address_or_port_are_all_kept(server: Server) -> None:
     wanted = {f"target-{number}": {"n": str(number)} for number in range(100)}
     for own, meta in wanted.items():
-        server.register("target", ID=own, Meta=meta)
+        server.put(REGISTER, {"Name": "target", "ID": own, "Meta": meta})
 
     def found() -> object:
         listed = server.get("catalog/service/target")
@@ -189,7 +196,10 @@ def test_each_check_has_its_own_schedule_and_thresholds(server: Server) -> None:
             "closing": [{"Name": "closing", **tcp, **patient}],
             "rising": [pages.check("rising", SuccessBeforePassing=4)],
         }.items():
-            server.register(name, Address=LOOPBACK, Port=pages.port, Checks=own)
+            server.put(
+                REGISTER,
+                {"Name": name, "Address": LOOPBACK, "Port": pages.port, "Checks": own},
+            )
         # Consul 1.7.3 applies no threshold to a check's very first result.
         wait_until(have_results, "the first results")
     pages.failing ^= {"falling", "rising"}
@@ -252,7 +262,7 @@ def test_a_service_without_address_moves_with_its_node(server: Server) -> None:
 
 
 def test_checks_of_the_agents_machine_decide_for_its_services(server: Server) -> None:
-    server.register("guest", Address="192.0.2.7", Port=80)
+    server.put(REGISTER, {"Name": "guest", "Address": "192.0.2.7", "Port": 80})
     tcp = {"TCP": f"{LOOPBACK}:{server.pages.port}", "Interval": "1s"}
     checks = {"memory": {"TTL": "1m"}, "page": server.pages.check("page"), "port": tcp}
     for name, check in checks.items():
@@ -270,9 +280,13 @@ def test_checks_of_the_agents_machine_decide_for_its_services(server: Server) ->
 
 
 def test_consul_maint_takes_the_machine_off_the_lists(server: Server) -> None:
-    server.register("shop", ID="early", Address="192.0.2.7", Port=80)
+    server.put(
+        REGISTER, {"Name": "shop", "ID": "early", "Address": "192.0.2.7", "Port": 80}
+    )
     server.maint("-enable", "-reason=new kernel")
-    server.register("shop", ID="late", Address="192.0.2.8", Port=80)
+    server.put(
+        REGISTER, {"Name": "shop", "ID": "late", "Address": "192.0.2.8", "Port": 80}
+    )
 
     expect(lambda: len(server.get("health/service/shop")), 2)
     expect(lambda: server.node_checks("shop"), {"_node_maintenance": CRITICAL})
@@ -314,7 +328,7 @@ def test_the_command_line_registers_lists_and_deregisters(
 
 
 def test_the_agents_node_is_in_the_catalog(server: Server) -> None:
-    server.register("local", Port=80)
+    server.put(REGISTER, {"Name": "local", "Port": 80})
     own = server.get("agent/self")
     name = own["Config"]["NodeName"]
 
@@ -329,8 +343,8 @@ def test_the_agents_node_is_in_the_catalog(server: Server) -> None:
 
 
 def test_a_name_stands_for_all_its_spellings(server: Server) -> None:
-    server.register("orders", ID="lower", Port=80)
-    server.register("Orders", ID="upper", Port=81)
+    server.put(REGISTER, {"Name": "orders", "ID": "lower", "Port": 80})
+    server.put(REGISTER, {"Name": "Orders", "ID": "upper", "Port": 81})
 
     expect(lambda: server.passing("Orders"), ["lower", "upper"])
     assert server.passing("orders") == ["lower", "upper"]
@@ -355,7 +369,7 @@ def test_the_index_of_all_services_follows_their_instances(server: Server) -> No
 
 
 def test_a_service_is_read_by_an_id_with_slashes(server: Server) -> None:
-    server.register("slashed", ID="team/a/1", Port=80)
+    server.put(REGISTER, {"Name": "slashed", "ID": "team/a/1", "Port": 80})
 
     assert server.get("agent/service/team/a/1")["Port"] == 80
     assert server.get("agent/health/service/id/team/a/1")["Service"]["Port"] == 80
@@ -363,7 +377,7 @@ def test_a_service_is_read_by_an_id_with_slashes(server: Server) -> None:
 
 def test_a_service_is_removed_from_the_node_that_shows_it(server: Server) -> None:
     name = server.get("agent/self")["Config"]["NodeName"]
-    server.register("stale", Port=83)
+    server.put(REGISTER, {"Name": "stale", "Port": 83})
     expect(lambda: "stale" in server.get(f"catalog/node/{name}")["Services"], True)
 
     server.put("catalog/deregister", {"Node": name, "ServiceID": "stale"})

@@ -20,6 +20,7 @@ from tests.clients.site import Shop
 from tests.support.figures import FIGURE
 from tests.support.pages import block_with, replaced
 from tests.support.processes.cluster import ProcessCluster, process_cluster
+from tests.support.processes.duties import register
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import END_S, ReplicaProcess
@@ -74,17 +75,13 @@ class Platform:
     replica: ReplicaProcess
     shop_port: int
 
-    def register(self, **fields: object) -> None:
-        reply = ask(self.replica.url, "/register", method="POST", body=fields)
-        assert reply.status in (200, 201), reply.body
-
     def shop(self, host: str, weight: int = 1) -> Shop:
         shop = self.stack.enter_context(Shop(host, self.shop_port, name=host))
         threading.Thread(target=shop.serve_forever, args=(LOOK_EVERY_S,)).start()
         self.stack.callback(shop.shutdown)
         check = {"path": "/health", "interval_seconds": 0.5, "failures": 1}
-        self.register(
-            name="shop", host=host, port=self.shop_port, weight=weight, check=check
+        register(
+            self.replica.url, "shop", host, self.shop_port, weight=weight, check=check
         )
         return shop
 
@@ -222,10 +219,10 @@ def test_programs_follow_the_catalog_and_outlast_a_replica(
 
 
 def test_dig_reads_every_kind_of_answer(platform: Platform) -> None:
-    platform.register(name="Shop", host="localhost", port=9000, tags=["blue"])
-    platform.register(name="Shop", host="fd00::7", port=9001, weight=2)
+    register(platform.replica.url, "Shop", "localhost", 9000, tags=["blue"])
+    register(platform.replica.url, "Shop", "fd00::7", 9001, weight=2)
     for number in range(100):
-        platform.register(name="large", host=f"10.1.0.{number}", port=80)
+        register(platform.replica.url, "large", f"10.1.0.{number}", 80)
     dig = platform.dig
 
     wait_until(lambda: dig("+short", "blue.shop.service.consul") == "127.0.0.1\n", "A")

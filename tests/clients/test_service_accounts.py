@@ -15,9 +15,11 @@ from registry.http.access.accounts import AUDIENCE
 from tests.clients.api_server import ISSUER, ApiServer, api_server
 from tests.clients.site import Site
 from tests.integration.links.certificates import Authority
+from tests.support.api.tokens import bearer
 from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import Reply, ask
-from tests.support.processes.replica import ReplicaProcess
+from tests.support.processes.duties import try_register
+from tests.support.processes.http import ask
+from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("api_server")]
@@ -75,12 +77,6 @@ def replicas(
         yield cluster
 
 
-def register(replica: ReplicaProcess, token: str, name: str, port: int = 80) -> Reply:
-    body = {"name": name, "host": "127.0.0.1", "port": port}
-    headers = {"Authorization": f"Bearer {token}"}
-    return ask(replica.url, "/register", method="POST", body=body, headers=headers)
-
-
 def test_pod_registers_only_its_own_name_even_without_the_api_server(
     api: ApiServer, site: Site
 ) -> None:
@@ -91,10 +87,16 @@ def test_pod_registers_only_its_own_name_even_without_the_api_server(
     }
     with replicas(api, site.folder, size=3) as cluster:
         for replica in cluster:
-            assert register(replica, web, "web").status == 200
-        assert register(replica, web, "cart").status == 403
+            assert (
+                try_register(replica.url, "web", LOOPBACK, headers=bearer(web)).status
+                == 200
+            )
+        assert (
+            try_register(replica.url, "cart", LOOPBACK, headers=bearer(web)).status
+            == 403
+        )
         for claim, token in refused.items():
-            reply = register(replica, token, "web")
+            reply = try_register(replica.url, "web", LOOPBACK, headers=bearer(token))
             assert (reply.status, claim in str(reply["detail"])) == (401, True)
         wait_until(lambda: "other/web" in replica.log.read_text(), "the audit log")
         assert "shop/web" in {line["who"] for line in replica.logged("Audit")}
@@ -104,7 +106,10 @@ def test_pod_registers_only_its_own_name_even_without_the_api_server(
         replica.settings["KUBERNETES_SERVICE_PORT"] = str(site.ports.take())
         replica.start()
         cluster.wait_ready()
-        assert register(replica, cart, "cart", 81).status == 200
+        assert (
+            try_register(replica.url, "cart", LOOPBACK, 81, headers=bearer(cart)).status
+            == 200
+        )
         wait_until(
             lambda: b"issuer_keys_stale" in ask(replica.url, "/health").body,
             "the complaint",
@@ -151,7 +156,12 @@ def test_clients_go_on_with_a_renewed_token(
             lambda: ask(replica.url, "/services/web", headers=old).status == 401,
             "the expiry",
         )
-        assert register(replica, renewed, "web", 82).status == 200
+        assert (
+            try_register(
+                replica.url, "web", LOOPBACK, 82, headers=bearer(renewed)
+            ).status
+            == 200
+        )
         wait_until(lambda: "127.0.0.1:82" in watch.output, "the second instance")
         wait_until(lambda: len(view.instances) == 2, "the event")
         run.assert_running()

@@ -14,6 +14,7 @@ from tests.clients.api_server import api_server
 from tests.clients.namespace import ZONE, Namespace
 from tests.support.command_line import run
 from tests.support.processes.cluster import process_cluster
+from tests.support.processes.duties import register
 from tests.support.processes.http import ask, instances
 from tests.support.processes.sync import STANDS_BY, WRITES, sync_process
 from tests.support.processes.waiting import wait_until
@@ -52,10 +53,6 @@ class Bed:
 
     def lists(self, *hosts):
         wait_until(lambda: self.hosts() == set(hosts), f"the list {hosts}")
-
-    def register(self, name, host, port):
-        body = {"name": name, "host": host, "port": port, "ttl_seconds": 0}
-        return ask(self.url, "/register", method="POST", body=body)["service_id"]
 
     def deregister(self, service_id):
         ask(self.url, f"/deregister/{service_id}", method="DELETE")
@@ -166,8 +163,9 @@ def test_pitfall_13_a_role_is_enough_and_the_standby_replaces_a_killed_writer(be
 def test_pitfall_14_pitfall_15_pitfall_16_service_gets_originals_only(bed, api):
     shop = bed.shop
     shop.start_pod("web", A)
-    first, second = bed.register("web", B, 1), bed.register("web", C, 2)
-    bed.register("web", "localhost", 1)
+    first = register(bed.url, "web", B, 1, ttl_seconds=0)
+    second = register(bed.url, "web", C, 2, ttl_seconds=0)
+    register(bed.url, "web", "localhost", 1, ttl_seconds=0)
     labels = {"app.kubernetes.io/instance": "argo", "service-registry/sync": "true"}
     shop.service("vm", labels, {FROM: "web"}, selector=None)
     sync = bed.sync(f"--write-slices={shop.name}", says="cannot create resource")
@@ -186,7 +184,7 @@ def test_pitfall_14_pitfall_15_pitfall_16_service_gets_originals_only(bed, api):
     bed.fills()
     bed.lists(A, "localhost")
 
-    bed.register("No_DNS.name", D, 3)
+    register(bed.url, "No_DNS.name", D, 3, ttl_seconds=0)
     path, named = f"{shop.path}/services/vm", {"annotations": {FROM: "No_DNS.name"}}
     api.patch(path, metadata=named)
     bed.fills((D, 3))
@@ -204,7 +202,7 @@ def test_restarts_of_sync_api_server_and_registry_remove_nothing(bed, api):
     bed.allow_writes()
     shop.start_pod("web", A)
     shop.service("vm", {}, {FROM: "db"}, selector=None)
-    bed.register("db", D, 1)
+    register(bed.url, "db", D, 1, ttl_seconds=0)
     sync = bed.sync(f"--write-slices={shop.name}")
     bed.lists(A)
     bed.fills((D, 1))

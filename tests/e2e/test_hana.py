@@ -11,6 +11,7 @@ from registry.telemetry.sinks.entry import LogEntry
 from tests.support.dev.ports import free_base
 from tests.support.pages import Shell, block_with, replaced
 from tests.support.processes.cluster import ProcessCluster, process_cluster
+from tests.support.processes.duties import register
 from tests.support.processes.http import ask, try_ask
 from tests.support.processes.make import making
 from tests.support.processes.ports import ReservedPorts
@@ -44,14 +45,6 @@ def cluster(
         yield running
 
 
-def register(cluster: ProcessCluster, service_id: str, **fields: object) -> None:
-    """Register an instance of the service ``web``, through any replica that runs."""
-    body = {"service_id": service_id, "name": "web", "host": service_id, "port": 80}
-    url = cluster.urls[-1]
-    reply = ask(url, "/register", method="POST", body={**body, **fields})
-    assert reply.status == 200, reply.body
-
-
 def told(cap: CapServer) -> list[LogEntry]:
     """Return what the table says of the catalog."""
     return [entry for entry in cap.entries() if entry.service_name is not None]
@@ -66,13 +59,13 @@ def index_of(entry: LogEntry) -> tuple[int, str, str | None]:
 def test_every_event_is_stored_once_when_the_leader_is_killed(
     cap: CapServer, cluster: ProcessCluster
 ) -> None:
-    register(cluster, "short", ttl_seconds=1)
+    register(cluster.urls[-1], "web", "short", service_id="short", ttl_seconds=1)
     for number in range(40):
-        register(cluster, f"a-{number}")
+        register(cluster.urls[-1], "web", f"a-{number}", service_id=f"a-{number}")
     killed = cluster.leader()
     killed.kill()
     for number in range(40):
-        register(cluster, f"b-{number}")
+        register(cluster.urls[-1], "web", f"b-{number}", service_id=f"b-{number}")
     ask(cluster.urls[0], "/deregister/a-0", method="DELETE")
     killed.start()
 
@@ -150,7 +143,7 @@ def test_hana_outage_shows_in_health_and_does_not_stop_reads(
     cap: CapServer, cluster: ProcessCluster
 ) -> None:
     cap.faults(*["503"] * 10_000)
-    register(cluster, "late")
+    register(cluster.urls[-1], "web", "late", service_id="late")
 
     def is_told() -> bool:
         bodies = [ask(url, "/health").json for url in cluster.urls]

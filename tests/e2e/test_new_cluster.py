@@ -11,12 +11,14 @@ from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
 from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import Reply, ask
+from tests.support.processes.duties import try_register
+from tests.support.processes.http import ask
 from tests.support.processes.ports import refusing_port
 from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
+# The first versions would not have understood this registration.
 CHECKED = {
     "name": "web",
     "host": "127.0.0.1",
@@ -31,11 +33,6 @@ def findings(cluster: ProcessCluster) -> dict[str, str]:
     command = (sys.executable, "-m", "registry", *words)
     said = subprocess.run(command, capture_output=True, timeout=60).stdout
     return {one["code"]: one["advice"] for one in orjson.loads(said)["findings"]}
-
-
-def register(cluster: ProcessCluster) -> Reply:
-    """Send a registration that the first versions would not have understood."""
-    return ask(cluster["a"].url, "/register", method="POST", body=CHECKED)
 
 
 def founded(folder: Path, node_id: str) -> None:
@@ -54,7 +51,7 @@ def test_it_waits_for_that_replica_and_not_for_an_operator(tmp_path: Path) -> No
             founded(tmp_path, node_id)
             cluster[node_id].start()
         cluster.wait_ready()
-        refused, advice = register(cluster), findings(cluster)
+        refused, advice = try_register(cluster["a"].url, **CHECKED), findings(cluster)
 
         assert (refused.status, refused["code"]) == (503, "members_unknown")
         assert "start c" in str(refused["detail"])
@@ -63,6 +60,9 @@ def test_it_waits_for_that_replica_and_not_for_an_operator(tmp_path: Path) -> No
         assert ask(cluster["a"].url, "/upgrade")["waits_for"] == ["c"]
 
         cluster["c"].start()
-        wait_until(lambda: register(cluster).status == 200, "a complete cluster")
+        wait_until(
+            lambda: try_register(cluster["a"].url, **CHECKED).status == 200,
+            "a complete cluster",
+        )
         cluster.wait_ready()
         assert "members_unknown" not in findings(cluster)

@@ -13,6 +13,7 @@ import dns.query
 import pytest
 
 from tests.support.processes.cluster import process_cluster
+from tests.support.processes.duties import register
 from tests.support.processes.http import TIMEOUT_S, ask
 from tests.support.processes.ports import LOOPBACK, reserved_port, until_exit
 from tests.support.processes.waiting import wait_for, wait_until
@@ -45,10 +46,6 @@ class Service(ThreadingHTTPServer):
 class Replica:
     def __init__(self, url: str, dns_port: int) -> None:
         self.url, self.dns_port = url, dns_port
-
-    def register(self, name: str, at: Service, **fields: object) -> None:
-        body = {"name": name, "host": LOOPBACK, "port": at.server_port, **fields}
-        assert ask(self.url, "/register", method="POST", body=body).status == 200
 
     def listed(self, query: str) -> Any:
         return ask(self.url, f"/services/{query}")["instances"]
@@ -107,8 +104,15 @@ def test_role_whose_check_passes_is_found(replica: Replica, service: Service) ->
     )
     for role in ("master", "replica"):
         checks = [_check(f"/{role}") | {"timeout_seconds": 5}]
-        replica.register(
-            "pg", service, service_id=role, tags=[role], separate=True, checks=checks
+        register(
+            replica.url,
+            "pg",
+            LOOPBACK,
+            service.server_port,
+            service_id=role,
+            tags=[role],
+            separate=True,
+            checks=checks,
         )
 
     def found() -> tuple[object, ...]:
@@ -144,7 +148,14 @@ def test_check_of_a_forbidden_network_is_refused(replica: Replica) -> None:
 def test_each_check_has_its_own_interval(replica: Replica, service: Service) -> None:
     slow = _check("/slow", 300) | {"timeout_seconds": 30}
     checks = [_check("/quick", 0.1), slow]
-    replica.register("shop", service, checks=checks, initial_status="starting")
+    register(
+        replica.url,
+        "shop",
+        LOOPBACK,
+        service.server_port,
+        checks=checks,
+        initial_status="starting",
+    )
 
     wait_until(lambda: service.asked["/quick"] >= 15, "the quick check")
     assert service.asked["/slow"] == 1
@@ -161,7 +172,15 @@ def test_long_failure_keeps_its_cause_and_ends_within_two_intervals(
     check = _check("/health", interval_s) | {"timeout_seconds": 0.5}
     service.failing = {"/health"}
     sent = {field: check if field == "check" else [check]}
-    replica.register(field, service, ttl_seconds=1, service_id=field, **sent)
+    register(
+        replica.url,
+        field,
+        LOOPBACK,
+        service.server_port,
+        ttl_seconds=1,
+        service_id=field,
+        **sent,
+    )
 
     def state() -> tuple[str, str, str] | None:
         [one] = replica.listed(f"{field}?status=all")
@@ -184,8 +203,15 @@ def test_long_failure_keeps_its_cause_and_ends_within_two_intervals(
 def test_passing_check_does_not_revive_a_replaced_service(
     replica: Replica, service: Service
 ) -> None:
-    replica.register("old", service, service_id="old", check=_check("/old"))
-    replica.register("new", service, check=_check("/new"))
+    register(
+        replica.url,
+        "old",
+        LOOPBACK,
+        service.server_port,
+        service_id="old",
+        check=_check("/old"),
+    )
+    register(replica.url, "new", LOOPBACK, service.server_port, check=_check("/new"))
     wait_until(lambda: service.asked["/new"] >= 10, "the checks of the new one")
     assert replica.listed("old?status=all") == []
 

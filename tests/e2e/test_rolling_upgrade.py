@@ -47,6 +47,7 @@ from tests.support.processes.other_version import (
 )
 from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess, environment
 from tests.support.processes.waiting import wait_for, wait_until
+from tests.support.registrations import registration
 from tests.support.releases import RELEASES, SCHEMAS
 
 pytestmark = pytest.mark.e2e
@@ -100,7 +101,7 @@ def test_upgrade_from_a_released_version_loses_nothing(
 
         def write_at(replica: ReplicaProcess) -> None:
             if old_schema >= NAMED_CHECKS:
-                others.register(replica.url)
+                others.add_instances(replica.url)
                 crowds.register_again(replica.url)
                 crowds.wait_as_released(replica.url)
             if team:
@@ -111,15 +112,15 @@ def test_upgrade_from_a_released_version_loses_nothing(
 
         with others, team or nullcontext():
             if old_schema >= NAMED_CHECKS:
-                others.register(urls[0])
-                crowds.register(urls[0])
+                others.add_instances(urls[0])
+                crowds.add_instances(urls[0])
                 crowds.note_the_answers(urls[0], old_schema)
             if team:
                 team.write(urls[0])
             fill_until_snapshots(cluster)
             beating = [f"beating-{port}" for port in (1, 2, 3)]
             for url, service_id in zip(urls, beating, strict=True):
-                register(url, service_id, ttl_seconds=TTL_S)
+                send(url, "POST /register", body_of(service_id, ttl_seconds=TTL_S))
             a, b, c = (
                 Heartbeats(urls[n:] + urls[:n], [beating[n]], every_s=0.1)
                 for n in range(3)
@@ -147,9 +148,9 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 assert ask(urls[0], "/outages").status == 200
                 assert stored_check_of_another_port(urls[0])["lenient"]
                 assert agreed_schema(cluster) == SCHEMA
-                others.register(urls[0])
+                others.add_instances(urls[0])
                 if old_schema < NAMED_CHECKS:
-                    crowds.register(urls[0])
+                    crowds.add_instances(urls[0])
                 if team:
                     team.write(urls[0])
                 load.wait_acknowledged(WRITES)
@@ -239,7 +240,7 @@ class OtherProtocols(Background):
         self._urls = urls
         self._ports: list[int] = []
 
-    def register(self, url: str) -> None:
+    def add_instances(self, url: str) -> None:
         """Add an instance by each API. The former ones go into maintenance."""
         port = len(self._ports) + 1
         check = {"TTL": f"{TTL_S}s", "Status": "passing"}
@@ -418,7 +419,7 @@ class Crowds:
         self._ports = {"master": open_port, "replica": closed_port}
         self._released: dict[str, object] = {}
 
-    def register(self, url: str) -> None:
+    def add_instances(self, url: str) -> None:
         self._register_role(url, "master")
         self.register_again(url)
 
@@ -529,11 +530,10 @@ def end(url: str, service_id: str) -> None:
     wait_until(lambda: ask(url, path, method="DELETE").status in (200, 404), path)
 
 
-def register(url: str, service_id: str, **fields: object) -> None:
-    """Register an id such as ``large-7``, which holds the name and the port."""
+def body_of(service_id: str, **fields: object) -> dict[str, object]:
+    """An id such as ``large-7`` holds the name and the port."""
     name, port = service_id.split("-")
-    body = {"service_id": service_id, "name": name, "port": int(port)}
-    send(url, "POST /register", body | {"host": HOSTS[name]} | fields)
+    return registration(name, HOSTS[name], int(port), service_id=service_id, **fields)
 
 
 def fill_until_snapshots(cluster: ProcessCluster) -> None:
@@ -544,7 +544,11 @@ def fill_until_snapshots(cluster: ProcessCluster) -> None:
 
     def have_snapshots() -> bool:
         for service_id in LARGE:
-            register(url, service_id, ttl_seconds=0, metadata=metadata, tags=tags)
+            send(
+                url,
+                "POST /register",
+                body_of(service_id, ttl_seconds=0, metadata=metadata, tags=tags),
+            )
         made = "registry_raft_snapshots_made_total"
         return all(metric(one, made) for one in cluster.urls)
 

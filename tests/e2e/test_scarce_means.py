@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from registry.http.connections.open_files import connections_allowed
+from tests.support.processes.duties import register
 from tests.support.processes.http import ask, metric, try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import COMMAND, END_S, TOP, environment
@@ -25,6 +26,7 @@ CROWD = 300
 STOP_S = 10.0
 # Together far more than a pipe holds.
 LOGGED_LINES = 400
+LONG_NAME = "x" * 255
 
 
 @contextmanager
@@ -53,12 +55,6 @@ def replica(
         ports.close()
 
 
-def register(url: str, n: int) -> int:
-    """Register an instance with a long name; return the answer's status."""
-    body = {"name": "x" * 255, "host": f"h{n}", "port": 80}
-    return ask(url, "/register", method="POST", body=body).status
-
-
 def is_over(client: socket.socket) -> bool:
     """Whether the other side has answered or closed a connection that asks nothing."""
     try:
@@ -75,7 +71,7 @@ def test_blocked_log_reader_does_not_block_the_replica(tmp_path: Path) -> None:
     try:
         with replica(tmp_path, writing) as (process, url):
             for n in range(LOGGED_LINES):
-                assert register(url, n) == 200
+                register(url, LONG_NAME, f"h{n}")
             process.send_signal(signal.SIGTERM)
 
             assert process.wait(END_S) == 0
@@ -123,7 +119,7 @@ def test_connections_leave_enough_file_descriptors(
         wait_until(lambda: try_ask(url, "/health") is not None, "a place")
 
         assert metric(url, "registry_connections_refused_total") >= CROWD / 2
-        assert register(url, 1) == 200
+        register(url, LONG_NAME, "h1")
 
 
 @pytest.mark.realtime
@@ -136,13 +132,13 @@ def test_replica_stops_in_time_with_slow_clients(tmp_path: Path) -> None:
         ),
     ):
         for n in range(LOGGED_LINES):
-            assert register(url, n) == 200
+            register(url, LONG_NAME, f"h{n}")
         host, port = url.removeprefix("http://").split(":")
         with socket.socket() as client, socket.socket() as slow:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             for one in (client, slow):
                 one.connect((host, int(port)))
-            get = f"GET /services/{'x' * 255} HTTP/1.1\r\nHost: x\r\n\r\n".encode()
+            get = f"GET /services/{LONG_NAME} HTTP/1.1\r\nHost: x\r\n\r\n".encode()
             client.sendall(get * 100)
             slow.sendall(b"POST /register HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n")
             wait_until(

@@ -8,8 +8,9 @@ import pytest
 
 from registry.http.access import token_file
 from registry.http.access.grants import Right
+from tests.support.api.tokens import bearer
 from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
+from tests.support.processes.duties import try_register
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import PATIENCE_S, wait_until
 
@@ -19,10 +20,10 @@ HOSTS = {"shop": "10.0.0.1", "Shop": "10.0.0.2"}
 TOKENS = {name: token_file.mint() for name in HOSTS}
 
 
-def register(url, name):
-    body = {"name": name, "host": HOSTS[name], "port": 80, "service_id": name}
-    headers = {"Authorization": f"Bearer {TOKENS[name][0]}"}
-    return ask(url, "/register", method="POST", body=body, headers=headers)
+def claim(url, name):
+    """Ask for a name with the token that has the right to it."""
+    headers = bearer(TOKENS[name][0])
+    return try_register(url, name, HOSTS[name], service_id=name, headers=headers)
 
 
 def addresses(port):
@@ -61,9 +62,7 @@ def test_one_of_two_spellings_gets_the_name_and_keeps_it_after_a_restart(
             replica.headers = {"Authorization": f"Bearer {TOKENS['shop'][0]}"}
         three.start()
         with ThreadPoolExecutor() as pool:
-            replies = dict(
-                zip(HOSTS, pool.map(register, three.urls, HOSTS), strict=True)
-            )
+            replies = dict(zip(HOSTS, pool.map(claim, three.urls, HOSTS), strict=True))
 
         assert [reply.status for reply in replies.values()] == [200, 200]
         (first,) = (name for name in HOSTS if "warnings" not in replies[name].json)
@@ -73,5 +72,5 @@ def test_one_of_two_spellings_gets_the_name_and_keeps_it_after_a_restart(
         for replica in three:
             replica.kill()
         three.start()
-        assert "warnings" in register(three.urls[2], second).json
+        assert "warnings" in claim(three.urls[2], second).json
         wait_for(first)

@@ -1,6 +1,7 @@
 """Requests to the replicas that write or open a sample of data directories."""
 
 from tests.support.processes.http import Reply, ask
+from tests.support.registrations import registration
 
 MONTH_S = 2_592_000
 # Consul's clients, as a proxy names them. Nothing connects to these addresses.
@@ -33,5 +34,5 @@ def send(url: str, request: str, **body: object) -> Reply:
 def register(url: str, service_id: str, host: str, **fields: object) -> None:
     """Register an instance for good, unless ``fields`` say otherwise."""
     name = service_id.rpartition("-")[0]
-    body = {"service_id": service_id, "name": name, "host": host, "port": 80}
-    send(url, "POST /register", **body | {"ttl_seconds": 0} | fields)
+    body = registration(name, host, service_id=service_id, ttl_seconds=0)
+    send(url, "POST /register", **body | fields)

@@ -13,18 +13,13 @@ from registry.catalog.outcomes import Code
 from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
+from tests.support.registrations import register_command
 
 FOLDER = Path(__file__).parent / "catalog_schema_12"
 LOG, SNAPSHOT = FOLDER / "log.msgpack", FOLDER / "snapshot.msgpack"
 FORMER = FOLDER.with_name("catalog_schema_11") / "snapshot.msgpack"
 AT_MS, FIRST_INDEX = 1_800_000_000_000, 500
-
-
-def _register(name, service_id, rights=(), **fields):
-    return commands.Register(
-        name, "10.0.12.1", 80, service_id=service_id, at_ms=AT_MS, ttl_seconds=30.0,
-        rights=rights, **fields,
-    )  # fmt: skip
+USUAL = {"host": "10.0.12.1", "at_ms": AT_MS, "ttl_seconds": 30.0}
 
 
 def _end(service_id):
@@ -43,7 +38,9 @@ def _report(expected, **fields):
 
 def _copy(name):
     copy = Copy("narrow", f"file {name}.yaml", "digest", "")
-    return _register(name, f"copy-{name}", schema=10, copy=copy, fence=(TERM, 1))
+    return register_command(
+        f"copy-{name}", name, rights=(), schema=10, copy=copy, fence=(TERM, 1), **USUAL
+    )
 
 
 TERM = FIRST_INDEX << 8
@@ -52,21 +49,26 @@ BEFORE = (
     _report(0),
     _copy("kept"),
     _copy("lost"),
-    _register(
-        "CART", "early", schema=7, annotations=(("eureka", '{"app": "BASKET"}'),)
+    register_command(
+        "early",
+        "CART",
+        rights=(),
+        schema=7,
+        annotations=(("eureka", '{"app": "BASKET"}'),),
+        **USUAL,
     ),
-    _register("db", "db-1", tags=("primary",)),
+    register_command("db-1", "db", rights=(), tags=("primary",), **USUAL),
     # The snapshot has a tombstone of another service under each of these ids.
-    _register("db", "unused"),
+    register_command("unused", "db", rights=(), **USUAL),
 )
 AFTER = (
-    _register("db", "job"),
-    _register("primary.db", "dotted"),
-    _register("Db", "barred"),
-    _register("DB", "permitted", rights=("d*",)),
-    _register("Basket", "later"),
-    _register("Db", "barred", rights=None, keeps_bars=True),
-    _register("gone", "gone-1", tags=("blue",)),
+    register_command("job", "db", rights=(), **USUAL),
+    register_command("dotted", "primary.db", rights=(), **USUAL),
+    register_command("barred", "Db", rights=(), **USUAL),
+    register_command("permitted", "DB", rights=("d*",), **USUAL),
+    register_command("later", "Basket", rights=(), **USUAL),
+    register_command("barred", "Db", rights=None, keeps_bars=True, **USUAL),
+    register_command("gone-1", "gone", rights=(), tags=("blue",), **USUAL),
     _end("gone-1"),
     _report(commands.SAME_CLIENT, unrenewed=(LOST,)),
     commands.EndSync(
@@ -77,7 +79,14 @@ AFTER = (
         only_unrenewed=True,
         at_ms=AT_MS,
     ),
-    _register("noted", "noted", schema=7, checks=(NamedCheck("reported", id="ttl"),)),
+    register_command(
+        "noted",
+        "noted",
+        rights=(),
+        schema=7,
+        checks=(NamedCheck("reported", id="ttl"),),
+        **USUAL,
+    ),
     commands.ReportCheck(
         service_id="noted",
         finding=CheckFinding("ttl", CheckState.FAILING, "no report yet"),

@@ -9,30 +9,20 @@ from pathlib import Path
 import msgspec
 
 from registry.catalog import outcomes
-from registry.catalog.commands import AnyCommand, Deregister, Register, Shipped, needing
+from registry.catalog.commands import AnyCommand, Deregister, Shipped, needing
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.snapshot import Header
-from registry.model import ServiceId, ServiceName
+from registry.model import ServiceId
 from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants
+from tests.support.registrations import register_command
 
 FOLDER = Path(__file__).parent / "catalog_schema_4"
 AT_MS = 1_790_000_000_000
 A, B = ServiceId("a"), ServiceId("b")
 SHIPPED, SNAPSHOT = FOLDER / "shipped.msgpack", FOLDER / "snapshot.msgpack"
 COMMAND = Shipped(upto=512, at_ms=AT_MS)
-
-
-def _register(service_id: ServiceId) -> Register:
-    return Register(
-        service_id=service_id,
-        name=ServiceName("orders"),
-        host=f"orders-{service_id}",
-        port=8500,
-        at_ms=AT_MS,
-        ttl_seconds=300.0,
-    )
 
 
 def after_all() -> tuple[CatalogMachine, list[Outcome]]:
@@ -42,7 +32,11 @@ def after_all() -> tuple[CatalogMachine, list[Outcome]]:
     if SHIPPED.exists():
         sample = SHIPPED.read_bytes()
     begin, end = Shipped(upto=0, at_ms=AT_MS), Deregister(service_id=A, at_ms=AT_MS + 1)
-    before = [as_released(c) for c in (begin, _register(A), _register(B))]
+    both = [
+        register_command(one, "orders", f"orders-{one}", 8500, at_ms=AT_MS)
+        for one in (A, B)
+    ]
+    before = [as_released(c) for c in (begin, *both)]
     log = [*before, sample, sample, msgspec.msgpack.encode(end)]
     for index, encoded in enumerate(log, start=1):
         answers.append(outcomes.decode(machine.apply(index << 8, encoded)))

@@ -9,27 +9,16 @@ from pathlib import Path
 import msgspec
 
 from registry.catalog import outcomes
-from registry.catalog.commands import AnyCommand, Deregister, Register, needing
+from registry.catalog.commands import AnyCommand, Deregister, needing
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.model import ServiceId, ServiceName
+from tests.support.registrations import register_command
 
 SAMPLE = Path(__file__).parent / "catalog_schema_5" / "deregister.msgpack"
 AT_MS = 1_790_000_000_000
 ID = ServiceId("a")
 COMMAND = Deregister(service_id=ID, at_ms=AT_MS, name=ServiceName("orders"))
-
-
-def _register(name: str) -> bytes:
-    command = Register(
-        service_id=ID,
-        name=ServiceName(name),
-        host="10.0.0.1",
-        port=8500,
-        at_ms=AT_MS,
-        ttl_seconds=300.0,
-    )
-    return msgspec.msgpack.encode(command)
 
 
 def test_the_command_of_schema_5_keeps_its_meaning() -> None:
@@ -38,7 +27,10 @@ def test_the_command_of_schema_5_keeps_its_meaning() -> None:
     codes = []
     for name in ("orders", "users"):
         machine = CatalogMachine()
-        for index, encoded in enumerate((_register(name), sample), start=1):
+        first = msgspec.msgpack.encode(
+            register_command(ID, name, port=8500, at_ms=AT_MS)
+        )
+        for index, encoded in enumerate((first, sample), start=1):
             answer = outcomes.decode(machine.apply(index << 8, encoded))
             machine.applied(index)
         codes.append((answer.code, machine.catalog.instances))

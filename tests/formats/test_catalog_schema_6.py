@@ -9,11 +9,12 @@ from pathlib import Path
 import msgspec
 
 from registry.catalog import outcomes
-from registry.catalog.commands import AnyCommand, Register, Respell, needing
+from registry.catalog.commands import AnyCommand, Respell, needing
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
-from registry.model import ServiceId, ServiceName
+from registry.model import ServiceName
 from tests.support.oracles import catalog_invariants
+from tests.support.registrations import register_command
 
 SAMPLE = Path(__file__).parent / "catalog_schema_6" / "respell.msgpack"
 AT_MS = 1_790_000_000_000
@@ -30,25 +31,14 @@ COMMAND = Respell(
 )
 
 
-def _register(service_id: str, host: str) -> bytes:
-    command = Register(
-        service_id=ServiceId(service_id),
-        name=NAME,
-        host=host,
-        port=8500,
-        at_ms=AT_MS,
-        ttl_seconds=300.0,
-    )
-    return msgspec.msgpack.encode(command)
-
-
 def test_the_command_of_schema_6_keeps_its_meaning() -> None:
     decoder: msgspec.msgpack.Decoder[AnyCommand] = msgspec.msgpack.Decoder(AnyCommand)
     sample = SAMPLE.read_bytes()
     machine = CatalogMachine()
     hosts = [host for _, host, _ in COMMAND.keys]
     for index, host in enumerate(hosts, start=1):
-        machine.apply(index << 8, _register(f"orders-{index}", host))
+        command = register_command(f"orders-{index}", NAME, host, 8500, at_ms=AT_MS)
+        machine.apply(index << 8, msgspec.msgpack.encode(command))
         machine.applied(index)
     machine.agreed(6)
     answer = outcomes.decode(machine.apply(2560, sample))

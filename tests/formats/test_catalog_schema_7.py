@@ -14,6 +14,7 @@ from registry.catalog.outcomes import Code, Outcome
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
 from tests.formats import catalog_samples
 from tests.support.oracles import catalog_invariants
+from tests.support.registrations import register_command
 
 FOLDER = Path(__file__).parent / "catalog_schema_7"
 LOG, SNAPSHOT = FOLDER / "log.msgpack", FOLDER / "snapshot.msgpack"
@@ -38,19 +39,15 @@ PROBE = NamedCheck(
 )
 
 
-def _register(service_id, *checks):
-    return commands.Register(
-        "orders",
-        f"orders-{service_id}",
-        8500,
-        checks=checks,
-        annotations=(("given.by", "a client"),),
-        schema=7,
-        service_id=service_id,
-        at_ms=AT_MS,
-        ttl_seconds=0.0,
-        expected=0,
-    )
+ORDERS = {
+    "name": "orders",
+    "port": 8500,
+    "annotations": (("given.by", "a client"),),
+    "schema": 7,
+    "at_ms": AT_MS,
+    "ttl_seconds": 0.0,
+    "expected": 0,
+}
 
 
 def _expire(position):
@@ -69,8 +66,11 @@ def _report(service_id, state):
 # They follow the log of schema 1, from this index on.
 FIRST = 10
 STORY = (
-    (_register("a", TTL, PROBE), Outcome(Code.OK, 10 << 8)),
-    (_register("a"), Outcome(Code.STALE_GENERATION)),
+    (
+        register_command("a", host="orders-a", checks=(TTL, PROBE), **ORDERS),
+        Outcome(Code.OK, 10 << 8),
+    ),
+    (register_command("a", host="orders-a", **ORDERS), Outcome(Code.STALE_GENERATION)),
     (_report("a", PASSING), Outcome(Code.OK)),
     (
         commands.SetStatus(
@@ -85,11 +85,14 @@ STORY = (
         ),
         Outcome(Code.OK),
     ),
-    (_register("b", TTL), Outcome(Code.OK, 14 << 8)),
+    (
+        register_command("b", host="orders-b", checks=(TTL,), **ORDERS),
+        Outcome(Code.OK, 14 << 8),
+    ),
     (_report("b", WARNING), Outcome(Code.OK)),
     (_expire(15 << 8), Outcome(Code.OK, 0, (Code.OK,))),
     (_expire(16 << 8), Outcome(Code.OK, 0, (Code.OK,))),
-    (_register("c"), Outcome(Code.OK, 18 << 8)),
+    (register_command("c", host="orders-c", **ORDERS), Outcome(Code.OK, 18 << 8)),
     (_report("c", FAILING), Outcome(Code.UNKNOWN_CHECK)),
     (
         commands.SetMaintenance(service_id="c", is_on=True, reason="new", at_ms=AT_MS),

@@ -12,6 +12,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.model import CheckFinding, CheckState, NamedCheck, Status
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
+from tests.support.registrations import register_command
 
 FOLDER = Path(__file__).parent / "catalog_schema_9"
 LOG, SNAPSHOT = FOLDER / "log.msgpack", FOLDER / "snapshot.msgpack"
@@ -20,19 +21,16 @@ AT_MS, FIRST_INDEX = 1_790_000_000_000, 200
 ROLE = NamedCheck("http", "/role", 2.0, id="role")
 
 
-def _register(service_id, *address, **fields):
-    fields = {"ttl_seconds": 30.0} | fields
-    return commands.Register(*address, service_id=service_id, at_ms=AT_MS, **fields)
-
-
+LEASE = {"at_ms": AT_MS, "ttl_seconds": 30.0}
 PG = ("pg", "10.0.9.1", 5432)
 COMMANDS = (
     commands.Separate(
         items=(commands.Separation("lenient", 100 << 8, ("node-8",)),), at_ms=AT_MS
     ),
-    _register("master", *PG, is_separate=True, machine=("node-9",)),
-    _register(
-        "replica", *PG, schema=7, checks=(ROLE,), is_separate=True, origin="10.0.9.1"
+    register_command("master", *PG, is_separate=True, machine=("node-9",), **LEASE),
+    register_command(
+        "replica", *PG, schema=7, checks=(ROLE,), is_separate=True, origin="10.0.9.1",
+        **LEASE,
     ),
     commands.SetStatus(
         schema=7,
@@ -45,12 +43,16 @@ COMMANDS = (
         bodies=(("role", "not a replica"),),
         at_ms=AT_MS,
     ),
-    _register("metrics", "metrics", "10.0.9.2", 80, shares_address=True),
-    _register("former", "former", "10.0.9.2", 80),
-    _register("owner", "owner", "10.0.9.2", 80, schema=2, exclusive=True),
-    _register(
+    register_command(
+        "metrics", "metrics", "10.0.9.2", 80, shares_address=True, **LEASE,
+    ),
+    register_command("former", "former", "10.0.9.2", 80, **LEASE),
+    register_command(
+        "owner", "owner", "10.0.9.2", 80, schema=2, exclusive=True, **LEASE,
+    ),
+    register_command(
         "machine/8", "", "10.0.0.8", 0, schema=9, tags=("ord*",), is_separate=True,
-        machine=("node-8", "10.0.0.8"), ttl_seconds=0.0,
+        machine=("node-8", "10.0.0.8"), ttl_seconds=0.0, at_ms=AT_MS,
     ),
     commands.SetMaintenance(
         service_id="machine/8", is_on=True, reason="new disk", at_ms=AT_MS

@@ -14,7 +14,6 @@ from registry.catalog.commands import (
     Expiry,
     Forget,
     Key,
-    Register,
     Renew,
     SetBreaker,
     SetPolicy,
@@ -37,6 +36,7 @@ from registry.model import (
 )
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.one_by_one import apply_one
+from tests.support.registrations import register_command
 
 T0_MS = 1_700_000_000_000
 CHECK = Check(path="/health")
@@ -93,26 +93,10 @@ class CatalogDriver:
         port: int = 8500,
         *,
         at_ms: int = T0_MS,
-        initial_status: Status = Status.HEALTHY,
-        tags: tuple[str, ...] = (),
-        check: Check | None = None,
-        exclusive: bool = False,
         **more: object,
     ) -> Outcome:
         """Commit a Register."""
-        command = Register(
-            service_id=ServiceId(service_id),
-            name=ServiceName(name),
-            host=host,
-            port=port,
-            at_ms=at_ms,
-            ttl_seconds=300.0,
-            tags=tags,
-            initial_status=initial_status,
-            check=check,
-            exclusive=exclusive,
-            **more,
-        )
+        command = register_command(service_id, name, host, port, at_ms=at_ms, **more)
         return self.apply(msgspec.structs.replace(command, schema=needing(command)))
 
     def deregister(self, service_id: str, *, at_ms: int = T0_MS) -> Code:

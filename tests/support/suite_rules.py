@@ -50,6 +50,19 @@ def only_realtime_tests_assert_a_wall_time(module: Module) -> list[str]:
     ]
 
 
+def registrations_use_the_shared_helper(module: Module) -> list[str]:
+    """No test file has a function or method called `register` or `_register`."""
+    is_test = module.name.rpartition(".")[2].startswith("test_")
+    if not is_test or not re.search(r"def _?register\(", module.source):
+        return []
+    return [
+        f"{module.path}:{node.lineno} defines {node.name}:"
+        " use tests/support/registrations.py"
+        for node in _all(module.tree, _FUNCTIONS)
+        if node.name in ("register", "_register")
+    ]
+
+
 def _judged_functions(scope):
     for node in scope.body:
         marks = getattr(node, "decorator_list", ())
@@ -139,4 +152,4 @@ def _name(node):
     return getattr(node, "attr", getattr(node, "id", ""))
 
 
-RULES = (only_realtime_tests_assert_a_wall_time,)
+RULES = (only_realtime_tests_assert_a_wall_time, registrations_use_the_shared_helper)

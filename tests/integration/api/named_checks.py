@@ -8,9 +8,9 @@ from registry.model import (
     NamedCheck,
     RegistrationRequest,
     ServiceId,
-    ServiceName,
 )
 from tests.support.api.harness import Harness
+from tests.support.registrations import registration
 
 ID = ServiceId("shop-1")
 ALIVE = NamedCheck(id="alive", name="Alive", kind="reported", ttl_seconds=30)
@@ -18,10 +18,8 @@ ALIVE = NamedCheck(id="alive", name="Alive", kind="reported", ttl_seconds=30)
 
 async def register(harness: Harness, **changes: Any) -> None:
     """Register as another protocol does."""
-    fields = {"port": 80, "service_id": ID, "checks": (ALIVE,), **changes}
-    request = RegistrationRequest(
-        name=ServiceName("shop"), host="10.0.0.1", ttl_seconds=0, **fields
-    )
+    fields = {"service_id": ID, "checks": (ALIVE,), **changes}
+    request = RegistrationRequest(**registration("shop", ttl_seconds=0, **fields))
     await harness.cases.registrar.register(request, deadline_s=_soon(harness))
 
 

@@ -19,10 +19,6 @@ POST = {"id": "deep", "path": "/deep", "method": "POST"}
 on_both_paths = pytest.mark.parametrize("plain", [False, True])
 
 
-async def register(api: Harness, headers: Any = None, **fields: Any) -> Answer:
-    return await api.request("POST", "/register", body=SHOP | fields, headers=headers)
-
-
 async def beat(api: Harness, headers: Any = None, **body: Any) -> Answer:
     return await api.request("POST", "/heartbeat/shop-1", body=body, headers=headers)
 
@@ -58,7 +54,7 @@ async def test_every_field_of_a_check_is_stored(plain: bool) -> None:
     tcp = {"Kind": "TCP", "Port": 0, "Path": "", "Tls": True, "Headers": {}, "X": None}
 
     async with running(plain=plain) as api:
-        assert not warnings(await register(api, checks=[http, tcp]))
+        assert not warnings(await api.register(SHOP | {"checks": [http, tcp]}))
     assert stored(api).checks == (
         NamedCheck(
             id="deep", name="Deep", notes="asks the db", host="fd00::7", port=8443,
@@ -96,7 +92,9 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
     plain: bool, checks: object
 ) -> None:
     async with running(plain=plain) as api:
-        assert "checks does not count" in warnings(await register(api, checks=checks))
+        assert "checks does not count" in warnings(
+            await api.register(SHOP | {"checks": checks})
+        )
         assert stored(api).checks == ()
 
 
@@ -120,7 +118,7 @@ async def test_list_with_a_wrong_value_is_ignored_as_in_earlier_versions(
     plain: bool, checks: object, field: str
 ) -> None:
     async with running(plain=plain) as api:
-        answer = await register(api, checks=checks)
+        answer = await api.register(SHOP | {"checks": checks})
 
         assert f"checks does not count: {field} " in warnings(answer)
         assert stored(api).checks == ()
@@ -131,7 +129,9 @@ async def test_numbers_beyond_their_limits_are_cut_with_a_warning(plain: bool) -
     sent = {"interval_seconds": 0.01, "timeout_seconds": "10m", "failures": 5000}
     limits = {"interval_seconds": 0.1, "timeout_seconds": 300, "failures": 1000}
     async with running(plain=plain) as api:
-        said = warnings(await register(api, checks=[{"kind": "tcp", **sent}]))
+        said = warnings(
+            await api.register(SHOP | {"checks": [{"kind": "tcp", **sent}]})
+        )
 
         for name, limit in limits.items():
             assert f"checks[0].{name} was changed to its limit of {limit}" in said
@@ -141,7 +141,9 @@ async def test_numbers_beyond_their_limits_are_cut_with_a_warning(plain: bool) -
 @on_both_paths
 async def test_field_of_another_kind_is_named_in_a_warning(plain: bool) -> None:
     async with running(plain=plain) as api:
-        answer = await register(api, checks=[{"kind": "tcp", "ttl_seconds": 5}])
+        answer = await api.register(
+            SHOP | {"checks": [{"kind": "tcp", "ttl_seconds": 5}]}
+        )
 
         assert "checks[0].ttl_seconds does not count" in warnings(answer)
         assert stored(api).checks[0].ttl_seconds == 0
@@ -157,7 +159,7 @@ async def test_new_fields_wait_for_the_finalize(plain: bool) -> None:
             {"separate": True},
             {"exclusive": False},
         ):
-            assert FINALIZE in warnings(await register(api, **fields))
+            assert FINALIZE in warnings(await api.register(SHOP | fields))
             assert stored(api).checks == ()
 
         assert FINALIZE in warnings(await beat(api, check="db", status="warning"))
@@ -169,7 +171,9 @@ async def test_new_fields_wait_for_the_finalize(plain: bool) -> None:
 @on_both_paths
 async def test_heartbeat_reports_one_check(plain: bool) -> None:
     async with running(plain=plain) as api:
-        await register(api, checks=[REPORTED, {"id": "disk", "kind": "reported"}])
+        await api.register(
+            SHOP | {"checks": [REPORTED, {"id": "disk", "kind": "reported"}]}
+        )
         assert (await shown(api))[0] == "healthy"
 
         assert not warnings(
@@ -188,7 +192,7 @@ async def test_heartbeat_reports_one_check(plain: bool) -> None:
 @on_both_paths
 async def test_report_that_names_no_reported_check_is_warned_of(plain: bool) -> None:
     async with running(plain=plain) as api:
-        await register(api, checks=[REPORTED, POST])
+        await api.register(SHOP | {"checks": [REPORTED, POST]})
 
         assert "needs a status" in warnings(await beat(api, check="db"))
         assert "must be the id" in warnings(await beat(api, check=7))
@@ -205,12 +209,12 @@ async def test_starting_instance_waits_for_its_checks(
     first = Status.STARTING if by_setting else Status.HEALTHY
     fields = {"separate": separate, "initialStatus": None if by_setting else "starting"}
     async with running(settings=Settings(300.0, initial_status=first)) as api:
-        assert not warnings(await register(api, checks=[REPORTED], **fields))
+        assert not warnings(await api.register(SHOP | {"checks": [REPORTED]} | fields))
         assert await shown(api) == ("starting", "waiting: db: no report yet")
         await beat(api, check="db", status="healthy")
         assert (await shown(api))[0] == "healthy"
 
-        await register(api, port=81, checks=[POST], **fields)
+        await api.register(SHOP | {"port": 81, "checks": [POST]} | fields)
         assert (await shown(api))[0] == "starting"
 
 
@@ -230,8 +234,8 @@ async def test_client_behind_a_proxy_gets_no_rights_of_this_machine(
     async with running(plain=plain) as api:
         # The fast path remembers the head of a request for the next one.
         for port in (80, 81):
-            await register(
-                api, {through: LOOPBACK} if through else None, port=port, **fields
+            await api.register(
+                SHOP | {"port": port} | fields, {through: LOOPBACK} if through else None
             )
 
             assert stored(api).origin == ("" if through else LOOPBACK)
@@ -245,7 +249,7 @@ async def test_origin_is_kept_only_for_http_checks(
     plain: bool, fields: dict[str, object]
 ) -> None:
     async with running(plain=plain) as api:
-        await register(api, **fields)
+        await api.register(SHOP | fields)
 
         assert not stored(api).origin
 
@@ -254,7 +258,9 @@ async def test_token_reports_only_for_its_own_service() -> None:
     settings = Settings(300.0, exclusive=True)
     async with running(gate=gate_of("shop", "guest"), settings=settings) as api:
         headers = by("shop") | {"Via": "proxy"}
-        answer = await register(api, headers, checks=[REPORTED, POST], exclusive=True)
+        answer = await api.register(
+            SHOP | {"checks": [REPORTED, POST], "exclusive": True}, headers
+        )
 
         assert "right to register every service" in warnings(answer)
         assert FROM_ELSEWHERE in stored(api).checks[1].headers
@@ -282,7 +288,7 @@ async def test_what_is_not_obeyed_is_named_in_a_warning(
     plain: bool, fields: dict[str, object], warning: str
 ) -> None:
     async with running(plain=plain) as api:
-        assert warning in warnings(await register(api, **fields))
+        assert warning in warnings(await api.register(SHOP | fields))
 
 
 @pytest.mark.parametrize(
@@ -300,7 +306,7 @@ async def test_what_is_obeyed_causes_no_warning(
     plain: bool, fields: dict[str, object]
 ) -> None:
     async with running(plain=plain) as api:
-        assert not warnings(await register(api, **fields))
+        assert not warnings(await api.register(SHOP | fields))
 
 
 @on_both_paths

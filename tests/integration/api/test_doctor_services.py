@@ -17,12 +17,6 @@ async def seen(harness: Harness, **changes: object) -> Services:
     return await asyncio.to_thread(services_of, state, [harness.url])
 
 
-async def register(harness: Harness, name: str, port: int, **fields: object) -> None:
-    body = {"name": name, "host": "10.0.0.1", "port": port, "service_id": name}
-    answer = await harness.register(body | fields)
-    assert answer.status == 200
-
-
 async def unwell(harness: Harness, service_id: str) -> None:
     report = {"status": "unhealthy"}
     answer = await harness.request("POST", f"/heartbeat/{service_id}", body=report)
@@ -32,8 +26,8 @@ async def unwell(harness: Harness, service_id: str) -> None:
 async def test_nothing_is_said_while_each_service_has_a_healthy_instance() -> None:
     async with running() as harness:
         empty = await seen(harness)
-        await register(harness, "shop", 80)
-        await register(harness, "shop", 81, service_id="shop-2")
+        await harness.add("shop", port=80, service_id="shop")
+        await harness.add("shop", port=81, service_id="shop-2")
         await unwell(harness, "shop-2")
         well = await seen(harness)
 
@@ -43,10 +37,10 @@ async def test_nothing_is_said_while_each_service_has_a_healthy_instance() -> No
 
 async def test_services_without_healthy_instances_are_described_by_urgency() -> None:
     async with running() as harness:
-        await register(harness, "billing", 80)
-        await register(harness, "shop", 81)
-        await register(harness, "shop", 82, service_id="shop-2")
-        await register(harness, "web", 83)
+        await harness.add("billing", port=80, service_id="billing")
+        await harness.add("shop", port=81, service_id="shop")
+        await harness.add("shop", port=82, service_id="shop-2")
+        await harness.add("web", port=83, service_id="web")
         await harness.request(
             "POST", "/instances/billing/drain", body={"reason": "new disk"}
         )
@@ -70,7 +64,7 @@ async def test_of_very_many_services_only_some_are_named() -> None:
     total = services.MAX_EXAMINED + 10
     async with running() as harness:
         for n in range(total):
-            await register(harness, f"s{n:02}", n + 1)
+            await harness.add(f"s{n:02}", port=n + 1, service_id=f"s{n:02}")
         await harness.request("POST", "/hosts/10.0.0.1/drain")
         found = await seen(harness)
 
@@ -84,9 +78,9 @@ async def test_of_very_many_services_only_some_are_named() -> None:
 
 async def test_service_whose_breakers_cut_off_all_instances_is_named() -> None:
     async with running() as harness:
-        await register(harness, "shop", 80)
-        await register(harness, "web", 81)
-        await register(harness, "web", 82, service_id="web-2")
+        await harness.add("shop", port=80, service_id="shop")
+        await harness.add("web", port=81, service_id="web")
+        await harness.add("web", port=82, service_id="web-2")
         await unwell(harness, "web-2")
         for name, service_id in (("shop", "shop"), ("web", "web-2")):
             path = f"/breakers/{name}/{service_id}/force-open"

@@ -51,7 +51,7 @@ def consul(token: str, path: str, body: object = None, at: str = HERE) -> Step:
     return Step(token, "PUT", f"/v1/{path}", body, at)
 
 
-def register(name: str, at: str = HERE, check: str | None = "alive") -> Step:
+def on_agent(name: str, at: str = HERE, check: str | None = "alive") -> Step:
     checks = [] if check is None else [{"TTL": "10s", "CheckID": check}]
     body = {"Name": name, "ID": "x", "Port": 80, "Checks": checks}
     return consul(name, "agent/service/register", body, at)
@@ -79,7 +79,7 @@ def own_api(service_id: str, name: str = "a", token: str = "") -> Step:
 def agent_life(name: str, at: str = HERE) -> list[Step]:
     added = {"Name": "more", "ServiceID": "x", "TTL": "10s"}
     return [
-        register(name, at),
+        on_agent(name, at),
         consul(name, "agent/check/pass/alive", at=at),
         consul(name, "agent/check/register", added, at),
         consul(name, "agent/check/deregister/more", at=at),
@@ -168,7 +168,7 @@ def around(life: list[Step], *of_a: Step) -> list[Step]:
 
 def reading(path: str) -> list[Step]:
     reads = [Step("b", "GET", f"/v1/agent/{path}", machine=m) for m in (HERE, THERE)]
-    return [register("b"), register("a"), register("a", THERE), *reads]
+    return [on_agent("b"), on_agent("a"), on_agent("a", THERE), *reads]
 
 
 PRIVATE = private_id("x", Client(origin=HERE))
@@ -179,21 +179,21 @@ OTHER_ID = consul(
 )
 CASES = {
     "check id": around(agent_life("b"), OTHER_ID),
-    "service id": around(agent_life("b"), register("a")),
-    "service id, b first": [register("b"), *around(agent_life("b"), register("a"))],
+    "service id": around(agent_life("b"), on_agent("a")),
+    "service id, b first": [on_agent("b"), *around(agent_life("b"), on_agent("a"))],
     "ids of our own API": around(agent_life("b"), own_api("x"), own_api(PRIVATE)),
     "b moves": around(
-        [register("b", THERE, None), register("b", ELSEWHERE, None)], register("a")
+        [on_agent("b", THERE, None), on_agent("b", ELSEWHERE, None)], on_agent("a")
     ),
     "an operator of b": [
-        register("a", ELSEWHERE),
-        register("b"),
+        on_agent("a", ELSEWHERE),
+        on_agent("b"),
         *agent_life("b", THERE)[1:],
     ],
     "a's tombstone and origin": [
-        register("a", THERE),
+        on_agent("a", THERE),
         consul("a", "agent/service/deregister/x", at=THERE),
-        register("b"),
+        on_agent("b"),
         *agent_life("b", THERE)[1:],
     ],
     "node": around(node_life("b"), on_node("a")),
@@ -201,8 +201,8 @@ CASES = {
     "agent/services": reading("services?filter=Service==b"),
     "agent/checks": reading("checks?filter=ServiceName==b"),
     "agent/service": [
-        register("a", THERE),
-        register("b"),
+        on_agent("a", THERE),
+        on_agent("b"),
         Step("b", "GET", "/v1/agent/service/x", machine=THERE),
         Step("b", "GET", "/v1/agent/health/service/id/x?format=text", machine=THERE),
         consul("b", "agent/service/deregister/x"),
@@ -226,7 +226,7 @@ async def test_random_requests_of_another_token_change_nothing(seed: int) -> Non
         for name in "ab"
         for step in (
             *[step for at in machines for step in agent_life(name, at)],
-            *[register(name, at, check) for at in machines for check in ("", None)],
+            *[on_agent(name, at, check) for at in machines for check in ("", None)],
             *[consul(name, "agent/check/pass/service:x", at=at) for at in machines],
             *node_life(name),
             *eureka_life(name),
@@ -247,14 +247,14 @@ async def test_a_service_is_found_after_the_other_has_left_and_a_restart() -> No
         for wanted in 3 * [("x", PRIVATE), ("b~e",)]:  # All that a can foresee.
             taken.append(of_b.id_for(*map(ServiceId, wanted)))
             await send(api, own_api(taken[-1]))
-        for step in (register("b"), eureka("b")):
+        for step in (on_agent("b"), eureka("b")):
             assert (await send(api, step)).status < 300
         for service_id in taken:
             await send(api, Step("a", "DELETE", f"/deregister/{service_id}"))
         for _ in machine.restore(iter(list(machine.snapshot()))):
             pass
 
-        for step in (register("b"), eureka("b"), eureka("b", "PUT")):
+        for step in (on_agent("b"), eureka("b"), eureka("b", "PUT")):
             assert (await send(api, step)).status < 300
         assert machine.catalog.registrations == 2
         # An operator needs no derived id.

@@ -28,18 +28,13 @@ async def founded(ago_s: float | None = 5.0) -> AsyncIterator[Harness]:
         yield api
 
 
-async def register(api: Harness, service_id: str) -> None:
-    body = {"service_id": service_id, "name": "shop", "host": "10.0.0.1", "port": 80}
-    assert (await api.request("POST", "/register", body=body)).status == 200
-
-
 async def miss(api: Harness, method: str, *paths: str) -> None:
     for path in 3 * paths:
         assert (await api.request(method, path)).status == 404
 
 
 async def generated_ids(api: Harness) -> None:
-    await register(api, "started-since")
+    await api.add("shop", service_id="started-since")
     await miss(api, "POST", f"/heartbeat/{uuid4()}", f"/heartbeat/{uuid4()}")
 
 
@@ -61,14 +56,14 @@ async def two_tries_of_a_person(api: Harness) -> None:
 
 
 async def mistakes_of_registered_clients(api: Harness) -> None:
-    await register(api, "shop-0")
+    await api.add("shop", service_id="shop-0")
     await chosen_ids(api)
     await passes(api)
 
 
 async def ids_that_were_deregistered(api: Harness) -> None:
     for service_id in (str(uuid4()), str(uuid4()), "shop-1", "shop-2"):
-        await register(api, service_id)
+        await api.add("shop", service_id=service_id)
         await api.request("DELETE", f"/deregister/{service_id}")
         await miss(api, "POST", f"/heartbeat/{service_id}")
 

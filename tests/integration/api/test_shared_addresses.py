@@ -14,18 +14,12 @@ KEY = ("pg", *HERE.values())
 REPLACE = Settings(300.0, exclusive=True)
 
 
-async def register(
-    api: Harness, service_id: str, name: str = "pg", **more: Any
-) -> None:
-    answer = await api.register(
-        {"name": name, "service_id": service_id, **HERE, **more}
-    )
-    assert answer.json == {"service_id": service_id, "status": "registered"}
-
-
 async def two_roles(api: Harness) -> None:
     for role in ("master", "replica"):
-        await register(api, role, tags=[role], separate=True)
+        answer = await api.add(
+            "pg", service_id=role, tags=[role], separate=True, **HERE
+        )
+        assert answer.json == {"service_id": role, "status": "registered"}
 
 
 async def beat(api: Harness, service_id: str, **body: str) -> None:
@@ -53,7 +47,8 @@ async def test_lists_filter_first_and_then_have_each_address_once() -> None:
 async def test_registrations_that_are_not_separate_stay_one_instance() -> None:
     async with running() as api:
         for role in ("master", "replica"):
-            await register(api, role, tags=[role])
+            answer = await api.add("pg", service_id=role, tags=[role], **HERE)
+            assert answer.json == {"service_id": role, "status": "registered"}
         assert await ids(api, "pg?tag=master") == []
 
         await beat(api, "master", status="unhealthy")
@@ -87,22 +82,29 @@ async def test_events_have_one_entry_for_an_address() -> None:
 async def test_heartbeat_revives_a_replaced_service_and_then_both_stay() -> None:
     async with running(settings=REPLACE) as api:
         checks = [{"id": "db", "kind": "reported"}]
-        await register(api, "web-1", "web", checks=checks)
-        await register(api, "admin-1", "admin")
+        answer = await api.add("web", service_id="web-1", checks=checks, **HERE)
+        assert answer.json == {"service_id": "web-1", "status": "registered"}
+        answer = await api.add("admin", service_id="admin-1", **HERE)
+        assert answer.json == {"service_id": "admin-1", "status": "registered"}
         assert await ids(api, "web?status=all") == []
 
         await beat(api, "web-1", check="db", status="healthy")
         await beat(api, "admin-1")
-        await register(api, "admin-1", "admin")
-        await register(api, "web-1", "web", checks=checks)
+        answer = await api.add("admin", service_id="admin-1", **HERE)
+        assert answer.json == {"service_id": "admin-1", "status": "registered"}
+        answer = await api.add("web", service_id="web-1", checks=checks, **HERE)
+        assert answer.json == {"service_id": "web-1", "status": "registered"}
         assert await ids(api, "web") + await ids(api, "admin") == ["web-1", "admin-1"]
 
 
 async def test_registration_that_is_not_exclusive_neither_ends_nor_is_ended() -> None:
     async with running(settings=REPLACE) as api:
-        await register(api, "a", "a", exclusive=False)
-        await register(api, "b", "b", exclusive=True)
-        await register(api, "c", "c", exclusive=False)
+        answer = await api.add("a", service_id="a", exclusive=False, **HERE)
+        assert answer.json == {"service_id": "a", "status": "registered"}
+        answer = await api.add("b", service_id="b", exclusive=True, **HERE)
+        assert answer.json == {"service_id": "b", "status": "registered"}
+        answer = await api.add("c", service_id="c", exclusive=False, **HERE)
+        assert answer.json == {"service_id": "c", "status": "registered"}
 
         assert [await ids(api, name) for name in "abc"] == [["a"], ["b"], ["c"]]
 
@@ -149,7 +151,10 @@ async def test_library_reports_a_check_also_to_a_registry_that_lost_it() -> None
 async def test_library_says_how_to_pick_a_role(caplog: Any) -> None:
     async with running() as api, AsyncRegistry(api.url) as registry:
         for role in ("master", "replica"):
-            await register(api, role, separate=True, tags=[role])
+            answer = await api.add(
+                "pg", service_id=role, separate=True, tags=[role], **HERE
+            )
+            assert answer.json == {"service_id": role, "status": "registered"}
         for _ in range(2):
             async with registry.call("pg", tag="master", zone="a"):
                 await registry.route("pg", tags=["master"])

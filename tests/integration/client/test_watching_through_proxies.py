@@ -36,12 +36,6 @@ def is_last(view: View, port: int) -> bool:
     return ports(view)[-1:] == [port]
 
 
-async def register(registry: Harness, port: int) -> None:
-    """Add an instance of web, behind the client's back."""
-    answer = await registry.register({"name": "web", "host": "10.0.0.1", "port": port})
-    assert answer.status < 300
-
-
 @pytest.mark.parametrize("is_compressing", [False, True], ids=["plain", "gzip"])
 async def test_view_changes_behind_a_proxy_that_forwards_whole_answers(
     is_compressing: bool,
@@ -53,7 +47,7 @@ async def test_view_changes_behind_a_proxy_that_forwards_whole_answers(
     proxy = HttpProxy("", is_buffering=True, is_compressing=is_compressing)
     async with watching(proxy) as (registry, view):
         for port in (1, 2, 3):
-            await register(registry, port)
+            await registry.add("web", port, port=port)
             await until(partial(is_last, view, port))
         await until(lambda: view.age_s == 0.0)
         await until(lambda: sum("/events" in asked for asked in proxy.asked) >= 3)
@@ -65,7 +59,7 @@ async def test_view_changes_behind_a_proxy_that_cuts_idle_streams() -> None:
     proxy = HttpProxy("", patience_s=SOON_S)
     async with watching(proxy) as (registry, view):
         for port in (1, 2, 3):
-            await register(registry, port)
+            await registry.add("web", port, port=port)
             await until(partial(is_last, view, port))
         await until(lambda: len(proxy.asked) > 4)
         assert ports(view) == [1, 2, 3]

@@ -20,15 +20,20 @@ async def serving() -> AsyncIterator[tuple[Consul, DnsBed]]:
             yield consul, bed
 
 
-async def register(consul: Consul, name: str, address: str, **more: object) -> None:
-    await consul.ok("catalog/register", {"Node": name, "Address": address, **more})
-
-
 async def test_nodes_have_their_addresses_of_the_catalog_also_after_a_restore() -> None:
     async with serving() as (consul, bed):
-        await register(consul, "DB1", ONE, Check={"Name": "disk", "Status": "critical"})
+        await consul.ok(
+            "catalog/register",
+            {
+                "Node": "DB1",
+                "Address": ONE,
+                "Check": {"Name": "disk", "Status": "critical"},
+            },
+        )
         service = {"Service": "db", "Address": "10.0.0.9", "Port": 1}
-        await register(consul, "db2.eu", TWO, Service=service)
+        await consul.ok(
+            "catalog/register", {"Node": "db2.eu", "Address": TWO, "Service": service}
+        )
         await consul.register(Address="10.0.0.3")
         listed = {n["Node"]: n["Address"] for n in await consul.get("catalog/nodes")}
         restored = DnsBed()
@@ -47,7 +52,15 @@ async def test_nodes_have_their_addresses_of_the_catalog_also_after_a_restore() 
 async def test_a_node_shows_both_families_and_no_metadata() -> None:
     async with serving() as (consul, bed):
         tagged = {"lan_ipv6": "fd00::1", "lan_ipv4": "no address 1", "wan": TWO}
-        await register(consul, "db1", ONE, TaggedAddresses=tagged, NodeMeta={"a": "b"})
+        await consul.ok(
+            "catalog/register",
+            {
+                "Node": "db1",
+                "Address": ONE,
+                "TaggedAddresses": tagged,
+                "NodeMeta": {"a": "b"},
+            },
+        )
 
     assert bed.found(DB, "AAAA") == ["fd00::1"]
     assert bed.found(DB, "ANY") == [ONE, "fd00::1"]
@@ -58,10 +71,10 @@ async def test_a_node_and_the_hosts_that_name_it_move_and_go() -> None:
     web = "web.service.consul"
     async with serving() as (consul, bed):
         await consul.register(Address=DB)
-        await register(consul, "db1", ONE)
+        await consul.ok("catalog/register", {"Node": "db1", "Address": ONE})
         await until(lambda: bed.found(web) == [ONE])
 
-        await register(consul, "db1", "db.test")
+        await consul.ok("catalog/register", {"Node": "db1", "Address": "db.test"})
         assert bed.found(DB) == "SERVFAIL"
         bed.resolver.names["db.test"] = (TWO,)
         await until(lambda: bed.found(web) == bed.found(DB) == [TWO])

@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from tests.integration.consul.writing.machines import Consul
 from tests.support.api.harness import Harness
 
 A, B = "10.0.0.1", "10.0.0.2"
@@ -18,8 +19,8 @@ async def put(api: Harness, path: str, body: object = None, host: str = A) -> No
 
 
 async def register(api: Harness, host: str = A, **fields: object) -> None:
-    body = {"Name": "web", "Address": host, "Port": 80, "Check": PASSING} | fields
-    await put(api, "service/register", body, host)
+    fields = {"Address": host, "Check": PASSING} | fields
+    await Consul(api).register(headers={"X-Forwarded-For": host}, **fields)
 
 
 def real_consul(*instances: tuple[str, str, dict[str, str]]) -> dict[str, Any]:

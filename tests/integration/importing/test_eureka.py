@@ -8,6 +8,7 @@ import pytest
 from registry.client import Unavailable
 from registry.copying.importing.exports import RENEW_EVERY_S
 from registry.model import COPY_MARK
+from tests.integration.eureka.writing.client import Eureka
 from tests.integration.importing.eureka_source import netflix, send, since
 from tests.integration.importing.rig import (
     AFTER,
@@ -26,10 +27,6 @@ ONE = f"{SHOP}/shop-1"
 OTHER: dict[str, Any] = {"instanceId": "shop-2", "hostName": "10.0.0.2"}
 
 
-async def register(api: Harness, **fields: Any) -> None:
-    await send(api, "POST", SHOP, instance_body(**fields))
-
-
 async def shown(api: Harness) -> dict[str, Any]:
     instance: dict[str, Any] = (await read(api, ONE))["instance"]
     return instance
@@ -38,8 +35,8 @@ async def shown(api: Harness) -> dict[str, Any]:
 async def test_copy_mirrors_the_source() -> None:
     async with rig_of("eureka") as rig:
         lease = {"durationInSecs": 15, "renewalIntervalInSecs": 5}
-        await register(
-            rig.there, metadata={"k": "v"}, leaseInfo=lease, vipAddress="shop"
+        await Eureka(rig.there).register(
+            metadata={"k": "v"}, leaseInfo=lease, vipAddress="shop"
         )
         await rig.start()
 
@@ -70,8 +67,8 @@ async def test_copy_mirrors_the_source() -> None:
 
 async def test_heartbeat_here_ends_the_import_of_a_service() -> None:
     async with rig_of("eureka") as rig:
-        await register(rig.there, metadata={"k": "v"}, lastDirtyTimestamp=5)
-        await register(rig.there, **OTHER)
+        await Eureka(rig.there).register(metadata={"k": "v"}, lastDirtyTimestamp=5)
+        await Eureka(rig.there).register(**OTHER)
         await rig.start()
         await rig.look(3, after_s=31.0)  # Our own renewals are no move.
         assert rig.reported() == [("shop-1", "copied"), ("shop-2", "copied")]
@@ -88,7 +85,7 @@ async def test_heartbeat_here_ends_the_import_of_a_service() -> None:
 
 async def test_client_registers_again_if_its_copy_is_out_of_date() -> None:
     async with rig_of("eureka") as rig:
-        await register(rig.there, status="STARTING", lastDirtyTimestamp=5)
+        await Eureka(rig.there).register(status="STARTING", lastDirtyTimestamp=5)
         await rig.start()
 
         answer = await rig.here.request("PUT", f"{ONE}?status=UP&lastDirtyTimestamp=6")
@@ -103,13 +100,15 @@ async def test_service_moves_by_a_restart(
     *, instance_id: str, registers_first: bool, looks_between: int, schema: int
 ) -> None:
     async with rig_of("eureka", schema=schema) as rig:
-        await register(rig.there, lastDirtyTimestamp=5)
+        await Eureka(rig.there).register(lastDirtyTimestamp=5)
         await rig.start()
         stop = [
-            register(rig.there, status="DOWN", lastDirtyTimestamp=6),
+            Eureka(rig.there).register(status="DOWN", lastDirtyTimestamp=6),
             send(rig.there, "DELETE", ONE),
         ]
-        start = [register(rig.here, instanceId=instance_id, lastDirtyTimestamp=7)]
+        start = [
+            Eureka(rig.here).register(instanceId=instance_id, lastDirtyTimestamp=7)
+        ]
         for step in start + stop if registers_first else stop + start:
             await step
             await rig.look(looks_between)
@@ -125,12 +124,12 @@ async def test_override_ends_only_with_the_registration_there(
     *, is_restarted: bool
 ) -> None:
     async with rig_of("eureka") as rig:
-        await register(rig.there)
+        await Eureka(rig.there).register()
         await send(rig.there, "PUT", f"{ONE}/status?value=OUT_OF_SERVICE")
         await rig.start()
         if is_restarted:
             await send(rig.there, "DELETE", ONE)
-            await register(rig.here)
+            await Eureka(rig.here).register()
         else:
             await send(rig.here, "PUT", ONE)
         await rig.look(1, after_s=2.0 if is_restarted else 31.0)
@@ -141,7 +140,7 @@ async def test_override_ends_only_with_the_registration_there(
 
 async def test_second_run_spares_what_has_moved_meanwhile() -> None:
     async with rig_of("eureka") as rig:
-        await register(rig.there)
+        await Eureka(rig.there).register()
         await rig.start()
         await rig.start()
         await send(rig.there, "DELETE", ONE)
@@ -211,8 +210,8 @@ async def test_source_whose_name_leads_here_is_no_source() -> None:
 
 async def test_both_ways_keeps_ours_at_the_source_until_the_end() -> None:
     async with rig_of("eureka") as rig:
-        await register(rig.there, **OTHER)
-        await register(rig.here)
+        await Eureka(rig.there).register(**OTHER)
+        await Eureka(rig.here).register()
         both = [ADDRESS, "10.0.0.2:8080"]
         await rig.start(is_both_ways=True)
         await rig.look()
@@ -234,8 +233,10 @@ async def test_both_ways_keeps_ours_at_the_source_until_the_end() -> None:
 
 async def test_both_ways_never_changes_what_it_did_not_create() -> None:
     async with rig_of("eureka") as rig:
-        await register(rig.there, instanceId="shop-1:registry", hostName="10.0.0.2")
-        await register(rig.here)
+        await Eureka(rig.there).register(
+            instanceId="shop-1:registry", hostName="10.0.0.2"
+        )
+        await Eureka(rig.here).register()
         index = rig.there.cases.machine.catalog.index
         await rig.start(is_both_ways=True)
         assert rig.run.missing == 1

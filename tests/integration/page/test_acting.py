@@ -14,17 +14,6 @@ FACTS = "document.querySelector('dialog .facts').innerText"
 LAST = "This is the last healthy instance of shop: calls to it will fail."
 
 
-async def _register(harness: Harness, *numbers: int, name: str = "shop") -> None:
-    for number in numbers:
-        body = {
-            "name": name,
-            "host": f"10.0.0.{number}",
-            "port": 80 if name == "shop" else 81,
-            "service_id": f"{name}-{number}",
-        }
-        assert (await harness.register(body)).status == 200
-
-
 async def _status(harness: Harness, service_id: str) -> dict[str, object]:
     return (await harness.get(f"/instances/{service_id}")).json
 
@@ -40,7 +29,8 @@ def _shows(text: str) -> str:
 async def test_drain_says_who_takes_the_calls_and_can_be_ended() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, 1, 2, 3)
+        for number in (1, 2, 3):
+            await harness.add("shop", number)
         await _open(harness, page)
 
         await page.click("button", "Drain …")
@@ -65,7 +55,8 @@ async def test_drain_says_who_takes_the_calls_and_can_be_ended() -> None:
 async def test_a_dialog_follows_what_changes_and_does_not_let_it_slip() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, 1, 2)
+        for number in (1, 2):
+            await harness.add("shop", number)
         await _open(harness, page)
         await page.click("button", "Drain …")
         await page.until(f"{FACTS}.includes('Only one healthy instance of shop')")
@@ -85,7 +76,7 @@ async def test_a_dialog_follows_what_changes_and_does_not_let_it_slip() -> None:
 
 async def test_deregistering_warns_of_a_process_that_still_runs() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         await _open(harness, page)
         await page.click("button", "Deregister …")
         await page.until(f"{FACTS}.includes({LAST!r})")
@@ -103,7 +94,7 @@ async def test_deregistering_warns_of_a_process_that_still_runs() -> None:
 
 async def test_an_address_of_two_processes_stays_until_the_last_one_leaves() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         second = {"name": "shop", "host": "10.0.0.1", "port": 80, "service_id": "new"}
         await harness.register(second)
         await _open(harness, page)
@@ -119,7 +110,8 @@ async def test_callers_get_failing_instances_once_the_last_good_one_is_drained()
 ):
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, 1, 2)
+        for number in (1, 2):
+            await harness.add("shop", number)
         command = SetBreaker(
             key=(ServiceName("shop"), "10.0.0.2", 80),
             generation=(await _status(harness, "shop-2"))["generation"],
@@ -144,8 +136,8 @@ async def test_callers_get_failing_instances_once_the_last_good_one_is_drained()
 async def test_a_dialog_knows_what_the_policy_does_without_the_last_instance() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, 1)
-        await _register(harness, 2, name="shop-dr")
+        await harness.add("shop", 1)
+        await harness.add("shop-dr", 2, port=81)
         policy = {"failover": ["shop-dr"]}
         await harness.request("PUT", "/services/shop/policy", body=policy)
         await _open(harness, page)
@@ -161,7 +153,8 @@ async def test_a_dialog_knows_what_the_policy_does_without_the_last_instance() -
 async def test_breaker_is_forced_open_with_a_limit_and_reset() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, 1, 2)
+        for number in (1, 2):
+            await harness.add("shop", number)
         await _open(harness, page)
         await page.click("button", "Force open …")
         await page.write("bad build", into="dialog input[name=reason]")
@@ -183,8 +176,9 @@ async def test_breaker_is_forced_open_with_a_limit_and_reset() -> None:
 async def test_draining_a_host_names_the_services_that_lose_their_last_one() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, 1, 2)
-        await _register(harness, 1, name="billing")
+        for number in (1, 2):
+            await harness.add("shop", number)
+        await harness.add("billing", 1, port=81)
         await _open(harness, page)
         await page.click("button", "Drain the host …")
         await page.until(f"{FACTS}.includes('billing will have no healthy instance')")
@@ -218,7 +212,7 @@ async def test_what_the_token_does_not_permit_is_not_offered() -> None:
 
 async def test_the_back_button_takes_a_dialog_away_with_its_view() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         await page.open(f"{harness.url}/#/services/shop")
         await page.click(".row.instance")
         await page.click("button", "Drain …")
@@ -232,7 +226,7 @@ async def test_the_back_button_takes_a_dialog_away_with_its_view() -> None:
 
 async def test_without_tokens_the_page_only_reads_under_another_name() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         await page.open(f"http://{ALIAS}:{harness.port}/#/services")
         await page.until(f"{_shows('Read-only')} && {_shows('1 of 1 listed')}")
         assert await page.tell("document.querySelector('.title button').disabled")

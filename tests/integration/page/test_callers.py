@@ -18,12 +18,6 @@ def _has(selector: str, *texts: str) -> str:
     return f"[...document.querySelectorAll({selector!r})].some(e => {has_all})"
 
 
-async def _register(harness: Harness, *names: str) -> None:
-    for port, name in enumerate(names, 80):
-        body = {"name": name, "host": "10.0.0.1", "port": port, "service_id": name}
-        assert (await harness.register(body)).status == 200
-
-
 async def _crash(harness: Harness, name: str) -> None:
     path = f"/deregister/{name}?crashed=exit+code+3"
     assert (await harness.request("DELETE", path)).status == 200
@@ -31,7 +25,8 @@ async def _crash(harness: Harness, name: str) -> None:
 
 async def test_the_map_marks_problems_in_place_and_follows_the_keyboard() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "shop", "db")
+        await harness.add("shop", port=80, service_id="shop")
+        await harness.add("db", port=81, service_id="db")
         await page.open(f"{harness.url}/#/map")
         await page.until(_has("main", "No callers seen", "X-Registry-Caller"))
         await page.click("nav a", "Services")
@@ -59,7 +54,8 @@ async def test_the_map_marks_problems_in_place_and_follows_the_keyboard() -> Non
 
 async def test_a_large_map_shows_the_neighbours_of_a_failing_service() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "db", "shop")
+        await harness.add("db", port=80, service_id="db")
+        await harness.add("shop", port=81, service_id="shop")
         await note_callers(harness, [(f"job-{n}", "db") for n in range(100)])
         await note_callers(harness, [("shop", "db"), ("web", "shop")])
         await _crash(harness, "shop")
@@ -76,7 +72,8 @@ async def test_a_large_map_shows_the_neighbours_of_a_failing_service() -> None:
 
 async def test_a_service_and_its_dialogs_name_the_callers() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "shop", "db")
+        await harness.add("shop", port=80, service_id="shop")
+        await harness.add("db", port=81, service_id="db")
         pairs = [("<b>web", "shop"), ("shop", "db"), ("mail", "shopp")]
         await note_callers(harness, pairs)
         await note_traffic(
@@ -108,7 +105,7 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
 
 async def test_during_an_upgrade_callers_are_unknown_and_a_drain_works() -> None:
     async with running(schema=OUTAGES - 1) as harness, browsing() as page:
-        await _register(harness, "shop")
+        await harness.add("shop", port=80, service_id="shop")
         for address in ("map", "services/shop"):
             await page.open(f"{harness.url}/#/{address}")
             await page.until(_has("main p", "not known", "upgrade is finalized"))

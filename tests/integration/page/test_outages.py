@@ -27,13 +27,6 @@ def _has(text: str, selector: str = "body") -> str:
     return f"{found}.textContent.includes({json.dumps(text)})"
 
 
-async def _register(harness: Harness, name: str, host: int = 1, **more: object) -> None:
-    body = {"name": name, "host": f"10.0.0.{host}", "port": 80}
-    body |= {"service_id": f"{name}-{host}", **more}
-    answer = await harness.request("POST", "/register", body=body, headers=by("ops"))
-    assert answer.status == 200
-
-
 async def _crash(harness: Harness, service_id: str) -> None:
     path = f"/deregister/{service_id}?crashed=exit+code+3"
     assert (await harness.request("DELETE", path, headers=by("ops"))).status == 200
@@ -42,7 +35,7 @@ async def _crash(harness: Harness, service_id: str) -> None:
 async def test_a_down_service_comes_first_until_it_returns_or_is_dismissed() -> None:
     async with running() as harness, browsing() as page:
         for name in ("api", "checkout"):
-            await _register(harness, name)
+            await harness.add(name, headers=by("ops"))
         await _crash(harness, "checkout-1")
         await note_callers(harness, [("<i>shop", "checkout"), ("mail", "chekout")])
         await page.open(harness.url)
@@ -59,7 +52,7 @@ async def test_a_down_service_comes_first_until_it_returns_or_is_dismissed() -> 
         await page.until(_has("Down: checkout.", "#unmatched"))
 
         await page.click("nav a", "Overview")
-        await _register(harness, "checkout", 2)
+        await harness.add("checkout", 2, headers=by("ops"))
         await page.until(_has("All 2 services are healthy"))
         await _crash(harness, "checkout-2")
         await page.click("#down button")
@@ -71,7 +64,7 @@ async def test_a_down_service_comes_first_until_it_returns_or_is_dismissed() -> 
 
 async def test_the_overview_gives_no_comfort_without_a_current_answer() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "shop")
+        await harness.add("shop", headers=by("ops"))
         await page.open(harness.url)
         await page.until(_has("The only service is healthy"))
         await page.tell(INTERCEPT)
@@ -84,7 +77,7 @@ async def test_the_overview_gives_no_comfort_without_a_current_answer() -> None:
         # An answer from before the crash proves nothing.
         await page.tell("held[0]()")
         await page.until("held.length == 2")
-        await _register(harness, "api")
+        await harness.add("api", headers=by("ops"))
         await page.until(_has("1 healthy", "#summary"))
         assert await page.tell(_has("Checking whether a service is down"))
 
@@ -94,7 +87,7 @@ async def test_the_overview_gives_no_comfort_without_a_current_answer() -> None:
         assert not await page.tell(_has("Register the first service"))
 
         await page.tell("window.outages = async () => new Response('', {status: 404})")
-        await _register(harness, "shop", 2)
+        await harness.add("shop", 2, headers=by("ops"))
         await page.until(_has("It is unknown whether a service is down"))
         assert await page.tell(_has("an older version"))
 
@@ -104,7 +97,7 @@ async def test_a_token_for_a_pattern_sees_its_own_outages_only() -> None:
     gate = Gate(read(ENTRIES["ops"] % TOKENS["ops"][1] + guest))
     async with running(gate=gate) as harness, browsing() as page:
         for name in ("shop", "billing"):
-            await _register(harness, name)
+            await harness.add(name, headers=by("ops"))
             await _crash(harness, f"{name}-1")
         await note_callers(harness, [("shop-ui", "shop"), ("billing", "shop")])
         await page.open(harness.url.replace("://", f"://me:{TOKENS['guest'][0]}@"))
@@ -118,9 +111,11 @@ async def test_a_token_for_a_pattern_sees_its_own_outages_only() -> None:
 
 async def test_the_list_sorts_by_keyboard_and_finds_metadata() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "api")
-        await _register(harness, "mail", version="1.10", metadata={"owner": "Post"})
-        await _register(harness, "shop", version="1.9", tags=["blue"])
+        await harness.add("api", headers=by("ops"))
+        await harness.add(
+            "mail", version="1.10", metadata={"owner": "Post"}, headers=by("ops")
+        )
+        await harness.add("shop", version="1.9", tags=["blue"], headers=by("ops"))
         await page.open(f"{harness.url}/#/services?sort=-name")
         await page.until(f"{ORDER} == 'shop,mail,api'")
         assert await page.tell(_has("Versions 1.9Tags blueSource API", ".row"))
@@ -142,9 +137,11 @@ async def test_the_list_sorts_by_keyboard_and_finds_metadata() -> None:
 async def test_machines_show_failing_and_lost_instances_and_maintenance() -> None:
     async with running() as harness, browsing() as page:
         for host in (1, 2, 10, 9):
-            await _register(harness, "shop", host, zone=f"eu-{host}")
+            await harness.add("shop", host, zone=f"eu-{host}", headers=by("ops"))
         for number in range(10):
-            await _register(harness, f"job-{number}", 7, port=8000 + number, zone="us")
+            await harness.add(
+                f"job-{number}", 7, port=8000 + number, zone="us", headers=by("ops")
+            )
             await _crash(harness, f"job-{number}-7")
         await harness.request("POST", "/heartbeat/shop-2", body={"status": "unhealthy"})
         reason = {"reason": "new kernel"}

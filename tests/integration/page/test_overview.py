@@ -22,16 +22,6 @@ TOO_MANY = """count => import('./page/catalog.js').then(({ catalog }) => {
 })"""
 
 
-async def _register(harness: Harness, name: str, number: int = 1) -> None:
-    body = {
-        "name": name,
-        "host": f"10.0.0.{number}",
-        "port": 80,
-        "service_id": f"{name}-{number}",
-    }
-    assert (await harness.register(body)).status == 200
-
-
 async def _fail(harness: Harness, service_id: str) -> None:
     report = {"status": "unhealthy", "note": "database lost"}
     answer = await harness.request("POST", f"/heartbeat/{service_id}", body=report)
@@ -46,9 +36,9 @@ async def test_cluster_and_services_are_judged_apart() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
         for number in (1, 2):
-            await _register(harness, "shop", number)
+            await harness.add("shop", number)
         for number in range(11):
-            await _register(harness, f"job-{number}")
+            await harness.add(f"job-{number}")
         await page.open(harness.url)
         await page.until(_has("All 12 services are healthy", SERVICES))
         await page.until(_has("The cluster is healthy", CLUSTER))
@@ -84,7 +74,7 @@ async def test_cluster_and_services_are_judged_apart() -> None:
 async def test_nothing_is_called_well_that_is_not_known() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, "shop")
+        await harness.add("shop")
         await page.open(harness.url)
         await page.until(_has("The only service is healthy", SERVICES))
         await page.tell(f"({TOO_MANY})(100001)")
@@ -106,8 +96,8 @@ async def test_nothing_is_called_well_that_is_not_known() -> None:
 
 async def test_latest_changes_include_those_from_before_the_page() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "shop", 1)
-        await _register(harness, "shop", 2)
+        await harness.add("shop", 1)
+        await harness.add("shop", 2)
         await harness.request("DELETE", "/deregister/shop-2")
         await page.open(harness.url)
         await page.until(f"{CHANGES}.length == 2")

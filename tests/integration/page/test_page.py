@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from registry.texts.visible import visible
-from tests.support.api.harness import LOOPBACK, Harness, running
+from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
@@ -16,6 +16,7 @@ pytestmark = pytest.mark.browser
 ORDER = "[...document.querySelectorAll('.row b')].map(b => b.textContent)"
 LIVE = "document.getElementById('live')?.textContent == 'live'"
 MARKUP = "<img src=x onerror=alert(1)>"
+OWNER = {"owner": MARKUP}
 COUNT_ATTEMPTS = """{
     window.attempts = 0;
     const send = fetch, began = Date.now();
@@ -26,19 +27,6 @@ COUNT_ATTEMPTS = """{
 }"""
 
 
-async def _register(
-    harness: Harness, name: str, number: int = 1, **more: object
-) -> None:
-    body = {
-        "name": name,
-        "host": f"10.0.0.{number}",
-        "port": 80,
-        "service_id": f"{name}-{number}",
-        "metadata": {"owner": MARKUP},
-    }
-    assert (await harness.register(body | more)).status == 200
-
-
 def _shows(text: str) -> str:
     return f"document.body.innerText.includes({text!r})"
 
@@ -47,7 +35,7 @@ async def test_the_list_is_live_and_shows_problems_first() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
         for name in ("api", "billing", "search"):
-            await _register(harness, name)
+            await harness.add(name, metadata=OWNER)
         await page.open(f"{harness.url}/#/services")
         await page.until(f"{ORDER}.length == 3")
         assert await page.tell(ORDER) == ["api", "billing", "search"]
@@ -69,7 +57,7 @@ async def test_the_list_is_live_and_shows_problems_first() -> None:
 async def test_hidden_characters_are_shown() -> None:
     text = "x\u202egpj \x9b \u200b שלום 👩\u200d👩\u200d👧 می\u200cخواهم"  # noqa: RUF001
     async with running() as harness, browsing() as page:
-        await _register(harness, "api", metadata={"owner": text})
+        await harness.add("api", metadata={"owner": text})
         await page.open(f"{harness.url}/#/services/api/api-1")
 
         await page.until(_shows(visible(text).replace("\\x9b", "\\u009b")))
@@ -79,9 +67,9 @@ async def test_hidden_characters_are_shown() -> None:
 async def test_a_person_searches_filters_and_comes_back() -> None:
     """Every step is in the address, so it can be shared and left again."""
     async with running() as harness, browsing() as page:
-        await _register(harness, "api", zone="eu")
-        await _register(harness, "billing", zone="eu", tags=["blue"])
-        await _register(harness, "billing", 2, zone="us")
+        await harness.add("api", zone="eu", metadata=OWNER)
+        await harness.add("billing", zone="eu", tags=["blue"], metadata=OWNER)
+        await harness.add("billing", 2, zone="us", metadata=OWNER)
         await page.open(harness.url)
         await page.until(LIVE)
         await page.press("/")
@@ -107,8 +95,8 @@ async def test_a_person_searches_filters_and_comes_back() -> None:
 
 async def test_a_search_explains_a_service_that_has_gone() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "api")
-        await _register(harness, "billing")
+        await harness.add("api", metadata=OWNER)
+        await harness.add("billing", metadata=OWNER)
         # Addresses of this form were shared before views had their own.
         await page.open(f"{harness.url}/#10.0.0.1%20bill")
         await page.until(f"{ORDER} == 'billing'")
@@ -123,7 +111,7 @@ async def test_a_search_explains_a_service_that_has_gone() -> None:
 async def test_the_page_can_follow_one_service_only() -> None:
     async with running() as harness, browsing() as page:
         for name in ("api", "billing"):
-            await _register(harness, name)
+            await harness.add(name, metadata=OWNER)
         await page.open(f"{harness.url}/?service=billing#/services")
         await page.until(f"{ORDER} == 'billing'")
 
@@ -133,7 +121,7 @@ async def test_the_page_can_follow_one_service_only() -> None:
 
 async def test_a_mistyped_address_is_harmless() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "api")
+        await harness.add("api", metadata=OWNER)
         await page.open(f"{harness.url}/#10%")
         await page.until(_shows("No service matches"))
 
@@ -144,7 +132,7 @@ async def test_a_mistyped_address_is_harmless() -> None:
 
 async def test_a_lost_connection_is_shown() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "api")
+        await harness.add("api", metadata=OWNER)
         await page.open(f"{harness.url}/#/services")
         await page.until(LIVE)
 
@@ -164,7 +152,7 @@ async def test_a_lost_connection_is_shown() -> None:
 
 async def test_the_page_connects_again_after_a_503_and_a_restart() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "api")
+        await harness.add("api", metadata=OWNER)
         harness.consensus.not_caught_up()
         await page.open(harness.url)
         await page.until(_shows("No live connection to this replica ("))
@@ -186,7 +174,7 @@ async def test_the_page_connects_again_after_a_503_and_a_restart() -> None:
 
 async def test_the_page_fits_a_phone_and_has_a_dark_mode() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, "a-service-with-a-name-" + "x" * 60)
+        await harness.add("a-service-with-a-name-" + "x" * 60, metadata=OWNER)
         await page.look(width=390, height=740)
         await page.open(f"{harness.url}/#/services")
         await page.until(f"{ORDER}.length == 1")
@@ -206,7 +194,7 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
     async with running() as harness, browsing() as page:
         for start in range(0, 10_000, 500):
             names = [f"service-{n:05}" for n in range(start, start + 500)]
-            await asyncio.gather(*(_register(harness, name) for name in names))
+            await asyncio.gather(*(harness.add(name, metadata=OWNER) for name in names))
         await page.open(f"{harness.url}/#/services")
         await page.until(_shows("10,000 services"))
         await _drawn(page, "service-00000")
@@ -247,7 +235,7 @@ async def test_the_page_starts_in_a_tab_in_the_background() -> None:
         window.setTimeout = (run, ms = 0) => later(run, Math.max(ms, 1000));
     """
     async with running() as harness, browsing() as page:
-        await _register(harness, "api")
+        await harness.add("api", metadata=OWNER)
         await page.call("Page.enable")
         await page.call("Page.addScriptToEvaluateOnNewDocument", source=hidden)
         await page.open(f"{harness.url}/#/services")
@@ -257,7 +245,9 @@ async def test_the_page_starts_in_a_tab_in_the_background() -> None:
 
 async def test_the_back_button_returns_to_the_same_place_in_a_long_list() -> None:
     async with running() as harness, browsing() as page:
-        await asyncio.gather(*(_register(harness, f"s-{n:03}") for n in range(500)))
+        await asyncio.gather(
+            *(harness.add(f"s-{n:03}", metadata=OWNER) for n in range(500))
+        )
         await page.open(f"{harness.url}/#/services")
         await _drawn(page, "s-000")
         await page.tell("scrollTo(0, document.body.scrollHeight)")
@@ -275,7 +265,7 @@ async def test_a_filter_says_that_it_does_not_offer_all_tags() -> None:
     async with running() as harness, browsing() as page:
         for number in range(5):
             tags = [f"tag-{number}-{n}" for n in range(50)]
-            await _register(harness, "api", number + 1, tags=tags)
+            await harness.add("api", number + 1, tags=tags, metadata=OWNER)
         await page.open(f"{harness.url}/#/services")
 
         last = "document.querySelector('select[name=tag] option:last-child')"
@@ -284,7 +274,9 @@ async def test_a_filter_says_that_it_does_not_offer_all_tags() -> None:
 
 async def test_the_row_with_the_focus_can_be_seen() -> None:
     async with running() as harness, browsing() as page:
-        await asyncio.gather(*(_register(harness, f"s-{n:03}") for n in range(60)))
+        await asyncio.gather(
+            *(harness.add(f"s-{n:03}", metadata=OWNER) for n in range(60))
+        )
         await page.look(width=390, height=740)
         await page.open(f"{harness.url}/#/services")
         await _drawn(page, "s-000")

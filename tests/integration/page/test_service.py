@@ -18,17 +18,6 @@ ROWS = "[...document.querySelectorAll('.row.instance b')].map(b => b.textContent
 HISTORY = "[...document.querySelectorAll('.history li')].map(l => l.textContent)"
 
 
-async def _register(harness: Harness, number: int, **fields: object) -> None:
-    body = {
-        "name": "shop",
-        "host": f"10.0.0.{number}",
-        "port": 80,
-        "service_id": f"shop-{number}",
-    }
-    answer = await harness.register(body | fields)
-    assert answer.status == 200, answer.body
-
-
 async def _report(harness: Harness, service_id: str, note: str) -> None:
     report = {"status": "unhealthy", "note": note}
     answer = await harness.request("POST", f"/heartbeat/{service_id}", body=report)
@@ -48,7 +37,7 @@ async def test_problems_come_first_and_the_filter_stands_in_the_address() -> Non
     async with running() as harness, browsing() as page:
         for number in (10, 9, 2):
             zone = "eu-1" if number < 10 else "eu-2"
-            await _register(harness, number, zone=zone, version="1.4.2", weight=7)
+            await harness.add("shop", number, zone=zone, version="1.4.2", weight=7)
         await page.open(f"{harness.url}/#/services/shop?zone=eu-1")
         await page.until(_lists(2, 9))
 
@@ -77,8 +66,8 @@ async def test_problems_come_first_and_the_filter_stands_in_the_address() -> Non
 
 async def test_history_is_whole_after_a_reload_and_grows_by_itself() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
-        await _register(harness, 2)
+        await harness.add("shop", 1)
+        await harness.add("shop", 2)
         await page.open(f"{harness.url}/#/services/shop")
         await page.until(f"{HISTORY}.length == 2")
 
@@ -95,7 +84,7 @@ async def test_history_is_whole_after_a_reload_and_grows_by_itself() -> None:
 async def test_history_names_each_change_of_the_policy_once() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         for other in ("shop-dr", "shop-eu"):
             policy = {"failover": [other]}
             await harness.request("PUT", "/services/shop/policy", body=policy)
@@ -111,8 +100,8 @@ async def test_history_names_each_change_of_the_policy_once() -> None:
 
 async def test_stored_causes_are_reworded_but_a_services_own_text_is_not() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
-        await _register(harness, 2, service_id="shop-1")
+        await harness.add("shop", 1)
+        await harness.add("shop", 2, service_id="shop-1")
         await _report(harness, "shop-1", cause_texts.ELSEWHERE)
         await page.open(f"{harness.url}/#/services/shop")
 
@@ -132,7 +121,7 @@ async def test_stored_causes_are_reworded_but_a_services_own_text_is_not() -> No
 
 async def test_a_name_without_instances_is_explained_until_one_registers() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         await page.open(f"{harness.url}/#/services/shopp")
         await page.until(_shows("No instance of shopp is registered now"))
         await page.click(".findings a", "shop")
@@ -143,7 +132,7 @@ async def test_a_name_without_instances_is_explained_until_one_registers() -> No
         await page.until(f"{HISTORY}[0]?.includes('deregistered')")
         assert await page.tell(_shows("registry register shop HOST PORT"))
 
-        await _register(harness, 2)
+        await harness.add("shop", 2)
         await page.until(_lists(2))
 
         # The name comes from a link that anybody can make.
@@ -165,7 +154,7 @@ async def test_a_service_that_the_token_may_not_see_says_so() -> None:
 
 async def test_a_page_of_one_service_leads_to_the_others() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         await page.open(f"{harness.url}/?service=cafe#/services/shop")
         await page.click("main a", "Load only shop")
         await page.until(_lists(1))
@@ -178,7 +167,7 @@ async def test_a_page_of_one_service_leads_to_the_others() -> None:
 async def test_only_the_registered_address_becomes_a_link() -> None:
     metadata = {"scheme": "https", "url": "javascript:alert(1)", "owner": MARKUP}
     async with running() as harness, browsing() as page:
-        await _register(harness, 1, metadata=metadata)
+        await harness.add("shop", 1, metadata=metadata)
         await page.open(f"{harness.url}/#/services/shop/shop-1")
         await page.until(_shows("javascript:alert(1)"))
 
@@ -192,11 +181,11 @@ async def test_only_the_registered_address_becomes_a_link() -> None:
         assert await page.tell(rel) == "noreferrer noopener"
         assert await page.tell("document.images.length") == 0
 
-        await _register(harness, 2, host="fd00::7", metadata={"secure": True})
+        await harness.add("shop", 2, host="fd00::7", metadata={"secure": True})
         await page.open(f"{harness.url}/#/services/shop/shop-2")
         await page.until(_shows("Open https://[fd00::7]:80/"))
         # Browsers take the host 1234 for the address 0.0.4.210.
-        await _register(harness, 3, host="1234", health_endpoint="/up")
+        await harness.add("shop", 3, host="1234", health_endpoint="/up")
         await page.open(f"{harness.url}/#/services/shop/shop-3")
         await page.until(_shows("GET /up must return 2xx"))
         assert not await page.tell("document.querySelector('main a[target]')")
@@ -205,18 +194,18 @@ async def test_only_the_registered_address_becomes_a_link() -> None:
 async def test_an_instance_is_shown_with_its_end_and_its_successor() -> None:
     async with running() as harness, browsing() as page:
         long = {"host": f"{'h' * 60}.{'h' * 60}", "zone": "z" * 100}
-        await _register(harness, 9, **long, metadata={"k" * 99: "v" * 999})
+        await harness.add("shop", 9, metadata={"k" * 99: "v" * 999}, **long)
         await page.look(width=390, height=900)
         await page.open(f"{harness.url}/#/services/shop/shop-9")
         await page.until(_shows("z" * 100))
         assert await page.tell("document.documentElement.scrollWidth") == 390
 
-        await _register(harness, 1, health_endpoint="/up", tags=["blue"])
+        await harness.add("shop", 1, health_endpoint="/up", tags=["blue"])
         await page.open(f"{harness.url}/#/services/shop/shop-1")
         await page.until(_shows("GET /up must return 2xx; every 30 s"))
         assert await page.tell(_shows("blue"))
 
-        await _register(harness, 1, service_id="shop-1b")
+        await harness.add("shop", 1, service_id="shop-1b")
         await page.until(_shows("2 processes have registered this address"))
         await page.until(_shows("shop-1b 10.0.0.1:80"))
         await harness.request("DELETE", "/deregister/shop-1")
@@ -246,7 +235,7 @@ async def test_ten_thousand_instances_stay_smooth() -> None:
 
 async def test_a_screen_reader_hears_what_each_value_of_a_row_is() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1, zone="eu", version="2")
+        await harness.add("shop", 1, zone="eu", version="2")
         await page.look(width=1200, height=800)
         await page.open(f"{harness.url}/#/services/shop")
         await page.until("document.querySelectorAll('.row time').length == 2")
@@ -260,9 +249,9 @@ async def test_a_screen_reader_hears_what_each_value_of_a_row_is() -> None:
 
 async def test_an_instance_has_a_link_unless_it_names_another_protocol() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
-        await _register(harness, 2, metadata={"protocol": "postgres"})
-        await _register(harness, 3, check={"kind": "tcp"})
+        await harness.add("shop", 1)
+        await harness.add("shop", 2, metadata={"protocol": "postgres"})
+        await harness.add("shop", 3, check={"kind": "tcp"})
         await page.open(f"{harness.url}/#/services/shop/shop-1")
         await page.until(_shows("Open http://10.0.0.1/"))
 
@@ -289,7 +278,7 @@ async def test_named_checks_are_shown_as_text() -> None:
 
 async def test_a_link_with_the_wrong_service_leads_to_the_right_one() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1)
+        await harness.add("shop", 1)
         await page.open(f"{harness.url}/#/services/cafe/shop-1")
 
         await page.until(_shows("This instance is listed"))
@@ -298,7 +287,7 @@ async def test_a_link_with_the_wrong_service_leads_to_the_right_one() -> None:
 
 async def test_no_column_is_cut_off_in_half_a_window() -> None:
     async with running() as harness, browsing() as page:
-        await _register(harness, 1, zone="eu", version="2")
+        await harness.add("shop", 1, zone="eu", version="2")
         await page.look(width=720, height=800)
         await page.open(f"{harness.url}/#/services/shop")
         await page.until(_lists(1))

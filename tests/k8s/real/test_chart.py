@@ -37,9 +37,6 @@ class Release:
         # bash does not stop at a failure inside a chain of &&.
         return self.kubernetes.paste(f"{self.variables}\n{block}\nexit $?")
 
-    def register(self, name):
-        self.paste(f"{ANY} registry register {name} 10.1.2.3 {len(name)} --ttl 0")
-
     def lists(self, name):
         return name in self.paste(f"{ANY} registry services").split()
 
@@ -100,7 +97,7 @@ def test_second_release_in_the_namespace_is_a_cluster_of_its_own(blue):
     install = f"helm -n $ns install {name} k8s/chart --wait --values - <<< {given}"
     green = Release(blue.kubernetes, blue.paste(install).splitlines()[-1])
     green.wait_well()
-    green.register("lime")
+    green.paste(f"{ANY} registry register lime 10.1.2.3 4 --ttl 0")
     assert not blue.lists("lime")
     address = green.paste("kubectl -n $ns get svc $name-dns -o jsonpath={..clusterIP}")
     for way in ("+notcp", "+tcp"):
@@ -234,7 +231,7 @@ def test_volumes_are_enlarged_while_the_pods_run(blue):
 
 
 def test_cluster_continues_from_one_volume_after_a_wrong_choice(blue):
-    blue.register("kept")
+    blue.paste(f"{ANY} registry register kept 10.1.2.3 4 --ttl 0")
     blue.paste("kubectl -n $ns delete pvc --wait=false data-$name-0 data-$name-1")
     blue.paste("kubectl -n $ns delete pod $name-0 $name-1")
     ready = "kubectl -n $ns get pod $name-0 -o jsonpath={..started} || true"
@@ -250,10 +247,10 @@ def test_cluster_continues_from_one_volume_after_a_wrong_choice(blue):
 
 
 def test_cluster_returns_from_a_backup_only_if_there_is_one(blue):
-    blue.register("saved")
+    blue.paste(f"{ANY} registry register saved 10.1.2.3 5 --ttl 0")
     said = blue.paste(*steps("Backups", PAGE))
     file = said.partition("saved /backups/")[2].partition(": ")[0]
-    blue.register("too-late")
+    blue.paste(f"{ANY} registry register too-late 10.1.2.3 8 --ttl 0")
     (restore,) = steps("When all volumes are lost", PAGE)
 
     with pytest.raises(AssertionError, match="timed out"):
@@ -297,7 +294,7 @@ def test_no_request_fails_to_certificates_and_five_replicas_and_back(blue, tell)
 
 
 def test_replica_with_a_lost_volume_gets_the_catalog_again(blue):
-    blue.register("copied")
+    blue.paste(f"{ANY} registry register copied 10.1.2.3 6 --ttl 0")
     blue.paste(*steps("When a volume is lost", PAGE))
     blue.paste("kubectl -n $ns rollout status statefulset/$name")
     assert "copied" in blue.paste("kubectl -n $ns exec $name-1 -- registry services")

@@ -28,12 +28,14 @@ from tests.k8s.real.cluster import Kubernetes, running
 from tests.support.figures import FIGURE
 from tests.support.pages import replaced, steps
 from tests.support.processes.waiting import wait_until
+from tests.support.registrations import registration
 
 pytestmark = pytest.mark.kubernetes
 
 PAGE = "docs/kustomize.md"
 SETTLE = "rollout status statefulset/service-registry"
 ANY = "exec statefulset/service-registry --"
+REGISTER = f"{ANY} curl --fail --silent localhost:8100/register --data"
 # A secret that was deleted is gone from the pods a minute or two later.
 SECRETS_S = 240.0
 # It is 3 s on an idle machine. Python starts slowly on a busy one.
@@ -118,7 +120,7 @@ def test_two_replicas_that_are_replaced_at_once_soon_take_writes(
 
 
 def test_the_last_replica_stays_ready(kubernetes: Kubernetes) -> None:
-    _register(kubernetes, "last")
+    kubernetes.kubectl(f"{REGISTER} {_registration('last')}")
     kubernetes.kubectl("scale statefulset/service-registry --replicas=1")
     kubernetes.kubectl(f"wait --for=delete --timeout=2m pod {OTHERS}")
 
@@ -134,7 +136,7 @@ def test_the_last_replica_stays_ready(kubernetes: Kubernetes) -> None:
 
 
 def test_a_cluster_continues_from_one_volume_of_three(kubernetes: Kubernetes) -> None:
-    _register(kubernetes, "kept")
+    kubernetes.kubectl(f"{REGISTER} {_registration('kept')}")
     lost = "data-service-registry-1 data-service-registry-2"
     kubernetes.kubectl(f"delete pvc --wait=false {lost}")
     kubernetes.kubectl(f"delete pod {OTHERS}")
@@ -149,7 +151,7 @@ def test_a_cluster_continues_from_one_volume_of_three(kubernetes: Kubernetes) ->
 def test_a_cluster_returns_from_a_backup_after_a_failed_try(
     kubernetes: Kubernetes, tmp_path: Path
 ) -> None:
-    _register(kubernetes, "saved")
+    kubernetes.kubectl(f"{REGISTER} {_registration('saved')}")
     render_with("dev", ("backup",), tmp_path)
     with (tmp_path / "kustomization.yaml").open("a") as file:
         file.write("images: [{name: service-registry, newTag: dev}]\n")
@@ -166,7 +168,7 @@ def test_a_cluster_returns_from_a_backup_after_a_failed_try(
 
     kubernetes.kubectl("create job saving --from=cronjob/service-registry-backup")
     kubernetes.kubectl("wait --for=condition=complete --timeout=60s job/saving")
-    _register(kubernetes, "later")
+    kubernetes.kubectl(f"{REGISTER} {_registration('later')}")
     kubernetes.paste(restore)
 
     kubernetes.kubectl(SETTLE)
@@ -263,13 +265,8 @@ def _doctor_says(kubernetes: Kubernetes, words: str) -> bool:
 
 
 def _registration(name: str) -> str:
-    body = json.dumps({"name": name, "host": "10.1.2.3", "port": 80, "ttl_seconds": 0})
+    body = json.dumps(registration(name, "10.1.2.3", ttl_seconds=0))
     return shlex.quote(body)
-
-
-def _register(kubernetes: Kubernetes, name: str) -> None:
-    url = "localhost:8100/register"
-    kubernetes.kubectl(f"{ANY} curl --fail --silent {url} --data {_registration(name)}")
 
 
 def _lists(kubernetes: Kubernetes, name: str) -> bool:

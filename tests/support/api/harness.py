@@ -26,6 +26,7 @@ from tests.support.api.use_cases import UseCases
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import LoopClock
 from tests.support.processes.ports import ReservedPorts
+from tests.support.registrations import registration
 from tests.support.until import STEP_DEADLINE_S
 
 LOOPBACK = "127.0.0.1"
@@ -126,10 +127,26 @@ class Harness:
         headers = dict(line.split(": ", 1) for line in lines)
         return Answer(int(status.split()[1]), headers, rest)
 
-    async def register(self, body: object | None = None) -> Answer:
-        """Register, by default one instance of ``web``."""
-        default = {"name": "web", "host": "10.0.0.1", "port": 80}
-        return await self.request("POST", "/register", body=body or default)
+    async def register(
+        self, body: object | None = None, headers: dict[str, str] | None = None
+    ) -> Answer:
+        """Send a registration, by default of ``web``. It may be refused."""
+        body = body or registration()
+        return await self.request("POST", "/register", body=body, headers=headers)
+
+    async def add(
+        self,
+        name: str,
+        number: int = 1,
+        *,
+        headers: dict[str, str] | None = None,
+        **fields: Any,
+    ) -> Answer:
+        """Register ``NAME-NUMBER`` at 10.0.0.NUMBER, port 80. It must succeed."""
+        usual = registration(name, f"10.0.0.{number}", service_id=f"{name}-{number}")
+        answer = await self.register(usual | fields, headers)
+        assert answer.status == 200, answer.body
+        return answer
 
 
 def prepare_for_protocols(cases: UseCases, context: Context) -> None:

@@ -4,6 +4,8 @@ from collections.abc import Iterator, Sequence
 
 import orjson
 
+from tests.support.registrations import registration
+
 HOST = b"Host: x\r\n"
 # Targets that both sides were asked for before anything is compared.
 WARM = (
@@ -43,7 +45,7 @@ def heartbeat(service_id: str = "web-1", *headers: str) -> bytes:
 
 def register(port: int = 8080, *headers: str, **fields: object) -> bytes:
     """Return a registration of one more instance of ``web``."""
-    wanted = {"name": "web", "host": "10.0.0.9", "port": port, **fields}
+    wanted = registration(host="10.0.0.9", port=port) | fields
     return request("POST", "/register", *headers, body=orjson.dumps(wanted))
 
 

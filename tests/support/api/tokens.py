@@ -27,4 +27,9 @@ def gate_of(*names: str) -> Gate:
 
 def by(name: str) -> dict[str, str]:
     """Return the header with a client's token."""
-    return {"Authorization": f"Bearer {TOKENS[name][0]}"}
+    return bearer(TOKENS[name][0])
+
+
+def bearer(token: str) -> dict[str, str]:
+    """Return the header for any token."""
+    return {"Authorization": f"Bearer {token}"}

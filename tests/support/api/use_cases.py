@@ -12,10 +12,8 @@ from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.networks import NetworkRules
 from registry.health.plan import CheckSettings
 from registry.model import (
-    MetadataValue,
     RegistrationRequest,
     ServiceId,
-    ServiceName,
     Status,
 )
 from registry.node.routing import Routing
@@ -39,6 +37,7 @@ from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
+from tests.support.registrations import registration
 
 DENIED_HOST = "169.254.169.254"
 NETWORKS = NetworkRules(allow=(), deny=(DENIED_HOST,))
@@ -148,25 +147,10 @@ class UseCases:
         return self.metrics.counts["registry_fast_answers_total"][()]
 
     async def register(
-        self,
-        name: str = "web",
-        port: int = 80,
-        *,
-        service_id: str | None = None,
-        tags: tuple[str, ...] = (),
-        zone: str = "",
-        metadata: dict[str, MetadataValue] | None = None,
+        self, name: str = "web", port: int = 80, **fields: Any
     ) -> ServiceId:
-        """Register an instance of ``name``; return its id."""
-        request = RegistrationRequest(
-            name=ServiceName(name),
-            host="10.0.0.1",
-            port=port,
-            service_id=None if service_id is None else ServiceId(service_id),
-            tags=tags,
-            zone=zone,
-            metadata=metadata or {},
-        )
+        """Register an instance of ``name`` without HTTP; return its id."""
+        request = RegistrationRequest(**registration(name, port=port, **fields))
         registered, _ = await self.registrar.register(request, deadline_s=self.now_s)
         return registered
 

@@ -8,20 +8,29 @@ import http.client
 import time
 from collections.abc import Iterable, Mapping
 from functools import partial
+from typing import Any
 
 from tests.support.processes.background import Background
 from tests.support.processes.http import TIMEOUT_S, Reply, ask, instances
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import wait_until
+from tests.support.registrations import registration
 
 LOOK_EVERY_S = 0.03
 ANSWER_S = 0.5
 
 
-def register(url: str, name: str, host: str, port: int, **fields: object) -> str:
-    """Register; return the id. What is not named follows the settings."""
-    body = {"name": name, "host": host, "port": port} | fields
-    reply = ask(url, "/register", method="POST", body=body)
+def try_register(
+    url: str, *address: Any, headers: dict[str, str] | None = None, **fields: Any
+) -> Reply:
+    """Send a registration. ``address`` is the name, the host and the port."""
+    body = registration(*address, **fields)
+    return ask(url, "/register", method="POST", body=body, headers=headers)
+
+
+def register(url: str, *address: Any, **fields: Any) -> str:
+    """Like ``try_register``, but it must succeed. Return the id."""
+    reply = try_register(url, *address, **fields)
     assert reply.status == 200, reply.body
     return str(reply["service_id"])
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import orjson
 
+from tests.integration.consul.writing.machines import Consul
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 
@@ -42,7 +43,7 @@ class Reader:
         """Register ``NAME-N`` at 10.0.0.N."""
         name, _, number = service_id.rpartition("-")
         body = {"ID": service_id, "Name": name, "Address": f"10.0.0.{number}"}
-        await self.put("agent/service/register", {**body, "Port": 80, **more})
+        await Consul(self.api).register(headers=self.headers, **body | more)
 
     async def watching(self, path: str, count: int = 1) -> "asyncio.Task[Answer]":
         """Return a blocking query once the replica holds ``count`` in all."""

@@ -25,7 +25,6 @@ from registry.model import (
     CheckState,
     NamedCheck,
     ServiceId,
-    ServiceName,
     Status,
     description_of,
 )
@@ -109,7 +108,7 @@ class History:
         own = ServiceId(f"{name}-{number}")
         registration = self.catalog.registration(own)
         if registration is None or self.random.random() < 0.1:
-            self._register(own, name, choice((number, number, 1)))
+            self._add_random_instance(own, name, choice((number, number, 1)))
             return
         key, state = key_of(registration), choice(list(CheckState))
         report = ReportCheck(
@@ -154,22 +153,20 @@ class History:
             )
         )()
 
-    def _register(self, own: ServiceId, name: str, host: int) -> None:
+    def _add_random_instance(self, own: ServiceId, name: str, host: int) -> None:
         choice = self.random.choice
-        command = Register(
-            service_id=own,
-            name=ServiceName(name),
-            host=f"h{host}",
-            port=80,
+        self.driver.register(
+            own,
+            name,
+            f"h{host}",
+            80,
             at_ms=0,
-            ttl_seconds=300.0,
             is_separate=self.catalog.rules.separate_instances and choice((True, False)),
             annotations=choice(((), (), (("consul.node", "H1"),))),
             tags=choice(((), ("a",), ("b",), ("a", "b"))),
             checks=choice(((), (), (REPORTED,), (REPORTED, PROBED))),
             initial_status=choice((Status.HEALTHY,) * 4 + (Status.STARTING,)),
         )
-        self.driver.apply(replace(command, schema=needing(command)))
 
 
 async def ask(cache: QueryCache, query: Query) -> QueryResult:

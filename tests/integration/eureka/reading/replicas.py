@@ -6,11 +6,9 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
-import msgspec
 import orjson
 
-from registry.catalog.commands import SCHEMA, Register, needing
-from registry.model import ServiceId, ServiceName
+from registry.catalog.commands import SCHEMA
 from registry.pacer import Pacer
 from registry.protocols.eureka.reading import lists
 from registry.protocols.eureka.reading.answers import Answers, Query
@@ -51,16 +49,7 @@ class Cluster:
         return Replica(mirror, self.clock, pacer)
 
     def register(self, own: str, name: str, host: str, **more: Any) -> None:
-        command = Register(
-            service_id=ServiceId(own),
-            name=ServiceName(name),
-            host=host,
-            port=80,
-            at_ms=self.clock.wall_ms(),
-            ttl_seconds=300.0,
-            **more,
-        )
-        self.driver.apply(msgspec.structs.replace(command, schema=needing(command)))
+        self.driver.register(own, name, host, 80, at_ms=self.clock.wall_ms(), **more)
 
     def deregister(self, own: str) -> None:
         self.driver.deregister(own, at_ms=self.clock.wall_ms())

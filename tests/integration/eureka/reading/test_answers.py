@@ -2,25 +2,18 @@
 
 import asyncio
 import gzip
-from typing import Any
 
 import pytest
 
 from registry.catalog.commands import Drain, Renew
 from registry.model import ServiceId, ServiceName, Status
-from tests.integration.eureka.reading.asking import AS_JSON, read, read_xml
+from tests.integration.eureka.reading.asking import read, read_xml
 from tests.integration.eureka.reading.replicas import instances_of
+from tests.integration.eureka.writing.client import Eureka
 from tests.support.api.eureka import instance_body, running_eureka
-from tests.support.api.harness import Harness
 from tests.support.api.tokens import by, gate_of
 
 WEB = {"name": "Web", "host": "10.0.0.9", "port": 80, "service_id": "web-1"}
-
-
-async def register(api: Harness, **fields: Any) -> None:
-    body = instance_body(**fields)
-    answer = await api.request("POST", "/eureka/apps/SHOP", body=body, headers=AS_JSON)
-    assert answer.status == 204, answer.body
 
 
 async def test_callers_get_back_what_an_instance_said() -> None:
@@ -42,7 +35,7 @@ async def test_callers_get_back_what_an_instance_said() -> None:
         "lastDirtyTimestamp": "1700000000000",
     }
     async with running_eureka() as api:
-        await register(api, **said)
+        await Eureka(api).register(**said)
         instance = await read(api, "apps/shop/SHOP-1")
         assert instance | said == instance
         assert instance["overriddenStatus"] == "UNKNOWN"
@@ -112,7 +105,7 @@ async def test_status_names_the_reason() -> None:
     override = "/eureka/apps/SHOP/shop-1/status"
     async with running_eureka() as api:
         for own in ("STARTING", "DOWN", "OUT_OF_SERVICE", "UNKNOWN", "UP"):
-            await register(api, status=own)
+            await Eureka(api).register(status=own)
             assert await status() == (own, "UNKNOWN")
         for value in ("OUT_OF_SERVICE", "DOWN"):
             await api.request("PUT", f"{override}?value={value}")
@@ -162,7 +155,7 @@ async def test_replica_that_has_not_caught_up_does_not_answer() -> None:
 
 async def test_replica_that_is_cut_off_sends_pollers_to_the_next_one() -> None:
     async with running_eureka() as api:
-        await register(api)
+        await Eureka(api).register()
         api.consensus.silent_leader(29.0)
         assert instances_of(await read(api, "apps/delta"))
 

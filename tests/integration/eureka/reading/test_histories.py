@@ -41,7 +41,7 @@ def change(world: Cluster, random: Random) -> None:
     own = f"id-{random.randrange(8)}"
     registration = world.catalog.registration(own)
     if registration is None or random.random() < 0.3:
-        register(world, random, own)
+        add_random_instance(world, random, own)
         return
     key, now_ms = key_of(registration), world.clock.wall_ms()
     status = choice((Status.HEALTHY, Status.HEALTHY, Status.UNHEALTHY))
@@ -56,7 +56,7 @@ def change(world: Cluster, random: Random) -> None:
     )()
 
 
-def register(world: Cluster, random: Random, own: str) -> None:
+def add_random_instance(world: Cluster, random: Random, own: str) -> None:
     choice = random.choice
     name = choice(NAMES)
     host = f"{name}-{random.randrange(3)}"

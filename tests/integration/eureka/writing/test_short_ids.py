@@ -28,11 +28,6 @@ BY_ID = (
 )
 
 
-async def register(eureka: Eureka, run: int, token: str = "ops", **fields: Any) -> None:
-    sent = NO_ID | {"metadata": {"instanceId": run}} | fields
-    await eureka.register(by(token), **sent)
-
-
 async def send(eureka: Eureka, line: str, its_id: str, token: str = "ops") -> Answer:
     method, path = line.format(its_id).split()
     return await eureka.api.request(method, path, headers=by(token))
@@ -52,7 +47,9 @@ async def test_each_path_takes_both_ids(
     fields: dict[str, Any], short_id: str, has_tokens: bool
 ) -> None:
     async with eureka_api(**{"gate": gate_of("ops")} if has_tokens else {}) as eureka:
-        await register(eureka, 1, **fields)
+        await eureka.register(
+            by("ops"), **NO_ID | {"metadata": {"instanceId": 1}} | fields
+        )
         full_id = service_id_of(fields.get("app", "SHOP"), "web:1")
 
         for line in BY_ID:
@@ -66,7 +63,7 @@ async def test_each_path_takes_both_ids(
 async def test_consuls_paths_take_the_short_id() -> None:
     async with running(protocols=[EurekaFrontend, ConsulFrontend]) as api:
         eureka = Eureka(api)
-        await register(eureka, 1)
+        await eureka.register(by("ops"), metadata={"instanceId": 1}, **NO_ID)
 
         for line in (
             "GET /v1/agent/service/{}",
@@ -79,7 +76,7 @@ async def test_consuls_paths_take_the_short_id() -> None:
 
 async def test_why_finds_the_short_id() -> None:
     async with eureka_api() as eureka:
-        await register(eureka, 1)
+        await eureka.register(by("ops"), metadata={"instanceId": 1}, **NO_ID)
 
         (found,) = (await send(eureka, "GET /why?q={}", SHORT)).json["instances"]
         assert (found["service_id"], found["client_id"]) == (FIRST, "web:1")
@@ -87,9 +84,9 @@ async def test_why_finds_the_short_id() -> None:
 
 async def test_an_ambiguous_id_changes_nothing() -> None:
     async with eureka_api() as eureka:
-        await register(eureka, 1, port=1)
+        await eureka.register(by("ops"), metadata={"instanceId": 1}, port=1, **NO_ID)
         assert (await send(eureka, "POST /heartbeat/{}", SHORT)).status == 200
-        await register(eureka, 2, port=2)
+        await eureka.register(by("ops"), metadata={"instanceId": 2}, port=2, **NO_ID)
         before = eureka.catalog.service("shop")
 
         for line in BY_ID:
@@ -107,7 +104,7 @@ async def test_an_ambiguous_id_changes_nothing() -> None:
 async def test_two_runs_at_one_address_are_one_only_for_drains_and_breakers() -> None:
     async with eureka_api() as eureka:
         for run in (1, 2):
-            await register(eureka, run)
+            await eureka.register(by("ops"), metadata={"instanceId": run}, **NO_ID)
 
         statuses = [(await send(eureka, line, SHORT)).status for line in BY_ID]
         assert statuses == [409, 409, 200, 200, 200, 409, 409]
@@ -118,14 +115,14 @@ async def test_the_short_id_outlives_the_registration_that_had_it() -> None:
         await eureka.register(**NO_ID, metadata={"instanceId": 1})
         assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == SHORT
         finalize(eureka.api)
-        await register(eureka, 1)
+        await eureka.register(by("ops"), metadata={"instanceId": 1}, **NO_ID)
 
         assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == FIRST
 
 
 async def test_a_full_id_comes_before_a_short_one() -> None:
     async with eureka_api() as eureka:
-        await register(eureka, 1, port=1)
+        await eureka.register(by("ops"), metadata={"instanceId": 1}, port=1, **NO_ID)
         await eureka.register(**NO_ID, port=2)
 
         assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == SHORT
@@ -133,7 +130,7 @@ async def test_a_full_id_comes_before_a_short_one() -> None:
 
 async def test_a_repeated_deregistration_of_a_full_id_ends_no_other_instance() -> None:
     async with eureka_api() as eureka:
-        await register(eureka, 1, port=1)
+        await eureka.register(by("ops"), metadata={"instanceId": 1}, port=1, **NO_ID)
         await eureka.register(**NO_ID, port=2)
 
         ends = [await send(eureka, "DELETE /deregister/{}", SHORT) for _ in range(2)]
@@ -144,10 +141,12 @@ async def test_a_repeated_deregistration_of_a_full_id_ends_no_other_instance() -
 
 async def test_only_the_services_of_the_token_count() -> None:
     async with eureka_api(gate=gate_of("shop", "guest", "ops")) as eureka:
-        await register(eureka, 2, port=2, vipAddress="billing")
+        await eureka.register(
+            by("ops"), metadata={"instanceId": 2}, port=2, vipAddress="billing", **NO_ID
+        )
         assert (await send(eureka, BY_ID[0], SHORT, "shop")).status == 403
         assert (await send(eureka, BY_ID[1], SHORT, "guest")).status == 404
-        await register(eureka, 1, "shop", port=1)
+        await eureka.register(by("shop"), metadata={"instanceId": 1}, port=1, **NO_ID)
 
         assert (await send(eureka, BY_ID[0], SHORT)).status == 409
         assert (await send(eureka, BY_ID[1], SHORT, "guest")).status == 404
@@ -160,7 +159,7 @@ async def test_unknown_ids_do_not_read_the_catalog_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with eureka_api() as eureka:
-        await register(eureka, 1)
+        await eureka.register(by("ops"), metadata={"instanceId": 1}, **NO_ID)
         scans: list[None] = []
         keys = eureka.catalog.keys
         monkeypatch.setattr(

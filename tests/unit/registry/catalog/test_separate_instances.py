@@ -107,20 +107,20 @@ def test_each_instance_shows_its_own_heartbeat(log):
 
 
 def test_registering_again_keeps_what_probes_found_and_a_new_check_must_pass(log):
-    def register(*checks):
+    def status_with(*checks):
         starting = Status.STARTING
         log.register("a", checks=checks, initial_status=starting, is_separate=True)
         return status(log, "a")
 
-    assert register(PROBE) is Status.STARTING
+    assert status_with(PROBE) is Status.STARTING
     fail(log, "a")
-    assert register(PROBE) is Status.UNHEALTHY
+    assert status_with(PROBE) is Status.UNHEALTHY
     assert log.catalog.instance("a").cause == "check_failed: 503"
     fail(log, "a", CheckState.PASSING)
-    assert register(PROBE) is Status.HEALTHY
-    assert register(PROBE, NamedCheck(id="new")) is Status.STARTING
+    assert status_with(PROBE) is Status.HEALTHY
+    assert status_with(PROBE, NamedCheck(id="new")) is Status.STARTING
     passing = NamedCheck(id="other", initial_state=CheckState.PASSING)
-    assert register(PROBE, passing) is Status.HEALTHY
+    assert status_with(PROBE, passing) is Status.HEALTHY
 
 
 def test_the_new_fields_are_ignored_until_the_schema_is_agreed():

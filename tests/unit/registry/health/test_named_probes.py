@@ -17,24 +17,9 @@ from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, HOST, PASSED, REFUSED, World
 
 BUSY = ProbeResult(passed=True, cause="429", is_warning=True)
+STARTING = {"status": Status.STARTING, "ttl_seconds": 0.0}
 API = NamedCheck("http", "/", 10.0, 1.0, 1, id="api")
 ADMIN = NamedCheck("tcp", "", 60.0, 5.0, 1, id="admin", port=81)
-
-
-async def register(world, *checks, service_id="id-80", ttl_s=0.0, **more):
-    await world.propose(
-        Register(
-            "web",
-            HOST,
-            80,
-            checks=checks,
-            service_id=service_id,
-            **more,
-            at_ms=0,
-            ttl_seconds=ttl_s,
-            initial_status=Status.STARTING,
-        )
-    )
 
 
 def results(world):
@@ -46,7 +31,7 @@ async def test_a_probe_on_another_port_takes_the_instance_off_the_list_and_back(
     world = World(others=("b", "c"))
     probers = (world.prober, *world.probers.values())
     async with world.leading():
-        await register(world, API, ADMIN)
+        await world.register(checks=(API, ADMIN), **STARTING)
         await asyncio.sleep(1.0)
         assert results(world) == [("passing", "200"), ("passing", "200")]
         for prober in probers:
@@ -72,7 +57,7 @@ async def test_a_probe_that_fails_only_at_the_leader_is_shown_as_passing():
     world = World(others=("b", "c"))
     world.prober.answers[81] = REFUSED
     async with world.leading():
-        await register(world, API, ADMIN)
+        await world.register(checks=(API, ADMIN), **STARTING)
         await asyncio.sleep(60.0)
 
     assert world.shown()[0] is Status.HEALTHY
@@ -83,7 +68,7 @@ async def test_a_probe_that_fails_only_at_the_leader_is_shown_as_passing():
 async def test_a_warning_comes_and_goes_with_one_command_each():
     world = World()
     async with world.leading():
-        await register(world, API)
+        await world.register(checks=(API,), **STARTING)
         await asyncio.sleep(100.0)
         world.prober.answers[80] = BUSY
         await asyncio.sleep(100.0)
@@ -100,7 +85,9 @@ async def test_a_slow_probe_has_its_whole_time_beside_a_frequent_one():
     world = World()
     world.prober.delays_s[81] = 4.0
     async with world.leading():
-        await register(world, NamedCheck("tcp", "", 1.0, id="often"), ADMIN)
+        await world.register(
+            checks=(NamedCheck("tcp", "", 1.0, id="often"), ADMIN), **STARTING
+        )
         await asyncio.sleep(30.0)
 
     assert world.shown() == (Status.HEALTHY, "check_passed")
@@ -110,7 +97,7 @@ async def test_a_slow_probe_has_its_whole_time_beside_a_frequent_one():
 async def test_a_reported_check_is_not_probed():
     world = World()
     async with world.leading():
-        await register(world, NamedCheck(REPORTED_KIND, id="ttl"))
+        await world.register(checks=(NamedCheck(REPORTED_KIND, id="ttl"),), **STARTING)
         await asyncio.sleep(100.0)
 
     assert world.prober.asked == []
@@ -132,7 +119,9 @@ async def seconds_until(world, status):
 async def test_each_check_runs_at_its_own_interval():
     world = World(random=lambda: 0.5)
     async with world.leading():
-        await register(world, every(1.0), every(300.0, 81, timeout_seconds=30.0))
+        await world.register(
+            checks=(every(1.0), every(300.0, 81, timeout_seconds=30.0)), **STARTING
+        )
         await asyncio.sleep(64.5)
 
     assert (len(world.prober.times(80)), len(world.prober.times(81))) == (65, 1)
@@ -144,7 +133,9 @@ async def test_each_check_runs_at_its_own_interval():
 async def test_ten_failures_take_ten_intervals(beside, interval_s, answer):
     world = World(random=lambda: 0.9)
     async with world.leading():
-        await register(world, every(interval_s, failures=10), *beside)
+        await world.register(
+            checks=(every(interval_s, failures=10), *beside), **STARTING
+        )
         await asyncio.sleep(0.5)
         world.prober.answers[80] = answer
         took_s = await seconds_until(world, Status.UNHEALTHY)
@@ -156,7 +147,9 @@ async def test_ten_failures_take_ten_intervals(beside, interval_s, answer):
 async def test_a_new_leader_waits_for_all_failures_though_the_lease_may_end():
     world = World(others=("b", "c"))
     async with world.leading():
-        await register(world, every(5.0, failures=10), ttl_s=30.0)
+        await world.register(
+            checks=(every(5.0, failures=10),), status=Status.STARTING, ttl_seconds=30.0
+        )
         await asyncio.sleep(1.0)
     for prober in (world.prober, *world.probers.values()):
         prober.answers[80] = BROKEN
@@ -171,7 +164,7 @@ async def test_four_successes_take_four_intervals():
     world = World()
     world.prober.answers[80] = REFUSED
     async with world.leading():
-        await register(world, every(5.0, failures=1, successes=4))
+        await world.register(checks=(every(5.0, failures=1, successes=4),), **STARTING)
         await asyncio.sleep(0.5)
         world.prober.answers = {}
         took_s = await seconds_until(world, Status.HEALTHY)
@@ -184,7 +177,7 @@ async def test_a_check_that_names_no_interval_is_retried_quickly():
     world = World()
     world.prober.answers[80] = REFUSED
     async with world.leading():
-        await register(world, NamedCheck(id="any"))
+        await world.register(checks=(NamedCheck(id="any"),), **STARTING)
         await asyncio.sleep(1.5)
         world.prober.answers = {}
         assert await seconds_until(world, Status.HEALTHY) < 1.0
@@ -194,7 +187,7 @@ async def test_a_check_that_names_no_interval_is_retried_quickly():
 async def test_a_check_that_changes_often_is_not_held_back():
     world = World()
     async with world.leading():
-        await register(world, every(2.0, failures=1))
+        await world.register(checks=(every(2.0, failures=1),), **STARTING)
         await asyncio.sleep(1.0)
         for answer, status in [
             (BROKEN, Status.UNHEALTHY),
@@ -210,7 +203,9 @@ async def test_a_time_out_that_is_longer_than_the_interval_is_obeyed():
     world = World()
     world.prober.delays_s[80] = 7.0
     async with world.leading():
-        await register(world, every(1.0, timeout_seconds=10.0, failures=1))
+        await world.register(
+            checks=(every(1.0, timeout_seconds=10.0, failures=1),), **STARTING
+        )
         await asyncio.sleep(30.0)
 
     assert world.shown() == (Status.HEALTHY, "check_passed")
@@ -224,7 +219,9 @@ async def test_the_others_are_asked_about_the_failing_check_alone():
     for prober in world.probers.values():
         prober.answers[80] = BROKEN
     async with world.leading():
-        await register(world, every(1.0), every(5.0, 81, failures=1))
+        await world.register(
+            checks=(every(1.0), every(5.0, 81, failures=1)), **STARTING
+        )
         await asyncio.sleep(30.0)
 
     assert world.shown() == (Status.HEALTHY, "unreachable from a only: connect refused")
@@ -237,7 +234,7 @@ async def test_a_question_of_the_former_version_is_about_all_checks():
     world = World(others=("b",))
     world.probers["b"].answers[81] = BROKEN
     async with world.leading():
-        await register(world, every(60.0), every(60.0, 81))
+        await world.register(checks=(every(60.0), every(60.0, 81)), **STARTING)
         item = Suspicion("id-80", world.instance().registration.generation)
         await world.propose(Suspect(items=(item,), replica="a", at_ms=0))
         await asyncio.sleep(1.0)
@@ -251,7 +248,9 @@ async def test_the_instance_waits_for_its_last_failing_check():
     world = World()
     world.prober.answers = {80: BROKEN, 81: REFUSED}
     async with world.leading():
-        await register(world, every(1.0, failures=1), every(7.0, 81, failures=2))
+        await world.register(
+            checks=(every(1.0, failures=1), every(7.0, 81, failures=2)), **STARTING
+        )
         await asyncio.sleep(3.0)
         since_ms = world.instance().since_ms
         await asyncio.sleep(7.0)
@@ -269,7 +268,9 @@ async def test_a_passing_named_check_does_not_undo_a_failing_health_endpoint():
     world = World()
     world.prober.answers = {80: BROKEN, 81: BROKEN}
     async with world.leading():
-        await register(world, every(1.0, 81, failures=1), health_endpoint="/health")
+        await world.register(
+            checks=(every(1.0, 81, failures=1),), health_endpoint="/health", **STARTING
+        )
         await asyncio.sleep(10.0)
         del world.prober.answers[81]
         await asyncio.sleep(100.0)
@@ -283,9 +284,13 @@ async def test_separate_registrations_at_one_address_are_each_checked():
     world = World()
     world.prober.answers[82] = BROKEN
     async with world.leading():
-        await register(world, every(1.0, 81, failures=1), is_separate=True)
+        await world.register(
+            checks=(every(1.0, 81, failures=1),), is_separate=True, **STARTING
+        )
         failing = every(1.0, 82, failures=1)
-        await register(world, failing, service_id="id-82", is_separate=True)
+        await world.register(
+            checks=(failing,), service_id="id-82", is_separate=True, **STARTING
+        )
         await asyncio.sleep(2.0)
 
     assert (world.shown()[0], world.shown(82)[0]) == (Status.HEALTHY, Status.UNHEALTHY)
@@ -297,7 +302,9 @@ async def test_the_body_of_a_failure_is_kept_and_replaced_once_a_minute(check):
     world = World()
     bodies, check_id = world.machine.catalog.bodies, "" if check else "at-80"
     async with world.leading():
-        await register(world, *([] if check else [every(1.0, failures=1)]), check=check)
+        await world.register(
+            checks=() if check else (every(1.0, failures=1),), check=check, **STARTING
+        )
         for second in range(100):
             world.prober.answers[80] = replace(BROKEN, body=f"pool {second}")
             await asyncio.sleep(1.0)
@@ -337,7 +344,9 @@ async def test_one_failure_does_not_count_because_another_check_fails():
     world = World()
     slow = every(300.0, 81, failures=10, successes=2)
     async with world.leading():
-        await register(world, slow, check=Check(interval_seconds=5.0))
+        await world.register(
+            checks=(slow,), check=Check(interval_seconds=5.0), **STARTING
+        )
         await asyncio.sleep(580.0)
         world.prober.answers = {80: BROKEN, 81: BROKEN}
         await asyncio.sleep(30.0)
@@ -351,9 +360,11 @@ async def test_passing_checks_end_the_verdict_of_a_registration_that_has_left():
     world = World()
     world.prober.answers[81] = BROKEN
     async with world.leading():
-        await register(world, every(5.0))
+        await world.register(checks=(every(5.0),), **STARTING)
         await asyncio.sleep(1.0)
-        await register(world, every(1.0, 81, failures=1), service_id="id-81")
+        await world.register(
+            checks=(every(1.0, 81, failures=1),), service_id="id-81", **STARTING
+        )
         await seconds_until(world, Status.UNHEALTHY)
         await world.deregister(81)
         assert await seconds_until(world, Status.HEALTHY) < 6.0
@@ -363,7 +374,9 @@ async def test_passing_checks_end_the_verdict_of_a_registration_that_has_left():
 async def test_one_failure_at_the_others_does_not_skip_the_threshold():
     world = World(others=("b", "c"))
     async with world.leading():
-        await register(world, every(2.0, failures=10), ttl_s=1.0)
+        await world.register(
+            checks=(every(2.0, failures=10),), status=Status.STARTING, ttl_seconds=1.0
+        )
         await seconds_until(world, Status.HEALTHY)
         world.prober.answers[80] = replace(BROKEN, is_inconclusive=True)
         for prober in world.probers.values():

@@ -12,18 +12,18 @@ from registry.catalog.commands import (
     Deregister,
     Expire,
     Expiry,
-    Register,
 )
 from registry.catalog.outcomes import Outcome
 from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.health.second_opinion import OpinionGiver
-from registry.model import Check, Instance, ServiceId, ServiceName, Status
+from registry.model import Check, Instance, ServiceId, Status
 from registry.ports import Applied, ClusterView, MemberView, ProbeResult, ProbeTarget
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import START_WALL_MS
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
+from tests.support.registrations import register_command
 
 PASSED = ProbeResult(passed=True, cause="200")
 REFUSED = ProbeResult(passed=False, cause="connect refused", is_unreachable=True)
@@ -174,19 +174,15 @@ class World:
         *,
         check: Check | None = None,
         status: Status = Status.HEALTHY,
-        ttl_seconds: float = 300.0,
+        **more: object,
     ) -> None:
-        """Register the instance at ``port``, under an id of its own."""
+        """Register the instance at ``port``. Without any checks, /health is probed."""
+        if check is None and "checks" not in more:
+            check = Check(path="/health")
+        fields = {"service_id": f"id-{port}", "at_ms": self.clock.wall_ms()} | more
         await self.propose(
-            Register(
-                service_id=ServiceId(f"id-{port}"),
-                name=ServiceName("web"),
-                host=HOST,
-                port=port,
-                at_ms=self.clock.wall_ms(),
-                ttl_seconds=ttl_seconds,
-                check=check or Check(path="/health"),
-                initial_status=status,
+            register_command(
+                host=HOST, port=port, check=check, initial_status=status, **fields
             )
         )
 

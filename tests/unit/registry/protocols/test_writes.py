@@ -25,7 +25,7 @@ class RemoteClient(Rights):
         self.covers = lambda name: covers_all or name == "shop"
 
 
-async def register(
+async def call_of_registrar(
     *checks: NamedCheck, covers_all: bool, port: int = 80, may_replace: bool = True
 ) -> AsyncMock:
     """Return the registrar's method, after a writer has called it."""
@@ -52,7 +52,9 @@ async def register(
 async def test_replacing_other_services_needs_a_port_and_the_right_for_all(
     covers_all: bool, port: int, is_asked: bool, may_replace: bool
 ) -> None:
-    called = await register(covers_all=covers_all, port=port, may_replace=is_asked)
+    called = await call_of_registrar(
+        covers_all=covers_all, port=port, may_replace=is_asked
+    )
 
     assert called.await_args.kwargs["may_replace"] is may_replace
 
@@ -60,7 +62,7 @@ async def test_replacing_other_services_needs_a_port_and_the_right_for_all(
 async def test_only_probes_that_write_are_marked_as_from_a_remote_client() -> None:
     reads, writes = NamedCheck(id="reads"), NamedCheck(id="writes", method="POST")
 
-    called = await register(reads, writes, covers_all=True)
+    called = await call_of_registrar(reads, writes, covers_all=True)
 
     (request,) = called.await_args.args
     assert [check.headers for check in request.checks] == [(), (FROM_ELSEWHERE,)]

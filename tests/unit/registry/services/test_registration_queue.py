@@ -14,13 +14,13 @@ from tests.support.simulation.virtual import virtually
 async def test_registrations_enter_in_their_order() -> None:
     queue, order = RegistrationQueue(LoopClock(), lambda: True, max_under_way=1), []
 
-    async def register(number: int) -> None:
+    async def take_turn(number: int) -> None:
         await queue.enter(deadline_s=60.0)
         order.append(number)
         await asyncio.sleep(1.0)
         queue.leave()
 
-    await asyncio.gather(*map(register, range(5)))
+    await asyncio.gather(*map(take_turn, range(5)))
 
     assert order == [0, 1, 2, 3, 4]
     assert asyncio.get_running_loop().time() == pytest.approx(5.0)

@@ -16,7 +16,7 @@ from registry.catalog.commands import Register
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
 from registry.catalog.policy import Policy
 from registry.errors import UpgradePending
-from registry.model import BreakerState, ServiceId, ServiceName
+from registry.model import BreakerState
 from registry.telemetry import catalog_events, logs
 from registry.telemetry.catalog_events import (
     MAX_UNSAFE,
@@ -30,6 +30,7 @@ from tests.support.fakes.clock import START_WALL_MS, LoopClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
 from tests.support.fakes.observer import IgnoringObserver
+from tests.support.registrations import register_command
 from tests.support.simulation.virtual import virtually
 
 
@@ -65,15 +66,7 @@ class World:
         await asyncio.wait((task,))
         assert task.cancelled()
 
-    async def register(self, service_id: str) -> None:
-        command = Register(
-            service_id=ServiceId(service_id),
-            name=ServiceName("web"),
-            host=f"host-{service_id}",
-            port=80,
-            at_ms=START_WALL_MS,
-            ttl_seconds=0.0,
-        )
+    async def propose(self, command: Register) -> None:
         await self.proposals.propose(command, deadline_s=LoopClock().now_s())
 
     @property
@@ -91,7 +84,7 @@ class World:
 async def test_events_are_written_at_once_and_dropped_when_they_are_safe() -> None:
     world = World()
     async with world.leading():
-        await world.register("a")
+        await world.propose(register_command("a", host="host-a", at_ms=START_WALL_MS))
         await asyncio.sleep(0.01)
 
         assert world.service_ids == ["a"]
@@ -105,11 +98,11 @@ async def test_new_leader_writes_unsafe_events_again_under_the_same_id() -> None
     world = World()
     async with world.leading():
         world.is_safe = False
-        await world.register("a")
+        await world.propose(register_command("a", host="host-a", at_ms=START_WALL_MS))
         await asyncio.sleep(5.0)
     world.is_safe = True
     async with world.leading():
-        await world.register("b")
+        await world.propose(register_command("b", host="host-b", at_ms=START_WALL_MS))
         await asyncio.sleep(1.1)
 
     assert world.service_ids == ["a", "a", "b"]
@@ -124,7 +117,7 @@ async def test_shipping_starts_when_all_members_know_the_command() -> None:
     async with world.leading():
         await asyncio.sleep(5.0)
         world.consensus.refuses = None
-        await world.register("a")
+        await world.propose(register_command("a", host="host-a", at_ms=START_WALL_MS))
         await asyncio.sleep(1.1)
 
         assert world.service_ids == ["a"]
@@ -135,7 +128,7 @@ async def test_shipping_starts_when_all_members_know_the_command() -> None:
 async def test_without_shipping_events_have_no_id_and_need_no_commands() -> None:
     world = World(ships=False)
     async with world.leading():
-        await world.register("a")
+        await world.propose(register_command("a", host="host-a", at_ms=START_WALL_MS))
         await asyncio.sleep(5.0)
 
     assert world.written == [("a", "")]
@@ -149,7 +142,9 @@ async def test_many_old_events_are_made_safe_while_they_are_written() -> None:
         world.is_safe = False
     count = MAX_UNSAFE * 2
     for number in range(count):
-        await world.register(str(number))
+        await world.propose(
+            register_command(str(number), host=f"host-{number}", at_ms=START_WALL_MS)
+        )
     world.is_safe = True
     async with world.leading():
         await asyncio.sleep(1.1)
@@ -165,7 +160,11 @@ async def test_events_beyond_the_queue_are_dropped_and_counted_in_the_log() -> N
         (logger,) = world.machine.listeners
         world.machine.listeners = (OnEvents(events.extend),)
         for number in range(5):
-            await world.register(str(number))
+            await world.propose(
+                register_command(
+                    str(number), host=f"host-{number}", at_ms=START_WALL_MS
+                )
+            )
         with pytest.MonkeyPatch.context() as patch, capture_logs() as lines:
             patch.setattr(catalog_events, "MAX_WAITING", 3)
             logger.applied(world.machine.catalog.index, events)

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from registry.catalog.commands import Register, ReportCheck
+from registry.catalog.commands import ReportCheck
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
 from tests.support.simulation.virtual import virtually
-from tests.unit.registry.health.leases.world import HOST, World
+from tests.unit.registry.health.leases.world import World
 
 
 def reported(check_id, ttl_s, removed_after_s=0.0):
@@ -17,20 +17,6 @@ def reported(check_id, ttl_s, removed_after_s=0.0):
         ttl_seconds=ttl_s,
         remove_after_seconds=removed_after_s,
         initial_state=CheckState.PASSING,
-    )
-
-
-async def register(world, *checks, port=80, ttl_s=0.0):
-    await world.propose(
-        Register(
-            "web",
-            HOST,
-            port,
-            checks=checks,
-            service_id=f"id-{port}",
-            at_ms=0,
-            ttl_seconds=ttl_s,
-        )
     )
 
 
@@ -48,7 +34,9 @@ def status(world, port=80):
 async def test_each_report_holds_for_the_ttl_of_its_own_check():
     world = World()
     async with world.leading():
-        await register(world, reported("quick", 10.0), reported("slow", 30.0))
+        await world.register(
+            checks=(reported("quick", 10.0), reported("slow", 30.0)), ttl_s=0.0
+        )
         for _ in range(5):
             await asyncio.sleep(5.98)
             await report(world, "quick")
@@ -64,8 +52,8 @@ async def test_each_report_holds_for_the_ttl_of_its_own_check():
 async def test_a_failing_check_ends_its_registration_only_if_it_asks_for_that():
     world = World()
     async with world.leading():
-        await register(world, reported("ttl", 10.0, 60.0))
-        await register(world, reported("ttl", 10.0), port=81)
+        await world.register(checks=(reported("ttl", 10.0, 60.0),), ttl_s=0.0)
+        await world.register(81, checks=(reported("ttl", 10.0),), ttl_s=0.0)
         await asyncio.sleep(69.9)
         assert status(world) is Status.UNHEALTHY
         await asyncio.sleep(0.4)
@@ -80,7 +68,7 @@ async def test_a_failing_check_ends_its_registration_only_if_it_asks_for_that():
 async def test_the_lease_runs_beside_the_checks():
     world = World()
     async with world.leading():
-        await register(world, reported("ttl", 100.0), ttl_s=10.0)
+        await world.register(checks=(reported("ttl", 100.0),), ttl_s=10.0)
         await asyncio.sleep(9.0)
         await report(world, "ttl")
         await asyncio.sleep(9.9)
@@ -95,7 +83,7 @@ async def test_reports_that_all_stop_together_are_held_back_for_one_more_ttl():
     world = World()
     async with world.leading():
         for port in range(80, 90):
-            await register(world, reported("ttl", 10.0), port=port)
+            await world.register(port, checks=(reported("ttl", 10.0),), ttl_s=0.0)
         await asyncio.sleep(19.0)
         assert world.catalog.healthy == 10
         await asyncio.sleep(1.5)

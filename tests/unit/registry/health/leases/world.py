@@ -4,18 +4,19 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
-from registry.catalog.commands import AnyCommand, Deregister, Drain, Register, Renew
+from registry.catalog.commands import AnyCommand, Deregister, Drain, Renew
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Outcome
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry import LeaseExpiry
 from registry.health.plan import CheckSettings
-from registry.model import Check, ServiceId, ServiceName
+from registry.model import ServiceId, ServiceName
 from registry.ports import Applied
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
+from tests.support.registrations import register_command
 from tests.unit.registry.health.world import Observer, VirtualClock
 
 HOST = "10.0.0.1"
@@ -111,18 +112,18 @@ class World:
         )
 
     async def register(
-        self, port: int = 80, *, ttl_s: float = 30.0, check: Check | None = None
+        self, port: int = 80, *, ttl_s: float = 30.0, **more: object
     ) -> None:
         """Register the instance at ``port``, under an id of its own."""
         await self.propose(
-            Register(
-                service_id=ServiceId(f"id-{port}"),
-                name=KEY_80[0],
-                host=HOST,
-                port=port,
+            register_command(
+                f"id-{port}",
+                KEY_80[0],
+                HOST,
+                port,
                 at_ms=self.clock.wall_ms(),
                 ttl_seconds=ttl_s,
-                check=check,
+                **more,
             )
         )
 

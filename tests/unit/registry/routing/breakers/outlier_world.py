@@ -15,7 +15,6 @@ from registry.catalog.commands import (
     Heard,
     Key,
     Outcomes,
-    Register,
     SetBreaker,
     SetPolicy,
 )
@@ -28,6 +27,7 @@ from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import START_WALL_MS
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
+from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder
 
 HOST = "10.0.0.1"
@@ -114,13 +114,8 @@ class World:
         for port in ports:
             service_id = ServiceId(f"{name}-{port}")
             self.apply(
-                Register(
-                    service_id=service_id,
-                    name=ServiceName(name),
-                    host=HOST,
-                    port=port,
-                    at_ms=self.clock.wall_ms(),
-                    ttl_seconds=300.0,
+                register_command(
+                    service_id, name, HOST, port, at_ms=self.clock.wall_ms()
                 )
             )
 

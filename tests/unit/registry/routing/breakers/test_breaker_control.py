@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 
-from registry.catalog.commands import AnyCommand, Deregister, Register, SetBreaker
+from registry.catalog.commands import AnyCommand, Deregister, SetBreaker
 from registry.errors import (
     BreakerChanged,
     NoLeader,
@@ -25,6 +25,7 @@ from registry.routing.breakers.control import (
 )
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import tiny_budget
+from tests.support.registrations import register_command
 
 WEB = ServiceName("web")
 ADDRESS = "10.0.0.1:80"
@@ -69,29 +70,16 @@ class World:
             at_ms=1_000,
         )
 
-    def register(self, service_id: str, port: int) -> None:
-        """Register an instance of web through another replica."""
-        self.apply(
-            Register(
-                service_id=ServiceId(service_id),
-                name=WEB,
-                host="10.0.0.1",
-                port=port,
-                at_ms=0,
-                ttl_seconds=0.0,
-            )
-        )
-
     def open_by_judge(self, port: int) -> None:
         """Register an instance, and make its breaker half open."""
-        self.register(f"by-judge-{port}", port)
+        self.apply(register_command(f"by-judge-{port}", port=port, ttl_seconds=0.0))
         self.apply(self.verdict(BreakerState.HALF_OPEN, port))
 
 
 def a_world() -> World:
     """Return a world with one instance, id-1."""
     made = World()
-    made.register("id-1", 80)
+    made.apply(register_command("id-1", port=80, ttl_seconds=0.0))
     return made
 
 

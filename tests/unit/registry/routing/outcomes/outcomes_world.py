@@ -13,13 +13,12 @@ from registry.catalog.commands import (
     Heard,
     Key,
     Outcomes,
-    Register,
     SetBreaker,
     SetPolicy,
     decode,
 )
 from registry.catalog.policy import BreakerSettings, Policy
-from registry.model import BreakerState, ServiceId, ServiceName
+from registry.model import BreakerState, ServiceName
 from registry.ports import Clock
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.gatherer import OutcomeGatherer
@@ -29,6 +28,7 @@ from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.fakes.context import replica_context
+from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder
 
 WEB = ServiceName("web")
@@ -91,14 +91,7 @@ class World:
         """Register an instance of web."""
         name, host, _ = key_of(port)
         self.apply(
-            Register(
-                service_id=ServiceId(f"id-{port}"),
-                name=name,
-                host=host,
-                port=port,
-                at_ms=1,
-                ttl_seconds=0.0,
-            )
+            register_command(f"id-{port}", name, host, port, at_ms=1, ttl_seconds=0.0)
         )
 
     def set_policy(self, breaker: BreakerSettings) -> None:
