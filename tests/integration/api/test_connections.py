@@ -14,7 +14,10 @@ PARTIAL = b"POST /register HTTP/1.1\r\nHost: x\r\nContent-Length: 50\r\n\r\n{"
 
 
 @pytest.mark.slow
-async def test_a_body_that_does_not_arrive_is_408() -> None:
+async def test_a_body_that_does_not_arrive_is_408(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("registry.http.connections.connection.LINGER_S", 0.1)
     async with running(body_within_s=0.05) as harness:
         received = await _exchange(harness, PARTIAL)
 

@@ -119,7 +119,13 @@ async def replica() -> AsyncIterator[Harness]:
     async with running(
         gate=gate, settings=settings, protocols=[ConsulFrontend, EurekaFrontend]
     ) as api:
-        yield api
+        # Without Eureka's mirror, a write to an unknown id waits for its deadline.
+        mirror = asyncio.create_task(api.frontends[1].run())
+        try:
+            yield api
+        finally:
+            mirror.cancel()
+            await asyncio.wait([mirror])
 
 
 async def send(api: Harness, step: Step) -> Answer:

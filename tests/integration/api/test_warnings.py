@@ -111,7 +111,10 @@ async def test_a_heartbeat_renews_the_lease_whatever_it_says(
 
 
 @pytest.mark.slow
-async def test_a_heartbeat_renews_the_lease_if_its_body_never_arrives() -> None:
+async def test_a_heartbeat_renews_the_lease_if_its_body_never_arrives(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("registry.http.connections.connection.LINGER_S", 0.1)
     head = b"POST /heartbeat/web-1 HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n"
     async with running(body_within_s=0.05) as harness:
         await harness.register(WEB)

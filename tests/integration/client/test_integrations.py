@@ -170,7 +170,10 @@ async def test_aiohttp_repeats_requests_to_other_urls_as_always() -> None:
 
 
 @pytest.mark.slow
-async def test_httpx_client_may_have_a_base_url_hooks_and_streams() -> None:
+async def test_httpx_client_may_have_a_base_url_hooks_and_streams(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("registry.client.calling.reporter.SUCCESS_S", 0.1)
     seen = []
 
     async def hook(response: httpx.Response) -> None:

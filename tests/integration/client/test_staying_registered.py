@@ -64,7 +64,10 @@ async def test_service_starts_without_the_registry_and_is_listed_later() -> None
 
 @pytest.mark.parametrize("page", ["<h1>Log in</h1>", '{"status": "ok"}'])
 @pytest.mark.slow
-async def test_page_of_a_proxy_is_not_taken_for_a_registration(page: str) -> None:
+async def test_page_of_a_proxy_is_not_taken_for_a_registration(
+    page: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("registry.client.presence.keeper.LEAVE_S", 0.2)
     with web_server(lambda *_: (200, page)) as url:
         async with AsyncRegistry(url, timeout_s=0.2) as registry:
             with pytest.raises(Unavailable, match="it is not a service registry"):

@@ -158,8 +158,10 @@ async def test_consul_that_hides_everything_is_no_success() -> None:
 )
 @pytest.mark.slow
 async def test_silent_source_is_not_called_the_earlier_registry(
-    login: str, options: tuple[str, ...]
+    login: str, options: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    for module in ("connecting", "earlier"):
+        monkeypatch.setattr(f"registry.copying.importing.{module}.FIRST_ANSWER_S", 0.3)
     async with running_consul() as here:
         result = await run(here.url, unused_url().replace("//", f"//{login}"), *options)
 

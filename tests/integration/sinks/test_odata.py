@@ -81,7 +81,7 @@ class TestByBatch(ODataContract):
 
 
 def deliver(sink: ODataSink, folder: Path, lines: list[bytes]) -> Delivery:
-    """Deliver lines like the shipper, with its pauses."""
+    """Deliver lines like the shipper, with a tenth of its pauses."""
     backlog = Backlog(Spool(folder))
     backlog.store(lines)
     letters = DeadLetters(folder)
@@ -90,7 +90,7 @@ def deliver(sink: ODataSink, folder: Path, lines: list[bytes]) -> Delivery:
     with closing(sink):
         while not (now := delivery.step()).is_idle:
             assert time.monotonic() < until_s, delivery.last_error
-            time.sleep(now.pause_s)
+            time.sleep(now.pause_s / 10)
     backlog.close()
     return delivery
 
