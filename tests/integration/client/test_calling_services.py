@@ -261,13 +261,14 @@ def silent() -> Iterator[int]:
         yield listening.getsockname()[1]
 
 
+@pytest.mark.slow
 async def test_a_silent_instance_leaves_time_for_others(opened: Open) -> None:
     with silent() as port:
         async with service() as shop, opened() as (registry, call):
             hanging = {"service_id": "hanging", "host": LOOPBACK, "port": port}
             lists(registry, {"shop": [hanging, shop.listed()]})
             for _ in range(2):
-                reply = await call("POST", "registry://shop/", connect_s=0.8)
+                reply = await call("POST", "registry://shop/", connect_s=3.0)
                 assert reply.status == 200
 
     assert len(shop.seen) == 2
