@@ -83,7 +83,7 @@ test-tools: $(VENV)/.installed-dev
 
 # All kinds of tests in one run, so that one kind computes while another waits. `make check` runs the two ignored files.
 test-rest: $(VENV)/.installed-dev install-clients install-hana
-	$(PYTEST) -m "not (quick or tools or kubernetes or soak or before_release)" \
+	$(PYTEST) -m "not (quick or tools or kubernetes or soak or before_release)" --durations=40 \
 	  --ignore tests/test_architecture.py --ignore tests/test_javascript.py $(ARGS)
 
 # The client needs less than a replica, so each has an environment of its own.
@@ -277,9 +277,9 @@ LOWEST = $(PYTHON) -c 'import re, sys, tomllib; \
   print(*map("==".join, dict(needed).items()), sep="\n")'
 
 $(VENV)/lowest-%/.installed: $(VENV)/.created pyproject.toml
-	rm -rf $(@D) && $(PYTHON) -m venv $(@D)
+	rm -rf $(@D) && $(PYTHON) -m venv --without-pip $(@D)
 	$(LOWEST) $(if $(filter server,$*),server grpc) > $(@D)/lowest.txt
-	$(@D)/bin/python -m pip --disable-pip-version-check --quiet install --requirement $(@D)/lowest.txt \
+	$(PIP) --python $(@D)/bin/python install --no-compile --requirement $(@D)/lowest.txt \
 	  httpx hypothesis pytest pytest-xdist pyyaml requests starlette
 	@touch $@
 

@@ -12,7 +12,7 @@ WORKDIR /src
 # least come first.
 COPY deploy/locks/build.lock deploy/locks/runtime.lock deploy/locks/grpc.lock deploy/locks/hana.lock deploy/locks/sbom.lock ./
 # The tool that lists the contents of the image does not get into it.
-RUN python -m venv /opt/sbom && /opt/sbom/bin/pip install --require-hashes -r sbom.lock
+RUN python -m venv --without-pip /opt/sbom && pip --python /opt/sbom/bin/python install --no-compile --require-hashes -r sbom.lock
 RUN pip install --require-hashes -r build.lock
 RUN pip install --require-hashes --no-build-isolation --use-pep517 -r runtime.lock
 RUN pip install --require-hashes --only-binary :all: -r grpc.lock \

@@ -9,6 +9,8 @@ import gc
 import inspect
 import os
 import signal
+import ssl
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -100,6 +102,25 @@ def pytest_collection_finish() -> None:
     """
     gc.collect()
     gc.freeze()
+    gc.set_threshold(5_000, 10, 50)  # As in a replica.
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _quick_starts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Spare the tests' thousands of processes the same work at each start.
+
+    Replicas start as forks. And each TLS context would parse all of the system's
+    authorities, which takes 50 ms; no test calls a public server, so one is enough.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        # The client's environment of `make test-lowest` cannot import it.
+        if replica := sys.modules.get("tests.support.processes.replica"):
+            patch.setattr(replica.ReplicaProcess, "is_forked", True)
+        if authorities := ssl.create_default_context().get_ca_certs(binary_form=True):
+            file = tmp_path_factory.mktemp("system") / "authority.pem"
+            file.write_text(ssl.DER_cert_to_PEM_cert(authorities[0]))
+            patch.setenv("SSL_CERT_FILE", str(file))
+        yield
 
 
 @pytest.hookimpl(tryfirst=True)

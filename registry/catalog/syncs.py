@@ -77,7 +77,7 @@ class Syncs:
         self.services: dict[str, dict[ServiceName, set[ServiceId]]] = {}
 
     def __len__(self) -> int:
-        return len(self.at)
+        return len(self.at) + len(self.records)
 
     def copies_of(self, name: str) -> Collection[ServiceId]:
         """Return the copies of a sync, in no certain order; valid until a change."""
@@ -127,5 +127,6 @@ class Syncs:
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries of a state that is no longer used."""
-        for _ in range(min(count, len(self.at))):
-            self.at.popitem()
+        for entries in (self.at, self.records):
+            for _ in range(min(count, len(entries))):
+                entries.popitem()

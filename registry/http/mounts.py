@@ -8,6 +8,7 @@ object, because the object would get the field ``warnings``.
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 from aiohttp import web
@@ -41,9 +42,12 @@ class Route:
     @property
     def operation(self) -> str:
         """The method and the path without patterns: ``GET /path/{part}``."""
-        is_dynamic = "{" in self.path
-        path = web.DynamicResource(self.path).canonical if is_dynamic else self.path
-        return f"{self.method} {path}"
+        return f"{self.method} {_without_patterns(self.path)}"
+
+
+@cache  # The routes are fixed, and each is asked several times at a start.
+def _without_patterns(path: str) -> str:
+    return web.DynamicResource(path).canonical if "{" in path else path
 
 
 def _pass_on(request: web.Request, handler: Handler) -> Awaitable[web.StreamResponse]:

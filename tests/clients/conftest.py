@@ -7,14 +7,6 @@ import pytest
 
 from tests.clients.site import Site
 from tests.support.figures import Tell
-from tests.support.processes.replica import ReplicaProcess
-
-
-@pytest.fixture(scope="session", autouse=True)
-def _quick_starts() -> Iterator[None]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ReplicaProcess, "is_forked", True)
-        yield
 
 
 @pytest.fixture

@@ -36,7 +36,8 @@ def spring_command(
     if not hosts.exists():  # Another application may be reading it.
         hosts.write_text(f"{LOOPBACK} localhost\n")
     return [
-        *("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms128m"),
+        *("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms256m"),
+        "-XX:-BytecodeVerificationRemote",  # That shortens the start.
         f"-Djdk.net.hosts.file={hosts}",
         *("-classpath", f"{installation}/classes:{installation}/lib/*", main),
         f"--server.address={LOOPBACK}",

@@ -303,7 +303,7 @@ def _play(
     file = folder / "tests.yaml"
     rules = {"rule_files": [str(RULES)], "evaluation_interval": interval}
     given = {**rules, "tests": tests}
-    file.write_text(yaml.safe_dump(given))
+    file.write_text(yaml.dump(given, Dumper=yaml.CSafeDumper))
     done = subprocess.run(
         [program("promtool"), "test", "rules", str(file)],
         capture_output=True,

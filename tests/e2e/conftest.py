@@ -8,15 +8,6 @@ import pytest
 from tests.support.machine.installed import build_wheel
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
-
-
-@pytest.fixture(scope="session", autouse=True)
-def _quick_starts() -> Iterator[None]:
-    """Have replicas start without importing all that they are made of."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ReplicaProcess, "is_forked", True)
-        yield
 
 
 @pytest.fixture(scope="session")

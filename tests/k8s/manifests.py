@@ -194,7 +194,7 @@ def render(folder: Path) -> Manifests:
         timeout=RENDER_WITHIN_S,
     )
     assert done.returncode == 0, done.stderr
-    return Manifests([d for d in yaml.safe_load_all(done.stdout) if d])
+    return Manifests([d for d in yaml.load_all(done.stdout, yaml.CSafeLoader) if d])
 
 
 def render_with(

@@ -34,4 +34,4 @@ def rendered(values=None, release=NAME, namespace=NAME, chart=CHART) -> Manifest
 
 
 def parsed(text: str) -> Manifests:
-    return Manifests([one for one in yaml.safe_load_all(text) if one])
+    return Manifests([one for one in yaml.load_all(text, yaml.CSafeLoader) if one])

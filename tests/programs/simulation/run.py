@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 
+from registry.node import garbage
 from tests.programs.simulation.profiles import PROFILES
 from tests.programs.simulation.seeds import (
     SECONDS,
@@ -24,6 +25,7 @@ SHOWN_FAILURES = 3
 def main(arguments: list[str]) -> int:
     """Run the seeds that were asked for; 1 if any of them broke a promise."""
     asked = _parse(arguments)
+    garbage.tune()
     seeds = [
         Seed(number, asked.profile, asked.nodes, asked.seconds, asked.workload)
         for number in range(asked.start, asked.start + asked.seeds)

@@ -1,20 +1,33 @@
 """A headless Chromium, steered by its DevTools protocol over loopback."""
 
 import asyncio
+import atexit
 import base64
 import itertools
 import json
 import os
+import re
 import shutil
+import signal
+import subprocess
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import mkdtemp
 from typing import Any
 
 from aiohttp import ClientSession, ClientWebSocketResponse
 
-NAMES = ("chromium", "chromium-browser", "google-chrome", "chrome")
+from tests.support.processes.waiting import wait_for
+
+# The headless shell is the same engine without the windows, at a fraction of the cost.
+NAMES = (
+    "chromium-headless-shell",
+    "chromium",
+    "chromium-browser",
+    "google-chrome",
+    "chrome",
+)
 STARTS_WITHIN_S = 40.0
 SEEN_WITHIN_S = 20.0
 # Name -> code. Other keys are letters.
@@ -162,7 +175,12 @@ class Page:
                 "Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **at
             )
         # A click may lead to another document, which has no such function.
-        return bool(await self.tell("window.endAiming?.() ?? true"))
+        try:
+            return bool(await self.tell("window.endAiming?.() ?? true"))
+        except AssertionError as error:
+            if not re.search("navigated or closed|context was destroyed", str(error)):
+                raise
+            return True
 
     async def write(self, text: str, into: str = "") -> None:
         """Type into the focused field, or replace what is in another one."""
@@ -196,38 +214,63 @@ class Page:
 
 @asynccontextmanager
 async def browsing() -> AsyncIterator[Page]:
-    """Start a browser with one empty tab, and end it."""
-    found = program()
-    assert found is not None, f"none of {', '.join(NAMES)} is on PATH"
-    with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+    """Open an empty tab that shares no cookies, storage or cache with any other."""
+    port = await asyncio.to_thread(_browser.port)
+    async with ClientSession() as session:
+        async with session.get(f"http://127.0.0.1:{port}/json/version") as answer:
+            url = (await answer.json())["webSocketDebuggerUrl"]
+        async with session.ws_connect(url) as control:
+            call = Page(control).call
+            context = await call("Target.createBrowserContext", disposeOnDetach=True)
+            tab = await call("Target.createTarget", url="about:blank", **context)
+            url = f"ws://127.0.0.1:{port}/devtools/page/{tab['targetId']}"
+            async with session.ws_connect(url, max_msg_size=0) as socket:
+                yield Page(socket)
+            await call("Target.disposeBrowserContext", **context)
+
+
+class _Browser:
+    """The browser of this process. A start costs more than most tests of the page."""
+
+    def __init__(self) -> None:
+        self._process: subprocess.Popen[bytes] | None = None
+        self._folder = ""
+
+    def port(self) -> int:
+        """Start it unless it runs; return the port of its DevTools."""
+        if self._process is None or self._process.poll() is not None:
+            self._start()
+        return wait_for(self._port, "the browser", deadline_s=STARTS_WITHIN_S)
+
+    def _start(self) -> None:
+        self.end()
+        found = program()
+        assert found is not None, f"none of {', '.join(NAMES)} is on PATH"
+        self._folder = mkdtemp(prefix="browser-")
         # Its sandbox needs another user than root; we load nothing but our own page.
         own = ["--no-sandbox"] if os.geteuid() == 0 else []
-        process = await asyncio.create_subprocess_exec(
-            *(found, *QUIET, *own, f"--user-data-dir={folder}", "about:blank"),
-            stdout=asyncio.subprocess.DEVNULL,
-            stderr=asyncio.subprocess.DEVNULL,
+        self._process = subprocess.Popen(
+            (found, *QUIET, *own, f"--user-data-dir={self._folder}", "about:blank"),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            process_group=0,  # The program may be a script that starts the browser.
         )
-        try:
-            port = await _port(folder, process)
-            async with ClientSession() as session:
-                async with session.get(f"http://127.0.0.1:{port}/json") as answer:
-                    tabs = await answer.json()
-                tab = next(t for t in tabs if t["type"] == "page")
-                url = tab["webSocketDebuggerUrl"]
-                async with session.ws_connect(url, max_msg_size=0) as socket:
-                    yield Page(socket)
-        finally:
-            if process.returncode is None:
-                process.terminate()
-            await process.wait()
+
+    def _port(self) -> int | None:
+        assert self._process.poll() is None, "the browser has ended"
+        return _told_port(self._folder) or None
+
+    def end(self) -> None:
+        if self._process is not None:
+            with suppress(ProcessLookupError):
+                os.killpg(self._process.pid, signal.SIGKILL)
+            self._process.wait(STARTS_WITHIN_S)
+            shutil.rmtree(self._folder, ignore_errors=True)
 
 
-async def _port(folder: str, process: asyncio.subprocess.Process) -> int:
-    async with asyncio.timeout(STARTS_WITHIN_S):
-        while not (told := _told_port(folder)):
-            assert process.returncode is None, "the browser has ended"
-            await asyncio.sleep(0.02)
-    return told
+_browser = _Browser()
+atexit.register(_browser.end)
 
 
 def _told_port(folder: str) -> int:

@@ -22,12 +22,7 @@ from tempfile import gettempdir
 # of a socket has 107 at most.
 MAX_FOLDER = 70
 IS_POSSIBLE = sys.platform == "linux" and len(gettempdir()) <= MAX_FOLDER
-_IMPORTED = [
-    "registry.commands.root",
-    "registry.commands.serve",
-    "registry.node.node",
-    __name__,
-]
+_IMPORTED = [__name__, "tests.support.processes.preloaded"]
 _context = multiprocessing.get_context("forkserver" if IS_POSSIBLE else None)
 if IS_POSSIBLE:
     _context.set_forkserver_preload(_IMPORTED)

@@ -39,7 +39,7 @@ class ReplicaProcess:
     follow the command; all may be changed between two starts.
     """
 
-    # Whether it starts as a copy (`process_fork`); the end-to-end tests say so.
+    # Whether it starts as a copy (see `fork`); tests/conftest.py says so.
     is_forked = False
 
     def __init__(

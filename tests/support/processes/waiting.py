@@ -23,11 +23,20 @@ def wait_until(
 def wait_for(
     look: Callable[[], Found | None], what: str, *, deadline_s: float = PATIENCE_S
 ) -> Found:
-    """Return what ``look`` finds at last: to look again might find nothing."""
-    end_s = time.monotonic() + deadline_s
+    """Return what ``look`` finds at last: to look again might find nothing.
+
+    A long wait looks less often, the more so if a look is costly. That makes the wait
+    at most a tenth longer.
+    """
+    began_s = looked_s = time.monotonic()
     while (found := look()) is None:
-        assert time.monotonic() < end_s, f"{what} did not come within {deadline_s} s"
-        time.sleep(LOOK_EVERY_S)
+        now_s = time.monotonic()
+        assert now_s < began_s + deadline_s, (
+            f"{what} did not come within {deadline_s} s"
+        )
+        longest_s = min(5 * LOOK_EVERY_S + 5 * (now_s - looked_s), 2.0)
+        time.sleep(max(LOOK_EVERY_S, min((now_s - began_s) / 10, longest_s)))
+        looked_s = time.monotonic()
     return found
 
 
