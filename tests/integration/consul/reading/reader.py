@@ -7,7 +7,6 @@ from typing import Any
 
 import orjson
 
-from tests.integration.consul.writing.machines import Consul
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 
@@ -43,7 +42,10 @@ class Reader:
         """Register ``NAME-N`` at 10.0.0.N."""
         name, _, number = service_id.rpartition("-")
         body = {"ID": service_id, "Name": name, "Address": f"10.0.0.{number}"}
-        await Consul(self.api).register(headers=self.headers, **body | more)
+        # On a kept connection, as some tests leave no room for another one.
+        await self.put(
+            "agent/service/register", {"Name": "web", "Port": 80} | body | more
+        )
 
     async def watching(self, path: str, count: int = 1) -> "asyncio.Task[Answer]":
         """Return a blocking query once the replica holds ``count`` in all."""
