@@ -37,7 +37,8 @@ def spring_command(
         hosts.write_text(f"{LOOPBACK} localhost\n")
     return [
         *("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms256m"),
-        "-XX:-BytecodeVerificationRemote",  # That shortens the start.
+        # Without verification the start is shorter.
+        *("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"),
         f"-Djdk.net.hosts.file={hosts}",
         *("-classpath", f"{installation}/classes:{installation}/lib/*", main),
         f"--server.address={LOOPBACK}",
