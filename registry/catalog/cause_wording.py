@@ -27,6 +27,8 @@ _CODES: tuple[Rewording, ...] = (
 )
 REWORDINGS: tuple[Rewording, ...] = (
     (texts.ALL_EXPIRED, "all registrations at this address have expired"),
+    # A drain whose reason only begins like this has not ended.
+    (rf"({texts.TIME_IS_OVER} .)", "$1"),
     *_CODES,
     (texts.DISPLACED, "removed: too many registrations share this address"),
     (texts.ELSEWHERE, "its id was registered again with another address or service"),
@@ -35,7 +37,7 @@ REWORDINGS: tuple[Rewording, ...] = (
         "merged with an instance that has the same address, written differently",
     ),
     (
-        f"{texts.RESPELLED}(.*)",
+        rf"{texts.RESPELLED}(\S+)",
         "merged with $1, which is the same address written differently",
     ),
     (f"{texts.WAITING}: machine ", "waiting for machine "),

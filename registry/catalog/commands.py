@@ -35,7 +35,8 @@ BRINGS = {
     10: "`registry sync`: copies of pods, containers and files",
     11: "services that are down, and who calls whom",
     12: "no token takes over a name, or erases a tombstone, of another token's service;"
-    " copies end with their lease when a sync's token loses their service",
+    " copies end with their lease when a sync's token loses their service;"
+    " a check fails whatever its note says; an incomplete snapshot is refused",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.

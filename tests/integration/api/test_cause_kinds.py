@@ -28,7 +28,8 @@ async def kinds_at(api, path):
 async def test_a_failure_has_its_kind_in_each_answer_whatever_its_note(by_catalog):
     async with consul_api() as consul:
         if by_catalog:
-            await consul.ok("catalog/register", ENTRY | {"Check": CRITICAL})
+            for check in (CRITICAL, CRITICAL | {"Status": "passing"}, CRITICAL):
+                await consul.ok("catalog/register", ENTRY | {"Check": check})
         else:
             await consul.register(Check=TTL)
             await consul.ok(f"agent/check/fail/service:web?note={NOTE}")
@@ -46,6 +47,35 @@ async def test_a_failure_has_its_kind_in_each_answer_whatever_its_note(by_catalo
 
         await consul.ok("agent/service/deregister/web")
         assert await kinds_at(api, f"/instances/{service_id}") == {"deregistered"}
+
+
+async def test_writing_back_a_check_that_waits_for_its_first_report_changes_nothing():
+    async with consul_api() as consul:
+        await consul.register(Check=TTL)
+        (check,) = await consul.get("health/checks/web")
+        entry = {"Node": check["Node"], "Address": A, "SkipNodeUpdate": True}
+
+        await consul.ok("catalog/register", entry | {"Check": check})
+
+        assert (check["Status"], check["Output"]) == ("critical", NOTE)
+        assert await kinds_at(consul.api, "/services/web?status=all") == {"waiting"}
+        assert (await consul.api.get("/outages")).json["down"] == []
+
+
+async def test_a_drain_has_its_kind_even_if_its_reason_reads_like_its_end():
+    async with consul_api() as consul:
+        await consul.register()
+        api, service_id = consul.api, consul.only().service_id
+
+        await api.request(
+            "POST",
+            f"/instances/{service_id}/drain",
+            body={"reason": "time limit reached"},
+        )
+
+        for path in ("/services/web?status=all", "/services/web/registrations"):
+            assert await kinds_at(api, path) == {"drained"}, path
+        assert await kinds_at(api, "/history") == {"registered", "drained"}
 
 
 async def test_no_described_answer_has_a_cause_without_its_kind():

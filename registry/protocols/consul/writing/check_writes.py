@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from registry.catalog.named_checks import awaits_report, place_of
+from registry.catalog.named_checks import place_of
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.fields import invalid
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
@@ -86,7 +86,7 @@ async def remove(writer: Writer, check_id: str) -> None:
 
 async def _remove_from(writer: Writer, before: Registration, check_id: str) -> None:
     others = [check for check in before.checks if check.id != check_id]
-    if before.name:
+    if not before.is_machine:
         await _write_checks(writer, before, others)
     elif others or nodes.is_registered(before):
         request = records.with_checks(changes.repeating(before), before, others)
@@ -137,10 +137,13 @@ async def report(writer: Writer, finding: CheckFinding) -> None:
 async def set_status(
     writer: Writer, owner: Registration, finding: CheckFinding
 ) -> None:
-    """Store the status from a catalog entry, unless it is known or a probe decides."""
+    """Store the status from a catalog entry, unless it is known or a probe decides.
+
+    Tools write back what they have read. That changes nothing, also if the check still
+    waits for its first report.
+    """
     results = writer.catalog.results(owner.service_id)
-    reports = (result for result in results if not awaits_report(result))
-    is_known = finding in (CheckFinding(r.check_id, r.state, r.output) for r in reports)
+    is_known = finding in (CheckFinding(r.check_id, r.state, r.output) for r in results)
     if _is_probed(owner, finding.check_id):
         check_id = shown(finding.check_id)
         writer.warn(f"the Status of {check_id} has no effect: its probe decides")

@@ -256,7 +256,7 @@ def _line(line: Transition) -> dict[str, object]:
         "port": line.port,
         "from": line.before,
         "to": line.after,
-        **cause_fields(line.cause),
+        **cause_fields(line.cause, line.after),
         "index": line.position >> POSITION_BITS,
     }
 

@@ -45,7 +45,7 @@ def listed_fields(instance: Instance, why: Why) -> dict[str, object]:
     r = instance.registration
     fields = instance_fields(instance)
     fields["service_name"] = r.name
-    fields |= cause_fields(instance.cause)
+    fields |= cause_fields(instance.cause, instance.status)
     if instance.since_ms:  # 0 if an older version has written it.
         fields["since"] = timestamp(instance.since_ms)
     fields["registrations"] = instance.registrations

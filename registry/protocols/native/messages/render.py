@@ -7,14 +7,19 @@ from functools import lru_cache
 import msgspec
 import orjson
 
-from registry.catalog.cause_kinds import (
-    kind_of,
-)
+from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
 from registry.labels import (
     labels_of,
 )
-from registry.model import BreakerState, CheckResult, Drain, Instance, NamedCheck
+from registry.model import (
+    BreakerState,
+    CheckResult,
+    Drain,
+    Instance,
+    NamedCheck,
+    Status,
+)
 from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.protocols.registrations.checks import fields_of
 from registry.services.cluster_findings import cluster_findings
@@ -101,15 +106,22 @@ def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
     }
 
 
-def cause_fields(cause: str) -> dict[str, object]:
-    """Return a cause as every answer has it: for people, and for programs."""
-    return {"cause": cause, "cause_kind": kind_of(cause)}
+def cause_fields(cause: str, status: str = "") -> dict[str, object]:
+    """Return a cause as every answer has it: for people, and for programs.
+
+    ``status`` is the one that the cause has led to.
+    """
+    kind = kind_of(cause)
+    # A drain with the reason "time limit reached" has the same text as a drain's end.
+    if kind is CauseKind.UNDRAINED and status == Status.DRAINING:
+        kind = CauseKind.DRAINED
+    return {"cause": cause, "cause_kind": kind}
 
 
 def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object]:
     """Return the fields of an instance with its cause and its drain."""
     fields = instance_fields(instance)
-    fields |= cause_fields(instance.cause)
+    fields |= cause_fields(instance.cause, instance.status)
     if "breaker" in fields and instance.breaker is not None:
         fields["breaker_cause"] = instance.breaker.cause
     # 0: an older version, which did not record it, has written this instance.

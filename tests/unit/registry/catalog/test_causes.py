@@ -123,6 +123,15 @@ def test_words_that_look_like_a_cause_change_no_kind():
         ("drained: machine m: maintenance: disk", "machine m is in maintenance: disk"),
         ("waiting: ttl: $1 \\1", "waiting for check ttl: $1 \\1"),
         ("crashed: lease_expired", "crashed: lease_expired"),
+        (
+            "the same address as ::a (web)",
+            "merged with ::a, which is the same address written differently (web)",
+        ),
+        ("drained: time limit reached", "the drain reached its time limit"),
+        (
+            "drained: time limit reached for a job",
+            "drained: time limit reached for a job",
+        ),
     ],
 )
 def test_only_the_beginning_of_a_cause_is_reworded(stored, shown):
