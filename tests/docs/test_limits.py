@@ -14,6 +14,7 @@ from registry.copying.importing import adapter, eureka
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats
+from registry.health.probes import bodies as probe_bodies
 from registry.health.probes import http, resolver
 from registry.http import server, watchers
 from registry.http.access import audit, gate, logins, token_file
@@ -154,6 +155,7 @@ BOUNDS = {
     "body of an answer": _size(http.MAX_BODY_BYTES),
     "redirects of a check": f"{http.MAX_REDIRECTS}",
     "redirects of a named check": f"{http.MAX_REDIRECTS_OF_NAMED}",
+    "wait for the body of a failed": f"{probe_bodies.MAX_WAIT_S:g} s",
     "kept body": f"{limits.MAX_BODY_LENGTH} characters",
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
@@ -188,7 +190,7 @@ BOUNDS = {
     "comparisons in a filter": f"{expressions.MAX_COMPARISONS}",
     "depth of a filter": f"{expressions.MAX_DEPTH}",
     "characters of a filter's": f"{expressions.MAX_PATTERN_CHARS}",
-    "instructions of a filter's": f"{patterns.MAX_INSTRUCTIONS:,}",
+    "written-out length of a filter's": f"{patterns.MAX_WRITTEN_OUT} characters",
     "memory of a compiled pattern": _size(patterns.MAX_BYTES),
     "compiled patterns in the cache": f"{patterns.MAX_CACHED}",
     # DNS

@@ -2,11 +2,15 @@
 
 import gc
 from collections.abc import Iterable
+from contextlib import suppress
 from random import Random
 
 import pytest
 import re2
 
+from registry.protocols.consul.reading.filtering.pattern_length import (
+    written_out_length,
+)
 from registry.protocols.consul.reading.filtering.patterns import MAX_CACHED, Patterns
 from tests.integration.consul.reading import released_patterns
 from tests.support.examples import examples
@@ -90,6 +94,8 @@ def test_the_largest_filters_of_the_last_release_fit(sources: list[str]) -> None
         (r"\bweb\b", "a-web", "cobweb"),
         ("[[:alpha:]]", "x", ":]"),
         (r"^\pL+$", "é", "1"),
+        (r"^\pL+-\pL+$", "é-ß", "é-1"),
+        ("^.{1,255}$", "é" * 255, "é" * 256),
         ("(?i:münchen)", "MÜNCHEN", "MUNCHEN"),
         ("(a+)+b", "aab", "a" * 100),  # Backtracking would take years.
     ],
@@ -103,7 +109,10 @@ def test_the_syntax_of_consul_works(pattern: str, matching: str, other: str) -> 
 
 @pytest.mark.parametrize(
     ("pattern", "message"),
-    [("(a", r"^missing \)$"), ("[z-a]", '"z-a"'), (r"\pL{99}", "too large")],
+    [
+        *(("(a", r"^missing \)$"), ("[z-a]", '"z-a"'), (r"\pL{99}", "128 KiB")),
+        *(("([ -~]*){700}#", "written out"), ("(a{30}){30}", "written out")),
+    ],
 )
 def test_a_wrong_pattern_is_explained_only_to_the_client(
     pattern: str, message: str, capfd: pytest.CaptureFixture[str]
@@ -112,6 +121,40 @@ def test_a_wrong_pattern_is_explained_only_to_the_client(
         Patterns().compile(pattern)
 
     assert capfd.readouterr().err == ""
+
+
+def test_the_patterns_of_a_filter_share_their_length() -> None:
+    patterns = Patterns()
+    patterns.compile("a{200}")
+
+    with pytest.raises(ValueError, match="written out"):
+        patterns.compile("b{200}")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "length"),
+    [
+        *(("[0-9]{1,3}", 3), ("(ab){2,}c", 7), ("a{9}(?i){9}", 81), (r"\Qa(\E{9}", 10)),
+        *((r"[]{9}]\{9}", 4), (r"\x{100}\p{Greek}{2}", 3), ("(?P<n>a*){9}", 27)),
+    ],
+)
+def test_counts_are_written_out(pattern: str, length: int) -> None:
+    assert written_out_length(pattern) == length
+
+
+def test_no_random_pattern_is_much_larger_than_its_written_out_length() -> None:
+    parts = [*"ab()()|*?[]{}\\", "(?:", "(?i)", r"\Q", r"\E", "[[:digit:]]", r"\d"]
+    parts += ["{99}", "{0,99}", "{99,}", "){99}", "]{99}"]
+    options = re2.Options()
+    options.never_capture, options.log_errors = True, False
+    random, compared = Random(1), 0
+    while compared < examples(4_000):
+        pattern = "".join(random.choices(parts, k=random.randint(1, 8)))
+        length = written_out_length(pattern)
+        with suppress(re2.error):
+            # A class counts as one character, and takes an instruction for each range.
+            assert re2.compile(pattern, options).programsize <= 12 * length + 8, pattern
+            compared += 1
 
 
 def test_filters_do_not_keep_their_compiled_patterns_in_memory() -> None:

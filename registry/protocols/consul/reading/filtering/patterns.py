@@ -1,8 +1,8 @@
 """Regular expressions for ``matches``, by RE2, whose syntax Consul has.
 
 Python's ``re`` can take exponential time, and would block the event loop that Raft
-needs. RE2's time grows at most with the size of the compiled pattern times the length
-of the text. A short pattern such as ``.{1000}`` can be large, so that size has a limit.
+needs. RE2's time grows at most with the length of the text times that of the pattern,
+once its counts are written out. No match can pause, so that length has a limit.
 
 A compiled pattern grows while it is used, and a replica keeps thousands of filters. So
 only a bounded cache holds compiled patterns, and a filter looks its own up each time.
@@ -14,37 +14,45 @@ from typing import Any
 
 import re2
 
+from registry.protocols.consul.reading.filtering.pattern_length import (
+    written_out_length,
+)
 from registry.protocols.consul.reading.filtering.simple_patterns import for_re2
 from registry.protocols.plain_errors import shown
 
-# The total size of a filter's compiled patterns. Simple patterns always fit.
-MAX_INSTRUCTIONS = 1_500
+# Of all patterns of a filter. Simple patterns always fit, and so does ``^.{1,255}$``.
+MAX_WRITTEN_OUT = 300
 # The memory of one compiled pattern. When it is used up, RE2 searches more slowly.
 MAX_BYTES = 128 * 1024
 # The library also keeps the 128 patterns that it compiled last.
 MAX_CACHED = 256
 
+_TOO_LONG = (
+    "the counts are too large: written out, a filter's patterns may have"
+    f" {MAX_WRITTEN_OUT} characters"
+)
 _TOO_LARGE = (
-    "repetitions or Unicode classes are too large: a filter's patterns may compile to"
-    f" {MAX_INSTRUCTIONS} instructions"
+    "repetitions or Unicode classes are too large: a compiled pattern may take"
+    f" {MAX_BYTES // 1024} KiB"
 )
 
 
 class Patterns:
-    """Compiles the patterns of one filter, which share ``MAX_INSTRUCTIONS``."""
+    """Compiles the patterns of one filter, which share ``MAX_WRITTEN_OUT``."""
 
     def __init__(self) -> None:
-        self._instructions = 0
+        self._written_out = 0
 
     def compile(self, pattern: str) -> Callable[[str], bool]:
         """Return a test whether a text contains a match. Raises ValueError."""
         source = _source(pattern)
         try:
-            self._instructions += _compiled(source).programsize
+            _compiled(source)
         except re2.error as error:
             raise ValueError(_explained(error.args[0], pattern)) from None
-        if self._instructions > MAX_INSTRUCTIONS:
-            raise ValueError(_TOO_LARGE)
+        self._written_out += written_out_length(pattern)
+        if self._written_out > MAX_WRITTEN_OUT:
+            raise ValueError(_TOO_LONG)
         return lambda text: _compiled(source).search(_encoded(text)) is not None
 
 

@@ -1,0 +1,39 @@
+"""How long a pattern is with its counts written out: ``a{3}`` is ``aaa``. Pure."""
+
+import re
+
+_TOKEN = re.compile(
+    r"""
+      (?P<nothing> \(\?[imsU-]*\) | \\Q\\E )
+    | \\Q (?P<quoted> .*? ) (?: \\E | \Z )
+    | \{ (?P<least> [0-9]+ ) (?: , (?P<most> [0-9]* ) )? \}
+    | (?P<open> \( (?: \? [^:>]* [:>] )? )
+    | (?P<close> \) )
+    | (?P<repeat> [*+?] )
+    | \[ \^? \]? (?: \[: \^? [a-z]+ :\] | \\. | [^\]\\] )*+ \]
+    | \\[pPx] \{ [^}]* \} | \\x.. | \\[pP]. | \\. | .
+    """,
+    re.VERBOSE | re.DOTALL,
+)
+
+
+def written_out_length(pattern: str) -> int:
+    """Return that length for a valid pattern. A class, and a pair of brackets, is 1."""
+    # The lengths of the parts so far, for the pattern and for each open group.
+    groups = [[0]]
+    for token in _TOKEN.finditer(pattern):
+        parts = groups[-1]
+        if token["nothing"]:
+            continue  # A count after it belongs to the part before it.
+        if token["least"]:
+            parts[-1] *= max(1, int(token["most"] or token["least"]))
+        elif token["repeat"]:
+            parts[-1] += 1
+        elif token["open"]:
+            groups.append([1])
+        elif token["close"] and len(groups) > 1:
+            groups.pop()
+            groups[-1].append(sum(parts))
+        else:
+            parts += [1] * len(token["quoted"] or "x")
+    return sum(map(sum, groups))
