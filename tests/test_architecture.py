@@ -135,6 +135,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
     "causes_are_read_by_their_kind": [
         ("registry/health/x.py", "slot.cause.startswith(BEGINNING)"),
         ("registry/health/x.py", "phrase in instance.cause"),
+        ("registry/health/x.py", "text = slot.cause\ntext.startswith(BEGINNING)"),
         ("registry/health/x.py", "cause == 'registered'"),
         ("registry/health/x.py", "cause[:8] != ENDED"),
         ("registry/health/x.py", "PATTERN.match(line.cause)"),

@@ -41,7 +41,7 @@ from registry.catalog.cause_texts import CHECK_PASSED, with_check_id
 from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
 from registry.catalog.machine import Listener
 from registry.catalog.named_checks import is_change
-from registry.catalog.records import Lease, Slot
+from registry.catalog.records import Lease, Slot, is_machine
 from registry.health.check_writes import (
     CheckRenewals,
     StaleVerdicts,
@@ -498,7 +498,8 @@ class Leadership:
             return  # Then there is no cause to show for the replicas that failed.
         name, host, port = checked.key[:3]
         cause = cause_texts.unreachable(failed, result.cause)
-        self.partly[checked] = PartlyReachable(name or "machine", host, port, cause)
+        shown = "machine" if is_machine(checked.key) else name
+        self.partly[checked] = PartlyReachable(shown, host, port, cause)
         # A check that was not healthy has passed now: most replicas reached it.
         if status is not Status.HEALTHY or not is_unreachable_from(slot.cause, failed):
             self._verdicts.put(checked, Status.HEALTHY, cause)

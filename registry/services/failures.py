@@ -16,7 +16,7 @@ from registry.catalog.cause_kinds import (
 )
 from registry.catalog.commands import Key
 from registry.catalog.outages import ServiceState
-from registry.catalog.records import is_forced_open, key_of
+from registry.catalog.records import is_forced_open, is_machine, key_of
 from registry.model import Instance, Registration, Status
 from registry.replication.context import ReplicaContext
 from registry.services.machines import Sees
@@ -108,7 +108,7 @@ async def _lost(context: ReplicaContext) -> list[Registration]:
         key = key_of(gone.registration)
         lost.pop(key, None)
         if (
-            key[0]
+            not is_machine(key)
             and kind_of(gone.cause) in LOSSES
             and kind_of(gone.cause) is not CauseKind.REPLACED
             and not catalog.count_at(key)

@@ -32,10 +32,15 @@ def causes_are_read_by_their_kind(module: Module) -> list[str]:
         if isinstance(node, ast.ImportFrom) and node.module == cause_texts.__name__
         for alias in node.names
     }
+    aliases = {
+        _name(node.targets[0])
+        for node in nodes
+        if isinstance(node, ast.Assign) and _is_cause(node.value)
+    }
     return [
         f"{module.path}:{node.lineno} looks into a cause: use cause_kinds.kind_of"
         for node in nodes
-        if _looks_into_a_cause(node, texts)
+        if _looks_into_a_cause(node, texts, aliases)
     ]
 
 
@@ -60,12 +65,12 @@ def _is_judged(module):
     return is_product and "cause" in module.source
 
 
-def _looks_into_a_cause(node, texts):
+def _looks_into_a_cause(node, texts, aliases):
     if isinstance(node, ast.Match):
         return _is_cause(node.subject)
     if isinstance(node, ast.Call) and getattr(node.func, "attr", "") in SEARCHES:
         parts = (node.func.value, *node.args)
-        return any(_is_cause(part) or _uses(part, texts) for part in parts)
+        return any(_is_cause(part) or _uses(part, texts | aliases) for part in parts)
     if isinstance(node, ast.Compare):
         sides = (node.left, *node.comparators)
         is_within = isinstance(node.ops[0], ast.In | ast.NotIn)

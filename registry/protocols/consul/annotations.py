@@ -65,7 +65,7 @@ def consul_id(registration: Registration) -> str:
 
 def node_name(described: InstanceDescription) -> str:
     """Return the node of an instance: its host, unless the client has named one."""
-    if not described.name:  # The record of a machine.
+    if described.is_machine:
         return described.machine[0]
     return text(described, NODE) or described.host
 

@@ -80,6 +80,6 @@ def is_registered(record: Registration) -> bool:
 def meta_of(source: Registration) -> dict[str, str]:
     """Return the metadata of a record, or what a service has stored of its node's."""
     meta: Mapping[str, Any] = source.metadata
-    if source.name:
+    if not source.is_machine:
         meta = annotations.json_object(source, annotations.NODE_META)
     return {key: as_text(value) for key, value in sorted(meta.items())}

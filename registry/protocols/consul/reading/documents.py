@@ -47,7 +47,7 @@ def node(entry: ServiceEntry, datacenter: str) -> Document:
     address = annotations.text(source, annotations.NODE_ADDRESS) or source.host
     address = address or entry.instance.registration.host or name
     own_id, tagged = "", {}
-    if not source.name:
+    if source.is_machine:
         own_id = annotations.text(source, annotations.NODE_ID)
         tagged = annotations.json_object(source, annotations.NODE_TAGGED_ADDRESSES)
     return {

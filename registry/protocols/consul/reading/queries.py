@@ -207,7 +207,7 @@ def _names(query: Query, entry: ServiceEntry) -> list[Item]:
 def _node_rank(entry: ServiceEntry) -> int:
     """A narrow token must not change what others see of a registered node."""
     source = entry.node
-    if source.name:
+    if not source.is_machine:
         return 2
     if not nodes.is_registered(source):
         return 3

@@ -150,8 +150,7 @@ class Mirror(Listener):
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         if not self._is_used:
             return
-        # Records of machines have no service.
-        distinct = [key for key in dict.fromkeys(keys) if key[0]]
+        distinct = [key for key in dict.fromkeys(keys) if not is_machine(key)]
         if not distinct:
             return
         catalog = self._catalog
