@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable
 
 WAIT_S = 60.0
-# A deadline against hanging for a step of milliseconds. It passes before the timers
-# that close an idle or stuck connection anyway, so they cannot make a test succeed.
+# A deadline against hanging for a step of milliseconds. A test that waits for the end
+# of a connection must prolong the server's shorter timers, or they make it succeed.
 STEP_DEADLINE_S = 15.0
 LOOK_EVERY_S = 0.005
 

@@ -9,7 +9,7 @@ import pytest
 import uvloop
 from structlog.testing import capture_logs
 
-from registry.http.server import STUCK_SHARE
+from registry.http.server import ANSWERING_SHARE, STUCK_SHARE
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.surface import server_of
 from tests.support.processes.ports import until_exit
@@ -87,6 +87,7 @@ async def test_a_client_that_reads_slowly_gets_its_whole_answer() -> None:
 async def test_a_client_that_does_not_read_does_not_delay_the_stop(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """Only the share for stuck clients is short: without it the stop would hang."""
     monkeypatch.setattr("registry.http.server.STUCK_SHARE", STUCK_SHARE / 3_600)
     async with running(stop_within_s=3_600.0, stuck_s=3_600.0) as harness:
         await register_large(harness)
@@ -95,6 +96,7 @@ async def test_a_client_that_does_not_read_does_not_delay_the_stop(
                 await harness.server.stop()
 
     assert CUT_OFF not in [line["event"] for line in logs]
+    assert STUCK_SHARE < ANSWERING_SHARE
 
 
 @pytest.mark.slow

@@ -185,6 +185,7 @@ def test_every_named_address_is_checked() -> None:
     assert f"not checked: {NOT_LISTENING}" in result.output
 
 
+@pytest.mark.realtime
 def test_replica_that_hangs_is_not_waited_for_longer_than_asked(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

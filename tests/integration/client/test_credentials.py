@@ -106,6 +106,8 @@ def test_file_in_place_of_its_token_is_named(
     assert authorization()
 
 
+@pytest.mark.slow
+@pytest.mark.realtime
 async def test_login_in_an_address_is_sent_and_never_shown() -> None:
     seen: list[str | None] = []
 
@@ -117,7 +119,7 @@ async def test_login_in_an_address_is_sent_and_never_shown() -> None:
     there.router.add_route("*", "/{path:.*}", answer)
     async with TestServer(there) as server:
         url = str(server.make_url("")).replace("://", "://me:pa%2F55@")
-        async with AsyncRegistry(url, timeout_s=0.1) as registry:
+        async with AsyncRegistry(url, timeout_s=1.0) as registry:
             with pytest.raises(RegistryError) as caught:
                 await registry.discover("shop")
 

@@ -101,7 +101,7 @@ async def test_log_says_if_a_service_could_not_leave_the_list(
         if not was_listed:
             replica.answers[REGISTER] = NO_LEADER
         async with (
-            AsyncRegistry(replica.url, timeout_s=0.2) as registry,
+            AsyncRegistry(replica.url, timeout_s=60 if was_listed else 0.2) as registry,
             registry.registered("billing", port=80, drain_s=0) as me,
         ):
             path = f"DELETE /deregister/{me.service_id}"
@@ -327,6 +327,8 @@ async def test_new_cluster_is_read_without_the_old_index() -> None:
         await registry.close()
 
 
+@pytest.mark.slow
+@pytest.mark.realtime
 async def test_unavailable_names_the_reason_for_each_replica() -> None:
     async with scripted_registry() as replica:
         replica.answers[LIST] = NO_LEADER

@@ -9,6 +9,7 @@ from registry.health.probes import resolver
 from tests.integration.probes import servers
 from tests.integration.probes.names import NameServer
 from tests.support.processes.ports import refusing_port
+from tests.support.until import STEP_DEADLINE_S
 
 
 class ProbeContract:
@@ -89,11 +90,10 @@ class ProbeContract:
             NameServer(is_silent=True) as names,
             servers.prober(nameservers=names.at) as prober,
         ):
-            result = await prober.probe(
-                servers.target(
-                    refusing_port(), self.kind, host="web.example", timeout_s=0.3
-                )
+            target = servers.target(
+                refusing_port(), self.kind, host="web.example", timeout_s=0.3
             )
+            result = await asyncio.wait_for(prober.probe(target), STEP_DEADLINE_S)
 
         assert result.cause == "name server does not answer"
 

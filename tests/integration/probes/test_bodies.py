@@ -101,7 +101,9 @@ async def test_after_a_redirect_the_address_that_answered_counts(
     assert (result.cause, result.body) == ("503", kept.decode())
 
 
-@pytest.mark.parametrize("timeout_s", [0.4, 3_600.0])
+@pytest.mark.parametrize(
+    "timeout_s", [pytest.param(0.4, marks=pytest.mark.realtime), 3_600.0]
+)
 @pytest.mark.parametrize("pause_s", [0.0, 0.05, 3_600.0])
 async def test_slow_or_endless_body_leaves_the_status_as_the_cause(
     pause_s: float, timeout_s: float
