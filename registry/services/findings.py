@@ -358,11 +358,12 @@ def _advice_on_check(
 ) -> str:
     if result.state is CheckState.WARNING:
         return ADVICE["check_warning"]
+    if check.is_reported and awaits_report(result):
+        return ADVICE["first_report_missing"]
     if check.is_reported and not check.ttl_seconds:
         return ADVICE["last_word"]
     if check.is_reported:
         code = "report_missing" if is_overdue(check, result) else "reported_failing"
-        code = "first_report_missing" if awaits_report(result) else code
         return ADVICE[code].format(ttl_s=check.ttl_seconds)
     failure = failure_in(result.output)
     code = _ADVICE_FOR_NAMED_CHECK.get(failure, "check_failed")

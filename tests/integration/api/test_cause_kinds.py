@@ -4,6 +4,7 @@ import orjson
 import pytest
 
 from registry.catalog.cause_kinds import CauseKind
+from registry.services.advice import ADVICE
 from tests.integration.consul.writing.machines import TTL, A, consul_api
 from tests.support.processes.replica import TOP
 
@@ -60,6 +61,22 @@ async def test_writing_back_a_check_that_waits_for_its_first_report_changes_noth
         assert (check["Status"], check["Output"]) == ("critical", NOTE)
         assert await kinds_at(consul.api, "/services/web?status=all") == {"waiting"}
         assert (await consul.api.get("/outages")).json["down"] == []
+
+
+@pytest.mark.parametrize("ttl", [{}, {"ttl_seconds": 30}])
+async def test_why_tells_a_missing_report_from_one_with_the_same_words(ttl):
+    async with consul_api() as consul:
+        api, check = consul.api, {"id": "q", "kind": "reported", **ttl}
+        await api.add("web", checks=[check], initial_status="starting")
+        silent = (await api.get("/why?q=web")).body.decode()
+
+        report = {"check": "q", "status": "unhealthy", "note": NOTE}
+        await api.request("POST", "/heartbeat/web-1", body=report)
+
+        assert ADVICE["first_report_missing"] in silent
+        assert await kinds_at(api, "/services/web?status=all") == {"check_failed"}
+        failed = (await api.get("/why?q=web")).body.decode()
+        assert ADVICE["first_report_missing"] not in failed
 
 
 async def test_a_drain_has_its_kind_even_if_its_reason_reads_like_its_end():

@@ -29,11 +29,11 @@ MAX_CACHED = 256
 
 _TOO_LONG = (
     "the counts are too large: written out, a filter's patterns may have"
-    f" {MAX_WRITTEN_OUT} characters"
+    f" {MAX_WRITTEN_OUT} characters; write + or * in place of a count"
 )
 _TOO_LARGE = (
     "repetitions or Unicode classes are too large: a compiled pattern may take"
-    f" {MAX_BYTES // 1024} KiB"
+    f" {MAX_BYTES // 1024} KiB; write + or * in place of a count"
 )
 
 
