@@ -329,7 +329,7 @@ def test_each_bound_is_the_one_in_the_code() -> None:
         for what in told
     }
 
-    assert told == found
+    assert told == found, "each row needs an entry in BOUNDS, by how the row begins"
     assert len(told) == len(BOUNDS)
 
 

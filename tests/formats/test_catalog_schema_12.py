@@ -124,7 +124,9 @@ def _upgraded():
 
 
 def test_the_commands_of_schema_12_keep_their_meaning():
-    assert list(map(commands.decode, _read(LOG))) == [*BEFORE, *AFTER]
+    assert list(map(commands.decode, _read(LOG))) == [*BEFORE, *AFTER], (
+        "until schema 12 is released, record its sample again: see docs/development.md"
+    )
 
 
 def test_the_log_leads_to_the_stored_snapshot():

@@ -83,7 +83,9 @@ def test_every_command_of_the_last_release_succeeds(newest: list[History]) -> No
     steps = [step for history in newest for step in history.steps if succeeds(step)]
     decoded = [commands.decode(step.command) for step in steps]
 
-    assert set(map(type, decoded)) == released
+    assert set(map(type, decoded)) == released, (
+        "the default schema of a new command must be the unreleased one"
+    )
     assert {c.schema for c in decoded} == set(range(1, SCHEMAS[LAST_RELEASE] + 1))
 
 
