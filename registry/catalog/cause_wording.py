@@ -27,7 +27,7 @@ _CODES: tuple[Rewording, ...] = (
 )
 REWORDINGS: tuple[Rewording, ...] = (
     (texts.ALL_EXPIRED, "all registrations at this address have expired"),
-    # A drain whose reason only begins like this has not ended.
+    # A running drain whose reason begins with "time limit reached" keeps its text.
     (rf"({texts.TIME_IS_OVER} .)", "$1"),
     *_CODES,
     (texts.DISPLACED, "removed: too many registrations share this address"),

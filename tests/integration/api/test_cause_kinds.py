@@ -29,8 +29,7 @@ async def kinds_at(api, path):
 async def test_a_failure_has_its_kind_in_each_answer_whatever_its_note(by_catalog):
     async with consul_api() as consul:
         if by_catalog:
-            for check in (CRITICAL, CRITICAL | {"Status": "passing"}, CRITICAL):
-                await consul.ok("catalog/register", ENTRY | {"Check": check})
+            await consul.ok("catalog/register", ENTRY | {"Check": CRITICAL})
         else:
             await consul.register(Check=TTL)
             await consul.ok(f"agent/check/fail/service:web?note={NOTE}")
@@ -50,9 +49,32 @@ async def test_a_failure_has_its_kind_in_each_answer_whatever_its_note(by_catalo
         assert await kinds_at(api, f"/instances/{service_id}") == {"deregistered"}
 
 
-async def test_writing_back_a_check_that_waits_for_its_first_report_changes_nothing():
+async def test_a_check_of_a_node_fails_whatever_its_note():
+    check = {"Name": "disk", "Status": "critical", "Output": NOTE}
     async with consul_api() as consul:
-        await consul.register(Check=TTL)
+        await consul.ok("catalog/register", ENTRY | {"Check": check})
+
+        assert await kinds_at(consul.api, "/outages") == {"check_failed"}
+
+
+async def test_before_finalize_a_repeated_entry_with_this_note_writes_nothing():
+    async with consul_api(is_finalized=False) as consul:
+        await consul.ok("catalog/register", ENTRY | {"Check": CRITICAL})
+        index = consul.catalog.index
+
+        await consul.ok("catalog/register", ENTRY | {"Check": CRITICAL})
+
+        assert consul.catalog.index == index
+
+
+@pytest.mark.parametrize("by_consul", [True, False])
+async def test_writing_back_a_check_that_waits_for_a_report_changes_nothing(by_consul):
+    async with consul_api() as consul:
+        if by_consul:
+            await consul.register(Check=TTL)
+        else:
+            own = {"checks": [{"kind": "reported"}], "initial_status": "starting"}
+            await consul.api.add("web", host=A, **own)
         (check,) = await consul.get("health/checks/web")
         entry = {"Node": check["Node"], "Address": A, "SkipNodeUpdate": True}
 

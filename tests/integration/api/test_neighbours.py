@@ -23,8 +23,9 @@ from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.scope import Scope
 from registry.services.registration import Settings
 from tests.support.api.eureka import instance_body
-from tests.support.api.harness import LOOPBACK, Answer, Harness, running
+from tests.support.api.harness import LOOPBACK, Answer, Harness
 from tests.support.api.http_bytes import get
+from tests.support.api.protocols import running_protocol
 from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
 from tests.support.until import STEP_DEADLINE_S
@@ -116,16 +117,10 @@ async def replica() -> AsyncIterator[Harness]:
     ]
     gate = Gate(token_file.read("".join(entries)))
     settings = Settings(300.0, exclusive=True)
-    async with running(
-        gate=gate, settings=settings, protocols=[ConsulFrontend, EurekaFrontend]
+    async with running_protocol(
+        ConsulFrontend, EurekaFrontend, gate=gate, settings=settings
     ) as api:
-        # Without Eureka's mirror, a write to an unknown id waits for its deadline.
-        mirror = asyncio.create_task(api.frontends[1].run())
-        try:
-            yield api
-        finally:
-            mirror.cancel()
-            await asyncio.wait([mirror])
+        yield api
 
 
 async def send(api: Harness, step: Step) -> Answer:

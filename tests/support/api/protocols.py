@@ -23,15 +23,17 @@ def protocol_context(
 
 @asynccontextmanager
 async def running_protocol(
-    make: Callable[[Context], Frontend], **options: Any
+    *protocols: Callable[[Context], Frontend], **options: Any
 ) -> AsyncIterator[Harness]:
     """As ``running``, with its options. No leader's duties run: no TTL ever ends."""
-    async with running(protocols=[make], **options) as api:
-        background = asyncio.create_task(api.frontends[0].run())
+    async with running(protocols=protocols, **options) as api:
+        tasks = [asyncio.create_task(frontend.run()) for frontend in api.frontends]
         try:
             yield api
         finally:
-            background.cancel()
-            await asyncio.wait([background])
-        if not background.cancelled():
-            background.result()
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+        for task in tasks:
+            if not task.cancelled():
+                task.result()

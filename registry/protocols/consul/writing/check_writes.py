@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from registry.catalog.named_checks import place_of
+from registry.catalog.named_checks import awaits_report, place_of
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.fields import invalid
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
@@ -137,18 +137,28 @@ async def report(writer: Writer, finding: CheckFinding) -> None:
 async def set_status(
     writer: Writer, owner: Registration, finding: CheckFinding
 ) -> None:
-    """Store the status from a catalog entry, unless it is known or a probe decides.
-
-    Tools write back what they have read. That changes nothing, also if the check still
-    waits for its first report.
-    """
-    results = writer.catalog.results(owner.service_id)
-    is_known = finding in (CheckFinding(r.check_id, r.state, r.output) for r in results)
+    """Store the status from a catalog entry, unless it is known or a probe decides."""
     if _is_probed(owner, finding.check_id):
         check_id = shown(finding.check_id)
         writer.warn(f"the Status of {check_id} has no effect: its probe decides")
-    elif not is_known:
+    elif not _is_known(writer, owner, finding):
         await _report(writer, owner, finding)
+
+
+def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> bool:
+    """True if an entry says what reads show, as when a tool writes a check back.
+
+    That also holds for a check that waits for its first report. But a check that an
+    entry has made waits for nothing: the entry is its report.
+    """
+    results = writer.catalog.results(owner.service_id)
+    is_native = not (owner.annotations or owner.is_machine)
+    for check, result in zip(owner.checks, results, strict=False):
+        if finding == CheckFinding(result.check_id, result.state, result.output):
+            is_from_entry = not (is_native or check.ttl_seconds)
+            lacks_report = is_from_entry and awaits_report(result)
+            return not (lacks_report and writer.catalog.rules.any_note_fails)
+    return False
 
 
 async def _report(writer: Writer, owner: Registration, finding: CheckFinding) -> None:

@@ -18,13 +18,16 @@ _TOKEN = re.compile(
 
 
 def written_out_length(pattern: str) -> int:
-    """Return that length for a valid pattern. A class, and a pair of brackets, is 1."""
+    """Return the length of a valid pattern with its counts written out.
+
+    A class counts as one character, and so do the two parentheses of a group.
+    """
     # The lengths of the parts so far, for the pattern and for each open group.
     groups = [[0]]
     for token in _TOKEN.finditer(pattern):
         parts = groups[-1]
         if token["nothing"]:
-            continue  # A count after it belongs to the part before it.
+            continue  # A count behind this token repeats the part before the token.
         if token["least"]:
             parts[-1] *= max(1, int(token["most"] or token["least"]))
         elif token["repeat"]:

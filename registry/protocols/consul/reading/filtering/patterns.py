@@ -20,7 +20,8 @@ from registry.protocols.consul.reading.filtering.pattern_length import (
 from registry.protocols.consul.reading.filtering.simple_patterns import for_re2
 from registry.protocols.plain_errors import shown
 
-# Of all patterns of a filter. Simple patterns always fit, and so does ``^.{1,255}$``.
+# The total length of a filter's patterns, with their counts written out. Simple
+# patterns always fit, and so does ``^.{1,255}$``.
 MAX_WRITTEN_OUT = 300
 # The memory of one compiled pattern. When it is used up, RE2 searches more slowly.
 MAX_BYTES = 128 * 1024
