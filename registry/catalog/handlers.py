@@ -530,7 +530,8 @@ def _set_result(
     results = (*results[:place], result, *results[place + 1 :])
     state.results.update(registration.service_id, results)
     if now is former.state and (is_same or now is CheckState.PASSING):
-        state.quiet_outputs += output != former.output
+        if output != former.output:
+            state.changed_outputs.append(instance_key(registration))
         if registration.is_machine:
             state.put_slot(state.slot_of(registration))
         else:

@@ -96,12 +96,12 @@ class Listener(ABC):
     """Follows the catalog on every replica, also while the log is replayed at a start.
 
         within an entry      renewed, suspected, opined, heard, counted
-        after an entry       policy_changed, changed, instances_changed, applied
+        after an entry       policy_changed, changed, instances_changed,
+                             outputs_changed, applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
-       last heartbeat, the output of a check that passes again, bodies of checks,
-       the reports of syncs, callers and outages.
+       last heartbeat, bodies of checks, the reports of syncs, callers and outages.
     2. A listener reads the catalog and never another listener, so the order of
        ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
        the catalog either.
@@ -132,6 +132,13 @@ class Listener(ABC):
 
         It also gets the keys of separate instances, and of records of machines. So it
         need not look at all instances of an address. A key may name nothing.
+        """
+        return
+
+    def outputs_changed(self, keys: list[InstanceKey]) -> None:
+        """Checks of these instances or machines have passed again, with a new output.
+
+        That is no change of their service: its index stays, and no other call tells.
         """
         return
 
@@ -187,6 +194,7 @@ class CatalogMachine:
         self._on_renewed = _overriding(Listener.renewed, listeners)
         self._on_changed = _overriding(Listener.changed, listeners)
         self._on_instances = _overriding(Listener.instances_changed, listeners)
+        self._on_outputs = _overriding(Listener.outputs_changed, listeners)
         self._on_applied = _overriding(Listener.applied, listeners)
 
     def listen(self, listener: Listener) -> None:
@@ -275,6 +283,10 @@ class CatalogMachine:
             state.changed_separately.clear()
             for listener in self._on_instances:
                 listener.instances_changed(each)
+        if state.changed_outputs:
+            each, state.changed_outputs = state.changed_outputs, []
+            for listener in self._on_outputs:
+                listener.outputs_changed(each)
         events, state.events.fresh = state.events.fresh, []
         for listener in self._on_applied:
             listener.applied(index, events)

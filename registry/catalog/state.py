@@ -157,8 +157,7 @@ class State:
         self.changed: list[Key] = []
         self.changed_separately: list[InstanceKey] = []
         self.changed_policies: list[ServiceName] = []
-        # See ``Catalog.quiet_outputs``. It is not stored.
-        self.quiet_outputs = 0
+        self.changed_outputs: list[InstanceKey] = []
         self.names = SortedNames()
 
     def begin_cluster_at(self, index: int) -> None:

@@ -167,11 +167,6 @@ class Catalog:
         return self._state.removal_index if service is None else service.index
 
     @property
-    def quiet_outputs(self) -> int:
-        """Rises when a check passes again with a new output: no listener hears that."""
-        return self._state.quiet_outputs
-
-    @property
     def has_breakers(self) -> bool:
         """True if the breaker of any present instance ever changed."""
         return bool(self._state.breakers)

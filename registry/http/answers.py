@@ -28,11 +28,12 @@ Headers = tuple[tuple[str, str], ...]
 JSON_TYPE = ("Content-Type", "application/json")
 
 
-class Source(msgspec.Struct, frozen=True):
+class Source(msgspec.Struct, frozen=True, gc=False):
     """How the fast path can answer a read again, without its handler and the guard.
 
     The read must depend only on its target, its client's token and the headers in
-    ``Mount.varying``. The fast path calls ``render`` at least once in each second.
+    ``Mount.varying``. The fast path calls ``render`` once for each version, however
+    long that lasts. What changes with the time alone needs one of the last two fields.
     """
 
     # Reads with equal keys have the same answer.
@@ -41,6 +42,12 @@ class Source(msgspec.Struct, frozen=True):
     version: Callable[[], Hashable]
     # Returns the present answer with status 200; None: only the handler can.
     render: Callable[[], "Reply | None"]
+    # Returns the body of the same version in a second of the wall clock; None: only
+    # the handler can.
+    body_at: Callable[[int], bytes | None] | None = None
+    # Returns those of the headers that tell of the contact with the leader. They stand
+    # in a row, and are the same for all sources with this function.
+    contact: Callable[[], Headers] | None = None
 
 
 class Reply(msgspec.Struct, gc=False):

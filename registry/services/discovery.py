@@ -17,7 +17,7 @@ import orjson
 from registry.catalog.commands import Key
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import Policy, for_callers
-from registry.catalog.records import key_of
+from registry.catalog.records import ServiceView, key_of
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
 from registry.ports import Consensus
@@ -180,11 +180,10 @@ class Discovery:
 
     def service(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
         """List one service. An unknown one is empty, at the index of its removal."""
-        candidates = self.candidates(name, wanted)
-        if wanted is HEALTHY or wanted is EVERY:
-            return candidates
-        listed = tuple([i for i in candidates.instances if wanted.matches(i)])
-        return ServiceAnswer(name, candidates.index, listed)
+        view = self._catalog.service(name)
+        if view is None:
+            return ServiceAnswer(name, self._catalog.removal_index(name), ())
+        return ServiceAnswer(name, view.index, listed_in(view, wanted))
 
     def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
         """Return the instances to filter, for callers that do it in slices.
@@ -196,15 +195,7 @@ class Discovery:
         view = self._catalog.service(name)
         if view is None:
             return ServiceAnswer(name, self._catalog.removal_index(name), ())
-        if wanted is HEALTHY:
-            listed = view.listed
-        elif wanted is EVERY:
-            listed = view.instances
-        elif wanted.status is Status.HEALTHY:
-            listed = view.listed_of(wanted.matches)
-        else:
-            listed = view.preferring(wanted.matches).instances
-        return ServiceAnswer(name, view.index, listed)
+        return ServiceAnswer(name, view.index, _candidates_in(view, wanted))
 
     def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
         """Like ``candidates``, with all instances of each address, and unfiltered."""
@@ -309,6 +300,24 @@ class Discovery:
 
 
 _FRESH = Provenance()
+
+
+def listed_in(view: ServiceView, wanted: InstanceFilter) -> tuple[Instance, ...]:
+    """Return the instances of a service that a list with this filter shows."""
+    candidates = _candidates_in(view, wanted)
+    if wanted is HEALTHY or wanted is EVERY:
+        return candidates
+    return tuple(filter(wanted.matches, candidates))
+
+
+def _candidates_in(view: ServiceView, wanted: InstanceFilter) -> tuple[Instance, ...]:
+    if wanted is HEALTHY:
+        return view.listed
+    if wanted is EVERY:
+        return view.instances
+    if wanted.status is Status.HEALTHY:
+        return view.listed_of(wanted.matches)
+    return view.preferring(wanted.matches).instances
 
 
 def _has_tags(tags: Collection[str], wanted: Iterable[str]) -> bool:

@@ -21,7 +21,11 @@ from registry.http.access import audit, gate, logins, token_file
 from registry.http.connections import connection, open_files
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.sockets import DEAD_AFTER_MS
-from registry.http.fast.cached_answers import MAX_ANSWERS_BYTES, MAX_READS_BYTES
+from registry.http.fast.cached_answers import (
+    MAX_ANSWERS_BYTES,
+    MAX_READS_BYTES,
+    MAX_WHOLE_BYTES,
+)
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.node import issuer_fetch
@@ -46,7 +50,12 @@ from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import outages, prometheus, report, snapshot
 from registry.protocols.native.endpoints.route import MAX_ROTAS_BYTES
-from registry.protocols.native.messages import options, report_rules, route_options
+from registry.protocols.native.messages import (
+    options,
+    report_rules,
+    route_options,
+    service_lists,
+)
 from registry.protocols.native.openapi.problems import leaves
 from registry.protocols.native.stream import catch_up, event_source
 from registry.protocols.xds import (
@@ -288,6 +297,8 @@ BOUNDS = {
     "[fast requests": _size(MAX_KNOWN_BYTES),
     "fast requests: permitted": _size(MAX_READS_BYTES),
     "fast requests: answers": _size(MAX_ANSWERS_BYTES),
+    "fast requests: whole": _size(MAX_WHOLE_BYTES),
+    "our API: rendered": _size(service_lists.MAX_CACHED_BYTES),
     "fast requests: picks": _size(MAX_ROTAS_BYTES),
     "signed tokens": f"{logins.MAX_REMEMBERED:,}",
     "DNS: parsed": f"{questions.MAX_REMEMBERED:,}",

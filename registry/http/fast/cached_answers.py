@@ -2,23 +2,28 @@
 
     target, token and the like --> a read that was permitted --> its source's bytes
 
-Many reads share the bytes of one source. Bytes are valid for one version of the source,
-and for one period: a second in which the cluster and the contact with its leader stay
-the same. A replica whose answers need a warning about their age (I10) has no period.
+Many reads share the bytes of one source. They are rendered once for each version of the
+source, and kept in parts, without what changes with the time:
+
+    top | contact with the leader | rest of the head | date | body
+
+A period is a second in which the contact with the leader stays the same. All answers
+of a period share the contact and the date. The first answers of a period are also kept
+whole, so a service that is read all the time costs no joining. A replica whose answers
+need a warning about their age (I10) has no period.
 """
 
-from collections.abc import Hashable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Hashable
 from time import perf_counter, time
 
 import msgspec
 
 from registry.cache import Cache
 from registry.http.access.grants import Grant, RateLimit
-from registry.http.answers import Headers, Source, is_unchanged, without_type
+from registry.http.answers import Headers, Reply, Source, is_unchanged, without_type
 from registry.http.connections.turn_queue import TurnQueue
 from registry.http.context import ServerContext
-from registry.http.fast.encoding import Encoder
+from registry.http.fast.encoding import Encoder, lines_of
 from registry.http.fast.routes import FastRoute
 from registry.http.request import Asked, Head, Sent, seen_in
 
@@ -28,27 +33,36 @@ CHECK_EVERY_S = 0.005
 ANSWER_S = 0.000_02
 # A header that tells the time since the leader's last contact is off by less than this.
 CONTACT_STEP_MS = 200
-# The oldest entries are dropped first. Then their handler answers once more.
-MAX_READS_BYTES = 32 * 1024 * 1024
-MAX_ANSWERS_BYTES = 64 * 1024 * 1024
+# The oldest entries are dropped first. Then their handler answers once more. An answer
+# shares its body with the protocol's own cache, but counts it, as it may outlive that.
+MAX_READS_BYTES = 64 * 1024 * 1024
+MAX_ANSWERS_BYTES = 256 * 1024 * 1024
 # What an entry costs in addition to its texts, about.
-READ_BYTES, ANSWER_BYTES = 800, 1_700
+READ_BYTES, ANSWER_BYTES = 800, 2_500
 # What each byte of a target costs in a source, about: it may name a thousand tags.
 TARGET_COST = 10
+# The whole answers of a period. Each counts as more than it is, which keeps them so few
+# that the end of a period is no burst.
+MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
 
 
-@dataclass(slots=True)
-class _Answer:
+class _Answer(msgspec.Struct, gc=False, eq=False):
     # None: it was dropped.
     source: Source | None
     source_bytes: int
-    period: object = None
+    # The reads that have noted a caller at this version.
+    noted: set["_Read"]
+    # None: there are no parts.
     version: Hashable = None
     headers: Headers = ()
     etag: str | None = None
-    data: bytes = b""
-    # The reads that have noted a caller at this version.
-    noted: set["_Read"] = field(default_factory=set)
+    top: bytes = b""
+    rest: bytes = b""
+    # Empty if the source has ``body_at``.
+    body: bytes = b""
+    body_bytes: int = 0
+    # Empty unless it is kept for this period.
+    whole: bytes = b""
 
 
 class _Read(msgspec.Struct, gc=False, eq=False):
@@ -83,28 +97,43 @@ class CachedAnswers:
         self._period: tuple[object, ...] | None = None
         self._check_at_s = 0.0
         self._cluster_id = ""
+        self._rules = context.catalog.rules
+        # These belong to the period.
+        self._second = 0
+        self._ending = b""
+        self._contacts: dict[Callable[[], Headers] | None, bytes] = {}
+        self._kept_whole: list[_Answer] = []
+        self._room_bytes = 0
 
     def learn(
         self,
         sent: Sent,
         identity: str,
         route: FastRoute,
-        source: Source,
+        reply: Reply,
         grant: Grant | None,
         is_timed: bool,
         asked: Asked | None = None,
     ) -> None:
         """Answer a read here from now on. The present tokens must have permitted it.
 
-        ``identity`` is what the connection proves of its client.
+        ``identity`` is what the connection proves of its client. ``reply`` is the
+        handler's, with a source.
         """
+        source, body = reply.source, reply.body
+        if source is None or not isinstance(body, bytes):
+            return
         if self._tokens is not self._gate.tokens:
             self._tokens = self._gate.tokens
             self._reads.clear()
         answer = self._answers.get(source.key)
         if answer is None:
-            answer = _Answer(source, TARGET_COST * len(sent.target))
-            self._answers.put(source.key, answer, answer.source_bytes)
+            answer = _Answer(source, TARGET_COST * len(sent.target), set())
+            self._answers.put(source.key, answer, answer.source_bytes + len(body))
+        else:
+            answer.source = source  # The former one may have ended.
+            if len(body) > answer.body_bytes:
+                self._resize(answer, source, len(body))
         key = (sent.target, sent.head.variant, identity)
         if grant is None:
             read = _Read(answer, route, None, None, is_timed, asked, set())
@@ -140,15 +169,13 @@ class CachedAnswers:
             return None
         if limit is not None and limit.wait_s(self._context.clock.now_s()):
             return None
-        version = source.version()
-        if (
-            version is None
-            or version != answer.version
-            or answer.period is not self._period
-        ) and not self._renew(answer, source, version):
-            if limit is not None:
-                limit.take_back()  # The guard will count it.
-            return None
+        version, data = source.version(), answer.whole
+        if not data or version != answer.version:
+            data = self._present(answer, source, version)
+            if not data:
+                if limit is not None:
+                    limit.take_back()  # The guard will count it.
+                return None
         caller = address if head.known_as is None else head.known_as
         if caller not in read.noted and is_new:
             self._note(read, caller, head, address)
@@ -160,7 +187,7 @@ class CachedAnswers:
             read.route.hits += 1
         else:
             read.route.statuses[200] += 1
-        return answer.data
+        return data
 
     def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups
@@ -173,42 +200,97 @@ class CachedAnswers:
             for seen in seen_in((services, way, head.said or "", token), address):
                 lookups.note(*seen)
 
-    def _renew(self, answer: _Answer, source: Source, version: Hashable) -> bool:
+    def _present(self, answer: _Answer, source: Source, version: Hashable) -> bytes:
+        """Return the whole answer of this period; empty: the handler must answer."""
         began_s = self._now_s()
         try:
-            reply = source.render()
+            if version is None:
+                return self._unique(answer, source)
+            body: bytes | None = answer.body
+            if version != answer.version:
+                body = self._render(answer, source, version)
+            elif source.body_at is not None:
+                body = source.body_at(self._second)
+                if body is not None and len(body) != answer.body_bytes:
+                    body = self._render(answer, source, version)
+            if body is None:
+                return b""
+            if (contact := self._contacts.get(source.contact)) is None:
+                contact = lines_of(source.contact()) if source.contact else b""
+                self._contacts[source.contact] = contact
         except Exception:  # A defect. The handler will meet it too, and log it.
-            return False
-        self._queue.room -= (self._now_s() - began_s) // ANSWER_S
+            return b""
+        finally:
+            self._queue.room -= (self._now_s() - began_s) // ANSWER_S
+        data = b"".join((answer.top, contact, answer.rest, self._ending, body))
+        if self._room_bytes > 0:
+            self._room_bytes -= WHOLE_BYTES + len(data)
+            self._kept_whole.append(answer)
+            answer.whole = data
+        return data
+
+    def _unique(self, answer: _Answer, source: Source) -> bytes:
+        """Return an answer that is valid only now."""
+        reply = source.render()
         if reply is None or not isinstance(reply.body, bytes):
-            return False
-        data = self._encoder.head(200, reply.headers, len(reply.body)) + reply.body
-        if len(data) != len(answer.data):
-            self._answers.touch(source.key)  # Otherwise its growth could evict it.
-            self._answers.resize(source.key, answer.source_bytes + len(data))
-        if reply.headers != answer.headers:
-            answer.headers, answer.etag = reply.headers, dict(reply.headers).get("ETag")
+            return b""
+        self._begin(answer, None, reply.headers)
+        return self._encoder.head(200, reply.headers, len(reply.body)) + reply.body
+
+    def _render(
+        self, answer: _Answer, source: Source, version: Hashable
+    ) -> bytes | None:
+        """Keep the parts of a version, and return its present body."""
+        reply = source.render()
+        if reply is None or not isinstance(body := reply.body, bytes):
+            return None
+        top, rest = self._encoder.beginning(200, reply.headers, len(body)), b""
+        if source.contact is not None:
+            names = dict(source.contact())
+            contact = lines_of(tuple([h for h in reply.headers if h[0] in names]))
+            top, rest = top.split(contact)
+        self._begin(answer, version, reply.headers)
+        answer.top, answer.rest = top, rest
+        answer.body = body if source.body_at is None else b""
+        if len(body) != answer.body_bytes:
+            answer.body_bytes = len(body)
+            self._resize(answer, source, len(body))
+        return body
+
+    def _begin(self, answer: _Answer, version: Hashable, headers: Headers) -> None:
+        if headers != answer.headers:
+            answer.headers, answer.etag = headers, dict(headers).get("ETag")
         if version != answer.version:
             while answer.noted:  # The same callers may get nothing now.
                 answer.noted.pop().noted.clear()
-        answer.period, answer.version, answer.data = self._period, version, data
-        return True
+        answer.version, answer.whole = version, b""
+
+    def _resize(self, answer: _Answer, source: Source, body_bytes: int) -> None:
+        self._answers.touch(source.key)  # Otherwise its growth could evict it.
+        self._answers.resize(source.key, answer.source_bytes + body_bytes)
 
     def _check(self, now_s: float) -> None:
         self._check_at_s = now_s + CHECK_EVERY_S
         context, view = self._context, self._context.view()
-        if view.cluster_id != self._cluster_id:
-            if self._cluster_id:
+        rules = context.catalog.rules
+        if view.cluster_id != self._cluster_id or rules.schema != self._rules.schema:
+            if self._cluster_id not in ("", view.cluster_id):
                 self._reads.clear()  # The indexes in their targets mean nothing now.
-            self._cluster_id = view.cluster_id
+            for answer in self._answers.values():
+                answer.version, answer.whole = None, b""
+            self._cluster_id, self._rules = view.cluster_id, rules
         seconds = (context.clock.wall_ms() // 1000, int(time()))
         contact = context.discovery.silent_ms() // CONTACT_STEP_MS
-        period = (seconds, view.cluster_id, view.leader, contact)
+        period = (seconds, view.leader, contact)
         if not context.discovery.is_fresh():
             self._period = None
         elif period != self._period:
-            self._period = period
+            self._period, self._second = period, seconds[0]
+            self._ending, self._contacts = self._encoder.ending(), {}
+            for answer in self._kept_whole:
+                answer.whole = b""
+            self._kept_whole, self._room_bytes = [], MAX_WHOLE_BYTES
 
 
 def _empty(_key: Hashable, answer: _Answer) -> None:
-    answer.source, answer.headers, answer.data = None, (), b""
+    answer.source, answer.headers, answer.body, answer.whole = None, (), b"", b""

@@ -9,7 +9,10 @@ from aiohttp.http import SERVER_SOFTWARE
 from registry.http.answers import NODE_HEADER, Headers
 
 MAX_HEADS = 256
-_STATUS_LINES = {s.value: f"HTTP/1.1 {s.value} {s.phrase}\r\n" for s in HTTPStatus}
+_STATUS_LINES = {
+    status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode()
+    for status in HTTPStatus
+}
 _WITHOUT_LENGTH = (204, 304)
 
 
@@ -19,30 +22,45 @@ class Encoder:
     def __init__(self, node_id: str) -> None:
         self._node = (NODE_HEADER, node_id)
         self._heads: dict[tuple[int, Headers, int], bytes] = {}
-        self._second = 0.0
-        self._end = ""
+        self._second = -1.0
+        self._ending = b""
 
     def head(self, status: int, headers: Headers, body_bytes: int) -> bytes:
         """Return an answer up to its body."""
-        if (second := time() // 1) != self._second:
-            date, self._second = formatdate(second, usegmt=True), second
-            self._end = f"Date: {date}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n"
-            self._heads.clear()
+        if time() // 1 != self._second:
+            self.ending()
         key = (status, headers, body_bytes)
         head = self._heads.get(key)
         if head is None:
-            if self._node not in headers:
-                headers = (*headers, self._node)
-            lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
-            if not lines.count("\n") == lines.count("\r") == len(headers):
-                raise ValueError("a header has a line break")
-            if status not in _WITHOUT_LENGTH:
-                lines += f"Content-Length: {body_bytes}\r\n"
             if len(self._heads) >= MAX_HEADS:
                 self._heads.clear()
-            head = f"{_STATUS_LINES[status]}{lines}{self._end}".encode()
+            head = self.beginning(status, headers, body_bytes) + self._ending
             self._heads[key] = head
         return head
+
+    def beginning(self, status: int, headers: Headers, body_bytes: int) -> bytes:
+        """Return a head up to its date."""
+        if self._node not in headers:
+            headers = (*headers, self._node)
+        if status not in _WITHOUT_LENGTH:
+            headers = (*headers, ("Content-Length", str(body_bytes)))
+        return _STATUS_LINES[status] + lines_of(headers)
+
+    def ending(self) -> bytes:
+        """Return the rest of each head in this second."""
+        if (second := time() // 1) != self._second:
+            date, self._second = formatdate(second, usegmt=True), second
+            self._ending = f"Date: {date}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n".encode()
+            self._heads.clear()
+        return self._ending
+
+
+def lines_of(headers: Headers) -> bytes:
+    """Encode headers. Raises ValueError if one of them has a line break."""
+    lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
+    if not lines.count("\n") == lines.count("\r") == len(headers):
+        raise ValueError("a header has a line break")
+    return lines.encode()
 
 
 def last(answer: bytes) -> bytes:

@@ -147,9 +147,7 @@ class FastPath:
             if answer.source is not None and tokens is self.gate.tokens:
                 grant, identity = judged_grant(request), connection.identity
                 asked = request[ASKED][0] if ASKED in request else None
-                self.cached.learn(
-                    sent, identity, fast, answer.source, grant, is_timed, asked
-                )
+                self.cached.learn(sent, identity, fast, answer, grant, is_timed, asked)
             status, body = answer.status, answer.body
             fast.statuses[status] += 1
             if isinstance(body, bytes) and len(body) < SENT_BYTES:

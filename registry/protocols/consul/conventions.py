@@ -18,7 +18,7 @@ from registry.errors import (
 )
 from registry.http import answers
 from registry.http.access.pages import READS
-from registry.http.answers import Answer
+from registry.http.answers import Answer, Headers
 from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.ports import ClusterView
@@ -87,12 +87,15 @@ def in_datacenter(route: Route, datacenter: str) -> Route:
 
 def query_headers(index: int, view: ClusterView) -> dict[str, str]:
     """Return the headers of a read. Go's client fails if one of them is missing."""
-    has_leader = not is_leader_silent(view)
-    return {
-        INDEX_HEADER: str(index),
-        "X-Consul-KnownLeader": "true" if has_leader else "false",
-        "X-Consul-LastContact": str(int(view.age_s * 1000)),
-    }
+    return dict(((INDEX_HEADER, str(index)), *contact_headers(view)))
+
+
+def contact_headers(view: ClusterView) -> Headers:
+    """Return those headers of a read that tell of the contact with the leader."""
+    return (
+        ("X-Consul-KnownLeader", "false" if is_leader_silent(view) else "true"),
+        ("X-Consul-LastContact", str(int(view.age_s * 1000))),
+    )
 
 
 def json_response(request: Request, document: object) -> web.Response:

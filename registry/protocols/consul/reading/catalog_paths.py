@@ -26,7 +26,7 @@ from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.http.watchers import HAS_WAITED
 from registry.protocols.consul import nodes
-from registry.protocols.consul.conventions import query_headers
+from registry.protocols.consul.conventions import contact_headers, query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.callers import Callers
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING
@@ -86,6 +86,7 @@ class CatalogPaths:
         self._catalog = context.catalog
         self._cache = cache
         self._callers = Callers(context, cache.covered)
+        self._contact = lambda: contact_headers(context.view())
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
@@ -119,13 +120,12 @@ class CatalogPaths:
         is_common = listing is not queries.NODES and not query.node
         is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
         if is_common and is_local and blocking.index < answer.index:
-            query = live.query  # The same object is found sooner.
-            version = partial(self._cache.version, query)
-            reply.source = Source(query, version, partial(self._reply_now, query))
+            render = partial(self._reply_now, live)
+            reply.source = Source(live.query, live.version, render, None, self._contact)
         return reply
 
-    def _reply_now(self, query: Query) -> Reply | None:
-        answer = self._cache.answer_now(query)
+    def _reply_now(self, live: LiveQuery) -> Reply | None:
+        answer = self._cache.answer_now(live)
         return None if answer is None else self._reply(answer, "stale")
 
     def _own_node(self, request: Request) -> str:

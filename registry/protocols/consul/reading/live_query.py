@@ -46,8 +46,8 @@ FIRST_INDEX = 1
 MAX_PENDING = 50_000
 # Items in one piece of a body.
 PIECE = 250
-# The output of a passing check changes without notice, so a query looks for new
-# outputs. With more instances than these, it looks only once in a while.
+# A new output of a passing check wakes nobody, so a query looks for new outputs only
+# when it is read. With more instances than these, it looks only once in a while.
 FEW_INSTANCES = 100
 OUTPUTS_EACH_S = 60.0
 # Requests to wake in one turn of the loop. They do their work in the next turn, where
@@ -96,12 +96,17 @@ class LiveQuery:
         self._pieces: Sequence[bytes] = ()
         # ``edits`` of the items when the pieces were made.
         self._pieces_of = -1
-        # The catalog's index and the time at the last look for outputs.
-        self._outputs_at = (0, 0.0)
+        # When it last looked for outputs, whether one may have changed since then, and
+        # whether the next reader must get them.
+        self._outputs_at_s = 0.0
+        self.has_new_outputs = False
+        self._are_outputs_due = False
         # The last index that the watchers were told about.
         self._woken_at = 0
         # Replaced with each change that it hears of.
-        self.revision = object()
+        self._revision: object = object()
+        # True if its ``version`` was asked for since the owner has cleared this.
+        self.was_read = False
         self.is_loaded = False
         # True once the cache has dropped this query, which then gets no more changes.
         self.is_dropped = False
@@ -121,6 +126,20 @@ class LiveQuery:
         is_behind = self._pending or not self.is_loaded
         return bool(self._round is not None or is_behind or self.readers)
 
+    def version(self) -> object:
+        """Return a value that changes with the answer; None once it is dropped."""
+        self.was_read = True
+        if self.has_new_outputs:
+            self._look_at_outputs()
+        return self._revision
+
+    def drop(self) -> None:
+        """Free the answer. Whoever still has the query gets no ``version``."""
+        self.is_dropped, self.has_new_outputs, self._revision = True, False, None
+        self._items, self._pieces, self._pieces_of = AnswerItems(self.query), (), -1
+        self._pending.clear()
+        self._round = None
+
     def has_passed(self, index: int) -> bool:
         """Return True if the answer is known to have changed after this index."""
         return self._index > index
@@ -131,15 +150,16 @@ class LiveQuery:
 
     def note(self, index: int, changes: Sequence[Change]) -> None:
         """Take the changes of one entry of the log, to apply them later."""
-        self._ceiling, self.revision = max(self._ceiling, index), object()
+        self._ceiling, self._revision = max(self._ceiling, index), object()
         self._pending.append((index, changes))
+        self.has_new_outputs = True  # These entries may be old when they are shown.
         self._pending_count += len(changes)
         if self._pending_count > MAX_PENDING:
             self.reload(self.names)
 
     def reload(self, names: Sequence[str] | None) -> None:
         """Begin again, as changes were lost or other services are meant now."""
-        self.names, self.revision = names, object()
+        self.names, self._revision = names, object()
         self._pending.clear()
         self._pending_count = 0
         self._round = None
@@ -180,7 +200,7 @@ class LiveQuery:
         """Read the catalog, which may change meanwhile: the pending changes mend it."""
         catalog = self._catalog
         self._items, self._pieces_of = AnswerItems(self.query), -1
-        self._outputs_at = (catalog.index, self._clock.now_s())
+        self._outputs_at_s = self._clock.now_s()
         for name, address in self.query.agents:
             agent = agent_entry(name, address)
             yield from self._items.put(instance_key(agent.instance.registration), agent)
@@ -221,13 +241,19 @@ class LiveQuery:
         self._ceiling = max(self._ceiling, own)
         return self._ceiling
 
+    def _look_at_outputs(self) -> None:
+        now_s, is_small = self._clock.now_s(), len(self._items.outputs) <= FEW_INSTANCES
+        if is_small or now_s >= self._outputs_at_s + OUTPUTS_EACH_S:
+            self.has_new_outputs, self._are_outputs_due = False, True
+            self._outputs_at_s, self._revision = now_s, object()
+
     def _update_outputs(self) -> Steps:
-        catalog, outputs = self._catalog, self._items.outputs
-        (index, at_s), now_s = self._outputs_at, self._clock.now_s()
-        is_due = len(outputs) <= FEW_INSTANCES or now_s >= at_s + OUTPUTS_EACH_S
-        if index == catalog.index or not is_due:
+        if self.has_new_outputs:
+            self._look_at_outputs()
+        if not self._are_outputs_due:
             return
-        self._outputs_at = (catalog.index, now_s)
+        self._are_outputs_due = False
+        catalog, outputs = self._catalog, self._items.outputs
         for key in list(outputs):
             if self._pending:  # The catalog is ahead of the items.
                 return

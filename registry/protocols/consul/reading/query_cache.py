@@ -6,14 +6,14 @@ and rendered later, by a paced task.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 
 from registry.cache import Cache
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
-from registry.catalog.records import is_machine
+from registry.catalog.records import instance_key, is_machine
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
 from registry.pacer import Pacer
@@ -149,11 +149,11 @@ class QueryCache(Listener):
         finally:
             live.readers.pop(reader, None)
 
-    def answer_now(self, query: Query) -> QueryResult | None:
-        """Like ``answer`` for a known query; None if that would have to wait."""
-        if (live := self._queries.get(query)) is None:
+    def answer_now(self, live: LiveQuery) -> QueryResult | None:
+        """Like ``answer``; None if that would have to wait, or the query is dropped."""
+        if live.is_dropped:
             return None
-        with self.using(query):
+        with self.using(live.query):
             reader = self._read(live)
         live.readers.pop(reader, None)
         return reader.result() if reader.done() else None
@@ -167,11 +167,6 @@ class QueryCache(Listener):
             self._work_on(live, self._lane.grace())
         self._schedule(live)
         return reader
-
-    def version(self, query: Query) -> Hashable:
-        """Return a value that changes with a query's answer; None: it is not known."""
-        live = self._queries.get(query)
-        return live and (live.revision, self._catalog.quiet_outputs)
 
     def change(self, live: LiveQuery, index: int) -> asyncio.Future[None]:
         """Return a future that is done once a query's index is beyond this one."""
@@ -201,8 +196,7 @@ class QueryCache(Listener):
         index = catalog.index
         by_scope: dict[_Scope, list[Change]] = {}
         for key in keys:
-            concerned = {(key[0].lower(), ""), _ALL, *self._nodes_of(key)}
-            heard = [scope for scope in concerned if scope in scopes]
+            heard = self._scopes_of(key)
             # The service's index stays if only the drain of an absent instance changed.
             if heard and (is_machine(key) or catalog.service_index(key[0]) == index):
                 change = (key, entry_at(catalog, key))
@@ -211,6 +205,24 @@ class QueryCache(Listener):
         for scope, changes in by_scope.items():
             for live in scopes[scope].values():
                 self._notify(live, index, changes)
+
+    def outputs_changed(self, keys: list[InstanceKey]) -> None:
+        if not self._scopes:
+            return
+        catalog, showing = self._catalog, set(keys)
+        # The checks of a machine are shown with each of its instances.
+        for key in set(filter(is_machine, keys)):
+            if (record := catalog.machine_record(key)) is not None:
+                guests = catalog.instances_on(record.registration)
+                showing.update(instance_key(guest.registration) for guest in guests)
+        for scope in {scope for key in showing for scope in self._scopes_of(key)}:
+            for live in self._scopes[scope].values():
+                live.has_new_outputs = True
+
+    def _scopes_of(self, key: InstanceKey) -> list[_Scope]:
+        """Return the scopes with a query that an instance or a record may concern."""
+        concerned = {(key[0].lower(), ""), _ALL, *self._nodes_of(key)}
+        return [scope for scope in concerned if scope in self._scopes]
 
     def _nodes_of(self, key: InstanceKey) -> list[_Scope]:
         """Return the scopes of a changed instance's former node and present node."""
@@ -266,6 +278,12 @@ class QueryCache(Listener):
     async def sweep(self) -> None:
         """Drop the queries that were not used for ``UNUSED_S``."""
         before_s = self._clock.now_s() - UNUSED_S
+        # The fast path asks only for a query's version, which counts as a use here.
+        read = [live for live in self._queries.values() if live.was_read]
+        async for live in self._lane.paced(read):
+            if not live.is_dropped:
+                with self.using(live.query):
+                    live.was_read = False
         while self._queries.drop_idle(before_s):
             await self._lane.pause()
 
@@ -311,7 +329,7 @@ class QueryCache(Listener):
         self._queries.drop(query)
 
     def _dropped(self, query: Query, live: LiveQuery) -> None:
-        live.is_dropped = True
+        live.drop()
         self._busy.pop(live, None)
         scope = (query.service.lower(), query.only_node)
         del self._scopes[scope][query]

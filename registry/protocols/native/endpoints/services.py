@@ -40,9 +40,10 @@ from registry.protocols.native.messages import (
     options,
     parameters,
     render,
-    service_lists,
 )
 from registry.protocols.native.messages.render import written
+from registry.protocols.native.messages.service_lists import Body, ServiceBodies
+from registry.protocols.native.messages.short_lists import ShortList
 from registry.protocols.registrations import registration
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
@@ -59,7 +60,7 @@ class ServicesApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._bodies = service_lists.ServiceBodies(context)
+        self._bodies = ServiceBodies(context)
 
     @handles("POST /register")
     async def register(self, request: Request) -> Answer:
@@ -167,33 +168,42 @@ class ServicesApi(Endpoints):
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.doubt_filters(url.query, known, partial(warn, request))
         # A cached read would keep its way after a change of the failover.
-        is_cached = consistency is PLAIN and not follows
-        source = self._source(name, wanted, blocking) if is_cached else None
-        condition = request.headers.get("If-None-Match")
-        if is_unchanged(condition, headers.get("ETag")):
+        is_cached = consistency is PLAIN and not follows and self._lasts(name, blocking)
+        if is_unchanged(request.headers.get("If-None-Match"), headers.get("ETag")):
+            body = self._bodies.at_once(name, wanted) if is_cached else None
+            source = None if body is None else self._source(name, wanted, body)
             return Reply(304, tuple(headers.items()), b"", source)
-        body = await self._service_body(name, wanted, deadline_s)
+        body = self._bodies.at_once(name, wanted)
+        body = body or await self._built(name, wanted, deadline_s)
         if body.index != index:
             headers = self._headers(name, wanted, body.index, blocking)
             headers |= age_headers(provenance)
+        source = self._source(name, wanted, body) if is_cached else None
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
-    def _source(
-        self, name: str, wanted: InstanceFilter, asked: options.Blocking | None
-    ) -> Source | None:
+    def _lasts(self, name: str, asked: options.Blocking | None) -> bool:
         """A blocking query has a source once it can no longer wait."""
         discovery, watch = self._context.discovery, self._context.watch
         may_wait = asked is not None and not watch.has_changed(name, asked.index)
-        if may_wait or not discovery.is_known(name):
-            return None
-        version = partial(discovery.service_index, name)
-        return Source((name, wanted), version, partial(self._list_now, name, wanted))
+        return not may_wait and discovery.is_known(name)
 
-    def _list_now(self, name: str, wanted: InstanceFilter) -> Reply | None:
-        if (body := self._bodies.at_once(name, wanted)) is None:
+    def _source(self, name: str, wanted: InstanceFilter, body: Body) -> Source | None:
+        version = partial(self._context.discovery.service_index, name)
+        if body.index != version():  # It has changed while the body was built.
             return None
-        headers = self._headers(name, wanted, body.index)
-        return Reply(200, (*headers.items(), JSON_TYPE), body.pieces[0])
+        listing = body.short or body
+        list_now = partial(self._list_now, name, wanted, listing)
+        return Source((name, wanted), version, list_now, listing.body_at)
+
+    def _list_now(
+        self, name: str, wanted: InstanceFilter, listing: ShortList | Body
+    ) -> Reply | None:
+        index = self._context.discovery.service_index(name)
+        is_outdated = isinstance(listing, Body) and listing.index != index
+        if is_outdated or (body := listing.body_at(self._bodies.now_s())) is None:
+            return None
+        headers = self._headers(name, wanted, index)
+        return Reply(200, (*headers.items(), JSON_TYPE), body)
 
     @handles("GET /services")
     async def services(self, request: Request) -> Answer:
@@ -274,12 +284,9 @@ class ServicesApi(Endpoints):
             headers[POLICY_HEADER] = str(position)
         return headers
 
-    async def _service_body(
+    async def _built(
         self, name: str, wanted: InstanceFilter, deadline_s: float
-    ) -> service_lists.Body:
-        kept = self._bodies.kept(name, wanted)
-        if kept is not None:
-            return kept
+    ) -> Body:
         try:
             async with asyncio.timeout(
                 max(0.0, deadline_s - self._context.clock.now_s())

@@ -24,7 +24,6 @@ from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.protocols.registrations.checks import fields_of
 from registry.services.cluster_findings import cluster_findings
 from registry.services.discovery import (
-    ServiceAnswer,
     ServiceCounts,
     ServicesAnswer,
 )
@@ -33,6 +32,9 @@ from registry.texts.redaction import redact_url
 
 # Returns the fields of one instance.
 FieldsOf = Callable[[Instance], dict[str, object]]
+
+# What follows the last instance of a service's list.
+SERVICE_END = b"]}"
 
 _CLOSED = BreakerState.CLOSED
 
@@ -138,32 +140,14 @@ def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object
     return fields
 
 
-def first_listed(instances: Sequence[Instance], at_s: int) -> int:
-    """Return the place of the first listed instance: another one each second."""
-    return at_s % len(instances) if instances else 0
-
-
 def rotate(instances: tuple[Instance, ...], at_s: int) -> tuple[Instance, ...]:
-    """Return the instances in the order of this second."""
-    start = first_listed(instances, at_s)
+    """Return the instances in the order of this second: another one is the first."""
+    start = at_s % len(instances) if instances else 0
     return instances[start:] + instances[:start] if start else instances
 
 
-def service_body(
-    answer: ServiceAnswer, at_s: int, fields: FieldsOf = instance_fields
-) -> bytes:
-    """Return the body of ``GET /services/{name}`` for a few instances."""
-    listed = rotate(answer.instances, at_s)
-    return orjson.dumps(
-        {
-            "service_name": answer.name,
-            "instances": [fields(i) for i in listed],
-        }
-    )
-
-
 def service_head(name: str) -> bytes:
-    """Return such a body up to its first instance."""
+    """Return the body of ``GET /services/{name}`` up to its first instance."""
     return b'{"service_name":' + orjson.dumps(name) + b',"instances":['
 
 

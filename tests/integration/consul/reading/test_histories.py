@@ -32,7 +32,11 @@ from registry.protocols.consul.reading import queries
 from registry.protocols.consul.reading.checks import cause_of
 from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.filtering.expressions import parse_filter
-from registry.protocols.consul.reading.live_query import QueryResult
+from registry.protocols.consul.reading.live_query import (
+    FEW_INSTANCES,
+    OUTPUTS_EACH_S,
+    QueryResult,
+)
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
 from registry.services.discovery import Discovery, InstanceFilter
@@ -286,3 +290,61 @@ async def test_a_query_that_is_no_longer_asked_is_dropped() -> None:
     await cache.sweep()
 
     assert len(cache) == 1
+
+
+async def test_a_query_that_only_the_fast_path_reads_is_kept() -> None:
+    history = History(0)
+    cache = history.cache()
+    with cache.using(WHOLE) as live:
+        await cache.answer(live)
+    version = live.version()
+    for _ in range(3):
+        history.clock.advance(UNUSED_S + 1.0)
+        await cache.sweep()
+        assert live.version() is version
+
+    for _ in range(2):
+        await cache.sweep()
+        history.clock.advance(UNUSED_S + 1.0)
+    assert (live.version(), cache.answer_now(live)) == (None, None)
+
+
+@pytest.mark.parametrize("seed", range(examples(4)))
+async def test_the_version_changes_with_each_body_and_output(seed: int) -> None:
+    def with_outputs(answer: QueryResult) -> bytes:
+        return re.sub(rb'Index":\d+', b"", b"".join(answer.pieces))
+
+    history = History(seed)
+    cache, choice = history.cache(), history.random.choice
+    known = {}
+    for step in range(STEPS):
+        history.step()
+        catalog = history.catalog
+        found = map(catalog.instance_or_machine, catalog.instance_keys())
+        if checked := [each.registration for each in found if each and each.results]:
+            finding = CheckFinding("ttl", CheckState.PASSING, f"output {step}")
+            own = choice(checked).service_id
+            history.driver.apply(ReportCheck(service_id=own, finding=finding, at_ms=0))
+        fresh = history.cache(listens=False)
+        for query in history.random.sample(QUERIES, 4):
+            with cache.using(query) as live:
+                if known.get(query, (None,))[0] is not (version := live.version()):
+                    known[query] = version, with_outputs(await cache.answer(live))
+            assert known[query][1] == with_outputs(await ask(fresh, query))
+
+
+async def test_a_large_answer_gets_new_outputs_once_a_minute() -> None:
+    history = History(0)
+    driver, cache = history.driver, history.cache()
+    for port in range(FEW_INSTANCES + 1):
+        driver.register(f"web-{port}", port=port, checks=(REPORTED,))
+    finding = CheckFinding("ttl", CheckState.PASSING, "all is well")
+    with cache.using(WHOLE) as live:
+        await cache.answer(live)
+        version = live.version()
+        driver.apply(ReportCheck(service_id="web-1", finding=finding, at_ms=0))
+        assert live.version() is version
+
+        history.clock.advance(OUTPUTS_EACH_S)
+        assert live.version() is not version
+        assert b"all is well" in b"".join((await cache.answer(live)).pieces)

@@ -15,7 +15,7 @@ IN_THE_HEADER = {"index", "removal_index", "rules"}
 # A restore rebuilds these, or they matter only within one entry or one process.
 NOT_STORED = {
     *("addresses", "annotated", "bytes", "healthy", "names", "substitutes"),
-    *("changed", "changed_policies", "changed_separately", "limits", "quiet_outputs"),
+    *("changed", "changed_outputs", "changed_policies", "changed_separately", "limits"),
 }
 
 

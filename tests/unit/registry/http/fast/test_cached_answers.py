@@ -6,7 +6,7 @@ import pytest
 
 from registry.http.access.grants import Grant, RateLimit
 from registry.http.answers import Reply, Source
-from registry.http.fast import cached_answers
+from registry.http.fast import cached_answers, encoding
 from registry.http.fast.encoding import Encoder
 from registry.http.fast.parser import Parser
 from registry.http.fast.routes import FastRoute
@@ -37,9 +37,9 @@ class Reader:
         return Reply(body=b"x" * (10_000 // self.version))
 
     def learn(self, target="/a", key="", grant=None):
-        source = Source(key, lambda: self.version, self.render)
+        reply = Reply(source=Source(key, lambda: self.version, self.render))
         self.cached.learn(
-            Parser(()).parse(get(target)), "", self.route, source, grant, True
+            Parser(()).parse(get(target)), "", self.route, reply, grant, True
         )
 
     def ask(self, target="/a"):
@@ -47,7 +47,7 @@ class Reader:
         return self.cached.answer(Parser(()).parse(get(target)), "", "", self.now_s)
 
 
-async def test_one_rendering_answers_all_reads_of_a_version_and_second():
+async def test_one_rendering_answers_all_reads_of_a_version():
     reader = Reader()
     reader.learn("/a")
     reader.learn("/b")
@@ -58,7 +58,18 @@ async def test_one_rendering_answers_all_reads_of_a_version_and_second():
     assert b"Content-Length: 5000\r\n" in reader.ask()
     reader.cases.fake_clock.advance(1)
     assert reader.ask("/a") is reader.ask("/b")
-    assert reader.rendered == 3
+    assert reader.rendered == 2
+
+
+async def test_a_lasting_answer_has_the_present_date(monkeypatch):
+    reader = Reader()
+    reader.learn()
+    for second in (1, 2):
+        for module in (cached_answers, encoding):
+            monkeypatch.setattr(module, "time", Mock(return_value=second))
+        assert b"Date: Thu, 01 Jan 1970 00:00:0%d GMT\r\n" % second in reader.ask()
+
+    assert reader.rendered == 1
 
 
 async def test_a_read_that_is_left_to_its_handler_is_not_counted_twice():

@@ -4,6 +4,7 @@ import orjson
 
 from registry.model import Status
 from registry.protocols.native.messages import render
+from registry.protocols.native.messages.short_lists import ShortList
 from registry.services.discovery import HEALTHY, InstanceFilter
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import START_WALL_MS
@@ -11,13 +12,15 @@ from tests.support.fakes.clock import START_WALL_MS
 AT_S = START_WALL_MS // 1000
 
 
+def _list(cases, wanted=HEALTHY):
+    return ShortList(cases.machine.catalog, "web", wanted, render.instance_fields)
+
+
 async def test_an_instance_has_no_empty_fields() -> None:
     cases = UseCases()
     await cases.register()
 
-    body = render.service_body(cases.discovery.service("web", HEALTHY), AT_S)
-
-    assert body == (
+    assert _list(cases).body_at(AT_S) == (
         b'{"service_name":"web","instances":[{"service_id":"id-1","host":"10.0.0.1",'
         b'"port":80,"status":"healthy","last_heartbeat":"2026-01-22T23:54:00Z",'
         b'"weight":1,"registered_at":"2026-01-22T23:54:00Z","generation":256}]}'
@@ -28,12 +31,9 @@ async def test_the_order_rotates_every_second() -> None:
     cases = UseCases()
     for port in (1, 2, 3):
         await cases.register(port=port)
-    answer = cases.discovery.service("web", HEALTHY)
+    listed = _list(cases)
 
-    firsts = [
-        orjson.loads(render.service_body(answer, second))["instances"][0]
-        for second in range(6)
-    ]
+    firsts = [orjson.loads(listed.body_at(at_s))["instances"][0] for at_s in range(6)]
 
     assert [i["port"] for i in firsts] == [1, 2, 3, 1, 2, 3]
 
@@ -42,9 +42,9 @@ async def test_the_status_is_a_word() -> None:
     cases = UseCases()
     await cases.report(await cases.register(), Status.UNHEALTHY)
 
-    answer = cases.discovery.service("web", InstanceFilter(status=None))
+    listed = _list(cases, InstanceFilter(status=None))
 
-    assert b'"status":"unhealthy"' in render.service_body(answer, AT_S)
+    assert b'"status":"unhealthy"' in listed.body_at(AT_S)
 
 
 async def test_details_have_the_cause_and_its_time() -> None:

@@ -11,22 +11,16 @@ import pytest
 from registry.catalog.commands import Deregister, Drain
 from registry.http.answers import JOINED_BYTES
 from registry.model import (
-    Instance,
     MetadataValue,
-    Registration,
     ServiceId,
     ServiceName,
-    Status,
 )
-from registry.protocols.native.messages import service_lists
+from registry.protocols.native.messages import render, service_lists
 from registry.protocols.native.messages.service_lists import (
     KEPT_BYTES,
     PIECE,
-    PLACE_BYTES,
     Body,
-    JoinedTexts,
     ServiceBodies,
-    places_of,
 )
 from registry.services.discovery import EVERY, HEALTHY, InstanceFilter
 from tests.support.api.surface import context_of
@@ -67,25 +61,29 @@ def _ports(body: Body) -> list[object]:
     return [i["port"] for i in _instances(body)]
 
 
-async def test_a_body_is_built_once_per_index_and_second() -> None:
-    for cases in (await _large(1), await _large()):
-        built = _bodies(cases)
-        for wanted in (HEALTHY, EVERY):
-            assert built.kept("web", wanted) is None
-            body = await built.build("web", wanted)
-            assert built.kept("web", wanted) is body
+async def _read(built: ServiceBodies, wanted=HEALTHY, name="web") -> Body:
+    return built.at_once(name, wanted) or await built.build(name, wanted)
 
-        cases.fake_clock.advance(1.0)
-        assert built.kept("web", HEALTHY) is None
-        await built.build("web", HEALTHY)
-        await cases.register(port=LARGE + 1)
-        assert built.kept("web", HEALTHY) is None
+
+async def test_a_large_body_is_built_once_per_index_and_second() -> None:
+    cases = await _large()
+    built = _bodies(cases)
+    for wanted in (HEALTHY, EVERY):
+        assert built.at_once("web", wanted) is None
+        body = await built.build("web", wanted)
+        assert built.at_once("web", wanted) is body
+
+    cases.fake_clock.advance(1.0)
+    assert built.at_once("web", HEALTHY) is None
+    await built.build("web", HEALTHY)
+    await cases.register(port=LARGE + 1)
+    assert built.at_once("web", HEALTHY) is None
 
 
 async def test_a_clock_that_is_set_back_does_not_freeze_lists() -> None:
     cases = await _large(2)
     built = _bodies(cases)
-    before = await built.build("web", HEALTHY)
+    before = await _read(built)
     cases.fake_clock.advance(-3_601.0)
     after = built.at_once("web", HEALTHY)
 
@@ -95,26 +93,22 @@ async def test_a_clock_that_is_set_back_does_not_freeze_lists() -> None:
 
 async def test_bodies_with_filters_or_of_unknown_services_are_not_cached() -> None:
     built = _bodies(await _large(1))
-    await built.build("unknown", HEALTHY)
-    await built.build("web", ODD)
+    await _read(built, name="unknown")
+    await _read(built, ODD)
 
-    assert built.kept("unknown", HEALTHY) is None
-    assert built.kept("web", ODD) is None
+    assert len(built._kept) == 0
 
 
 async def test_the_cache_is_bounded() -> None:
     cases = UseCases()
-    for name in ("a", "b", "c"):
+    for name in "abc":
         await cases.register(name)
-    body = await _bodies(cases).build("a", HEALTHY)
-    size = KEPT_BYTES + body.size + PLACE_BYTES
+    size = KEPT_BYTES + (await _read(_bodies(cases), name="a")).size
     built = _bodies(cases, max_bytes=2 * size)
-    for name in ("a", "b", "c"):
-        await built.build(name, HEALTHY)
+    first = {name: (await _read(built, name=name)).short for name in "abc"}
 
-    assert built.kept("a", HEALTHY) is None
-    assert built.kept("b", HEALTHY) is not None
-    assert built.kept("c", HEALTHY) is not None
+    are_kept = [(await _read(built, name=n)).short is first[n] for n in "cba"]
+    assert are_kept == [True, True, False]
 
 
 async def test_a_few_long_instances_take_several_pieces() -> None:
@@ -125,10 +119,10 @@ async def test_a_few_long_instances_take_several_pieces() -> None:
     built = _bodies(cases)
 
     assert built.at_once("web", HEALTHY) is None
-    kept = built.kept("web", HEALTHY)
-    assert kept is not None
-    assert kept.size > JOINED_BYTES
-    assert built.at_once("web", HEALTHY) is None
+    body = await built.build("web", HEALTHY)
+    assert body.size > JOINED_BYTES
+    assert body.body_at(body.at_s) is None
+    assert built.at_once("web", HEALTHY) is body
 
 
 @pytest.mark.parametrize("wanted", [HEALTHY, EVERY, ODD])
@@ -141,40 +135,41 @@ async def test_a_list_in_slices_is_the_same(wanted: InstanceFilter, count: int) 
     for second in range(3):
         at = (start + second) % len(ports) if ports else 0
         expected = ports[at:] + ports[:at]
-        assert _ports(await built.build("web", wanted)) == expected
+        assert _ports(await _read(built, wanted)) == expected
         cases.fake_clock.advance(1.0)
 
 
-async def test_a_small_list_reuses_rendered_instances() -> None:
+async def test_a_small_list_renders_only_renewed_instances_again() -> None:
     cases = await _large(3)
-    built = _bodies(cases)
-    before = built.at_once("web", HEALTHY)
-    (former,) = built._kept.values()
-    cases.fake_clock.advance(1.0)
-    after = built.at_once("web", HEALTHY)
-    (kept,) = built._kept.values()
+    with patch.object(
+        render, "instance_fields", wraps=render.instance_fields
+    ) as fields:
+        built = _bodies(cases)
+        before = await _read(built)
+        cases.fake_clock.advance(1.0)
+        after = await _read(built)
+        assert before.pieces != after.pieces
+        assert (sorted(_ports(after)), fields.call_count) == ([1, 2, 3], 3)
 
-    assert before is not None
-    assert after is not None
-    assert before.pieces != after.pieces
-    assert former.joined is not None
-    assert kept.joined is not None
-    assert kept.joined.places is former.joined.places
-    assert {i["port"] for i in _instances(after)} == {1, 2, 3}
+        await cases.registrar.heartbeat(ServiceId("id-2"), deadline_s=cases.now_s)
+        assert (await _read(built)).pieces == after.pieces
+        cases.fake_clock.advance(3.0)
+        assert (await _read(built)).pieces != after.pieces
+        assert fields.call_count == 4
 
 
 async def test_a_small_list_renders_changed_instances_again() -> None:
     cases = await _large(4)
     built = _bodies(cases)
-    await built.build("web", HEALTHY)
+    await _read(built)
 
     cases.fake_clock.advance(5.0)
     await cases.registrar.heartbeat(ServiceId("id-2"), deadline_s=cases.now_s)
     await cases.register(port=5)
     _deregister(cases, "id-3")
-    body = await built.build("web", HEALTHY)
+    body = await _read(built)
 
-    assert body == await _bodies(cases).build("web", HEALTHY)
+    assert body.pieces == (await _bodies(cases).build("web", HEALTHY)).pieces
     assert sorted(map(str, _ports(body))) == ["1", "2", "4", "5"]
 
 
@@ -184,10 +179,10 @@ async def test_the_text_of_a_small_list_is_stored_once() -> None:
     large = await built.build("web", HEALTHY)
     assert built._kept.size > 2 * large.size
     _deregister(cases, "id-7")
-    small = await built.build("web", HEALTHY)
+    small = await _read(built)
 
     assert len(_instances(small)) == PIECE
-    assert built._kept.size == KEPT_BYTES + small.size + PIECE * PLACE_BYTES
+    assert built._kept.size == KEPT_BYTES + small.size
 
 
 async def test_a_large_list_is_rendered_in_many_turns() -> None:
@@ -325,47 +320,3 @@ async def test_requests_with_filters_do_not_delay_the_plain_list() -> None:
     assert not any(task.done() for task in crowd)
     assert turns < 5 * 8
     await asyncio.gather(*crowd)
-
-
-TEXTS = [b"one", b"", b"three,", b"4", b"five" * 100]
-TEXT_BEFORE = b"head:"
-
-
-def _joined(texts: list[bytes], first: int) -> JoinedTexts:
-    """Return the joined texts in a longer text, starting with one of them."""
-    listed = b",".join(texts[first:] + texts[:first])
-    end = len(TEXT_BEFORE) + len(listed)
-    instances = tuple(_instance(number) for number in range(len(texts)))
-    text = TEXT_BEFORE + listed + b"end"
-    return JoinedTexts(instances, places_of(texts), first, text, len(TEXT_BEFORE), end)
-
-
-def _instance(number: int) -> Instance:
-    name, service_id = ServiceName("web"), ServiceId(f"id-{number}")
-    registration = Registration(
-        name,
-        "h",
-        number,
-        service_id=service_id,
-        generation=256,
-        registered_at_ms=0,
-        ttl_seconds=15.0,
-    )
-    return Instance(registration, Status.HEALTHY, "registered", 0, 1)
-
-
-@pytest.mark.parametrize("count", range(1, len(TEXTS) + 1))
-def test_joined_texts_can_start_with_any_text(count: int) -> None:
-    texts = TEXTS[:count]
-    for first in range(count):
-        for other in range(count):
-            expected = b",".join(texts[other:] + texts[:other])
-            assert _joined(texts, first).begun_with(other) == expected
-
-
-@pytest.mark.parametrize("first", range(len(TEXTS)))
-def test_joined_texts_are_found_by_instance(first: int) -> None:
-    ring = _joined(TEXTS, first)
-    found = ring.by_identity()
-
-    assert [found[id(instance)] for instance in ring.instances] == TEXTS

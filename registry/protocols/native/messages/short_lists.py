@@ -1,0 +1,98 @@
+"""The body of `GET /services/{name}` for a small service, in any second.
+
+Two things change while the service's index stays: the order of the instances rotates
+every second, and renewals move ``last_heartbeat``. Neither needs the whole list to be
+rendered again. The JSON of the instances is kept in one text:
+
+    text     JSON 0 , JSON 1 , JSON 2 ,
+    ends            9        20       31
+
+The list of any second is made of two slices of it. A renewal or a change replaces its
+instance in the catalog, so only instances with a new identity are rendered again.
+"""
+
+from array import array
+from collections.abc import Sequence
+from itertools import accumulate, pairwise
+
+import orjson
+
+from registry.catalog.records import ServiceView
+from registry.catalog.views import Catalog
+from registry.http.answers import JOINED_BYTES
+from registry.model import Instance
+from registry.protocols.native.messages import render
+from registry.services.discovery import InstanceFilter, listed_in
+
+# The instances of a service that is rendered at once: about a millisecond.
+MAX_INSTANCES = 250
+
+
+class ShortList:
+    """One service with one filter. It follows the catalog whenever it is read.
+
+    Invariant: ``_text`` shows ``_instances``, which are those wanted of ``_view``.
+    """
+
+    __slots__ = (
+        "_at_s", "_catalog", "_ends", "_fields", "_head", "_instances", "_name",
+        "_text", "_view", "_wanted",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        name: str,
+        wanted: InstanceFilter,
+        fields: render.FieldsOf,
+    ) -> None:
+        self._catalog = catalog
+        self._name = name
+        self._wanted = wanted
+        self._fields = fields
+        self._head = render.service_head(name)
+        self._view: ServiceView | None = None
+        self._instances: tuple[Instance, ...] = ()
+        self._text = b""
+        self._ends: Sequence[int] = ()
+        self._at_s = 0
+
+    def body_at(self, at_s: int) -> bytes | None:
+        """Return the body in this second; None if the service is gone or too large.
+
+        It shows all changes, but only the renewals before the second's first read.
+        """
+        view = self._catalog.service(self._name)
+        if view is None:
+            return None
+        if view is not (shown := self._view) and (
+            at_s != self._at_s or shown is None or view.index != shown.index
+        ):
+            if len(view.instances) > MAX_INSTANCES:
+                return None
+            self._show(view)
+        self._at_s, text, ends = at_s, self._text, self._ends
+        if len(text) > JOINED_BYTES:
+            return None
+        # Where the first instance of this second begins. For instance 0 it is the end.
+        cut = ends[at_s % len(ends) - 1] if ends else 0
+        return b"".join((self._head, text[cut:], text[: cut - 1], render.SERVICE_END))
+
+    def _show(self, view: ServiceView) -> None:
+        instances, text, fields = (
+            listed_in(view, self._wanted),
+            self._text,
+            self._fields,
+        )
+        # The former instances still live here, so no new one has their identity.
+        former = map(id, self._instances)
+        places = dict(zip(former, pairwise((0, *self._ends)), strict=True))
+        texts = [
+            text[place[0] : place[1]]
+            if (place := places.get(id(instance)))
+            else orjson.dumps(fields(instance)) + b","
+            for instance in instances
+        ]
+        self._view, self._instances = view, instances
+        self._text = b"".join(texts)
+        self._ends = array("I", accumulate(map(len, texts)))
