@@ -48,10 +48,11 @@ class Connection:
     ``sent_at_s`` is from when its request counts; 0.0: none is under way.
     """
 
-    __slots__ = ("address", "again_at_s", "data", "sent_at_s", "sock")
+    __slots__ = ("address", "again_at_s", "client", "data", "sent_at_s", "sock")
 
-    def __init__(self, address: int) -> None:
+    def __init__(self, address: int, client: int | None) -> None:
         self.address = address
+        self.client = client
         self.sock: socket.socket | None = None
         self.data = b""
         self.sent_at_s = 0.0
@@ -64,11 +65,17 @@ class Connections:
     Invariant: each is in ``_open`` with a socket, or in ``_lost`` without one.
     """
 
-    def __init__(self, urls: Sequence[str], count: int) -> None:
+    def __init__(
+        self, urls: Sequence[str], count: int, *, has_own_addresses: bool = False
+    ) -> None:
         self._urls = urls
         self._poll = _Poll()
         self._open: dict[int, Connection] = {}
-        self._lost = [Connection(n % len(urls)) for n in range(count)]
+        self.all = [
+            Connection(n % len(urls), n if has_own_addresses else None)
+            for n in range(count)
+        ]
+        self._lost = list(self.all)
 
     def connect(self, now_s: float) -> Iterator[Connection]:
         """Connect what is lost and whose time has come; return what may send now.
@@ -77,8 +84,9 @@ class Connections:
         """
         for connection in [c for c in self._lost if c.again_at_s <= now_s]:
             connection.sent_at_s = 0.0
+            url = self._urls[connection.address]
             try:
-                sock = connect(self._urls[connection.address], CONNECT_S)
+                sock = connect(url, CONNECT_S, connection.client)
             except OSError:
                 self._postpone(connection)
                 continue

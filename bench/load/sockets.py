@@ -3,12 +3,15 @@
 import select
 import socket
 import ssl
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from ipaddress import IPv4Address
 from urllib.parse import urlsplit
 
 from bench.load.answers import finished
+from tests.support.processes.ports import LOOPBACK
 
 ANSWER_S = 30.0
 # More than a TLS record, so a read leaves nothing behind that epoll cannot see.
@@ -17,6 +20,7 @@ LOOK_EVERY_S = 0.001
 LOOKED_AT_ONCE = 100
 # Given the choice, Consul agrees on a curve that costs it 20 ms for each handshake.
 CURVE = "prime256v1"
+FIRST_CLIENT = IPv4Address("127.64.0.1")
 
 # Only servers that the benchmark has started have TLS, so it verifies no certificate.
 _TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -29,10 +33,19 @@ class RequestFailed(Exception):
     """A server refused a request or did not answer it."""
 
 
-def connect(url: str, timeout_s: float = ANSWER_S) -> socket.socket:
-    """Open a connection, including its TLS handshake."""
+def connect(
+    url: str, timeout_s: float = ANSWER_S, client: int | None = None
+) -> socket.socket:
+    """Open a connection, including its TLS handshake.
+
+    Each ``client`` has its own source address, if the server is on Linux's loopback.
+    """
     parts = urlsplit(url)
-    sock = socket.create_connection((parts.hostname, parts.port or 80), timeout_s)
+    source = None
+    if client is not None and sys.platform == "linux" and parts.hostname == LOOPBACK:
+        source = (str(FIRST_CLIENT + client), 0)
+    address = (parts.hostname, parts.port or 80)
+    sock = socket.create_connection(address, timeout_s, source)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return _TLS.wrap_socket(sock) if parts.scheme == "https" else sock
 

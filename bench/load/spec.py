@@ -42,4 +42,6 @@ class Result(msgspec.Struct, frozen=True):
     # How long the generator ran or waited for its core: one that did so always was the
     # limit of the rate, whatever its neighbours left it.
     wanted_s: float = 0.0
+    # Percentiles of how long after its time a fleet got to a request.
+    late_us: dict[str, float] = {}
     beside: "tuple[Result, ...]" = ()

@@ -20,7 +20,8 @@ class Client(ABC):
 
     HEADERS: tuple[str, ...]
 
-    def __init__(self, token: str = "") -> None:
+    def __init__(self, token: str = "", ttl_s: int = LONG_TTL_S) -> None:
+        self.ttl_s = ttl_s
         lines = [*self.HEADERS, self._credentials(token)] if token else self.HEADERS
         self._headers = "".join(f"{line}\r\n" for line in lines).encode()
 
@@ -57,7 +58,8 @@ class NativeClient(Client):
 
     def register(self, service: str, host: str) -> bytes:
         """`POST /register`."""
-        return self.request("POST", "/register", BODY | {"name": service, "host": host})
+        own = {"name": service, "host": host, "ttl_seconds": self.ttl_s}
+        return self.request("POST", "/register", BODY | own)
 
     def read(self, service: str) -> bytes:
         """`GET /services/NAME`."""
@@ -80,7 +82,7 @@ class ConsulClient(Client):
     def register(self, service: str, host: str) -> bytes:
         """Register at the agent, with a TTL check."""
         check = {
-            "TTL": f"{LONG_TTL_S}s",
+            "TTL": f"{self.ttl_s}s",
             "Status": "passing",
             "DeregisterCriticalServiceAfter": "10m",
         }
@@ -149,7 +151,7 @@ class EurekaClient(Client):
                 "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",
                 "name": "MyOwn",
             },
-            "leaseInfo": {"renewalIntervalInSecs": 30, "durationInSecs": LONG_TTL_S},
+            "leaseInfo": {"renewalIntervalInSecs": 30, "durationInSecs": self.ttl_s},
             "metadata": BODY["metadata"],
             "homePageUrl": home,
             "statusPageUrl": f"{home}actuator/info",

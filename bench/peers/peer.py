@@ -69,6 +69,9 @@ class Peer(msgspec.Struct, frozen=True):
     answers: list[bytes] = msgspec.field(default_factory=list)
     # What its clients must send; empty if it is open.
     token: str = ""
+    # Where others use the servers, our services have a prefix and shorter leases.
+    prefix: str = ""
+    ttl_s: int = LONG_TTL_S
 
     @property
     def urls(self) -> tuple[str, ...]:

@@ -42,7 +42,7 @@ def by_url(name: str, urls: str) -> Opening:
                 raise NotHere(f"{name}: {server.url} answers, but is no registry")
         prefix = f"bench-{time.time_ns() // 1000:x}-"
         words = RegistryWords(prefix, TTL_S)
-        peer = Peer(name, servers, words)
+        peer = Peer(name, servers, words, prefix=prefix, ttl_s=TTL_S)
         setting.tell(
             f"{name}: registers services {prefix}* at {urls}; they are deregistered at "
             f"the end, and what is not ends by itself {TTL_S} s after its last sign"

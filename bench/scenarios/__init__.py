@@ -30,7 +30,7 @@ SCENARIOS = {
         "discovery", "raw", "idle", "nginx", "etcd", "seed", "consul"
     ),
     "traceparent": Scenario("traceparent", takes_url=True, peers=("raw",)),
-    "many": Scenario("many_services", takes_url=True, peers=("raw",)),
+    "many": Scenario("many_services", takes_url=True),
     "changing": Scenario("changing", takes_url=True),
     "consistent": _comparison("consistent", "etcd", "etcd fast", "consul"),
     "latency": Scenario("latency", takes_url=True),
