@@ -1,12 +1,12 @@
 """DNS: the listed instances as A, AAAA and SRV records. See docs/dns.md.
 
-    udp, tcp -> responder -> questions    what is asked
-                          -> zone         what the name means, with ``service_names``
-                                          and ``node_names``
-                             -> records   the instances as bytes, kept in a cache
+    udp, tcp -> responder -> questions     what is asked
+                          -> zone          what the name means, with ``service_names``
+                                           and ``node_names``; ``known_names`` keeps it
+                             -> listings   the instances as ``records``, in a cache
+                          -> caller_notes  who has asked for which service
 
 ``own_hosts`` resolves the hosts of instances that are themselves names in the zone.
 
-dnspython parses each distinct question once, and renders names and the records that
-never change. It needs 100 us for a message, so answers are joined from kept bytes.
+dnspython needs 100 us for a message, so it only renders the records that never change.
 """

@@ -6,6 +6,7 @@ from functools import lru_cache
 from heapq import nsmallest
 from random import randrange
 from sys import getsizeof
+from typing import NamedTuple
 
 from registry.cache import Cache
 from registry.catalog.name_claims import SPELLING, barred_by
@@ -14,8 +15,8 @@ from registry.model import Instance, Registration
 from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer
 from registry.protocols.host_addresses import Addresses, HostAddresses, packed_address
 
-MAX_RECORDS_BYTES = 32 * 1024**2
-MAX_TAGS_BYTES = 8 * 1024**2
+MAX_RECORDS_BYTES = 64 * 1024**2
+MAX_TAGS_BYTES = 16 * 1024**2
 # What a cached value takes beside its own size, with a long name as its key.
 _ENTRY_BYTES = 1_024
 # More instances do not fit into any message: 64 KiB hold about 4,090 A records.
@@ -29,13 +30,23 @@ TYPES = frozenset((*_ADDRESS_BYTES, SRV))
 
 # Services that differ only in letter case: DNS treats them as one.
 Names = tuple[str, ...]
-# The arguments of ``Listings.of``.
-_Key = tuple[Names, str, int, str]
+# IP addresses or host names.
+Hosts = tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+class Instances(NamedTuple):
+    """The listed instances that a name stands for."""
+
+    names: Names
+    # Empty: all instances.
+    tag: str = ""
+    # What an instance must not be barred from: see ``catalog.name_claims``.
+    claim: str = SPELLING
+
+
+@dataclass(slots=True)
 class ServiceRecords:
-    """The records of one type that a service has."""
+    """The records of one type that a service or a node has."""
 
     # None: there is no record of this type.
     records: RecordSet | None
@@ -43,10 +54,25 @@ class ServiceRecords:
     # address of either family counts: nginx and musl ask for both, and drop the answer
     # for one family if the other gets SERVFAIL.
     is_unknown: bool
-    # The version of ``HostAddresses``; None if no instance has a host name.
-    hosts_version: int | None
     # The hosts of the instances, up to ``MAX_FOLLOWED``.
-    hosts: tuple[str, ...]
+    hosts: Hosts = ()
+    # The hosts that are names, and the addresses that they had at this version of
+    # ``HostAddresses``.
+    named: Hosts = ()
+    resolved: tuple[Addresses | None, ...] = ()
+    hosts_version: int = 0
+    # The ``_index_of`` the services at the time of rendering.
+    index: int = 0
+
+    @property
+    def size_bytes(self) -> int:
+        own = sum(map(getsizeof, (self.hosts, self.named, self.resolved)))
+        return own + (0 if self.records is None else self.records.size_bytes)
+
+
+_NO_RECORDS = ServiceRecords(None, is_unknown=False)
+# The instances, or the hosts of a node, and the type of the records.
+_Key = tuple[Instances | Hosts, int]
 
 
 class Listings:
@@ -58,11 +84,11 @@ class Listings:
         self._catalog = catalog
         self._hosts = hosts
         self._renderer = renderer
-        # Each value is valid while its services have the indexes that stand beside it.
-        self._listings: Cache[_Key, tuple[list[int], ServiceRecords]] = Cache(
+        self._listings: Cache[_Key, ServiceRecords] = Cache(
             MAX_RECORDS_BYTES, overhead=_ENTRY_BYTES
         )
-        self._tags: Cache[Names, tuple[list[int], frozenset[str]]] = Cache(
+        # Each value is valid while its services have the index that stands beside it.
+        self._tags: Cache[Names, tuple[int, frozenset[str]]] = Cache(
             MAX_TAGS_BYTES, overhead=_ENTRY_BYTES
         )
 
@@ -76,53 +102,78 @@ class Listings:
         self._listings.clear()
         self._tags.clear()
 
-    def of(
-        self, names: Names, tag: str, kind: int, claim: str = SPELLING
-    ) -> ServiceRecords:
-        """Return the records of one of ``TYPES``; an empty ``tag`` means all.
-
-        Instances that are barred from the ``claim`` are left out.
-        """
-        key = (names, tag, kind, claim)
-        stamp = [*map(self._catalog.service_index, names)]
-        cached = self._listings.get(key)
-        found = cached[1] if cached and cached[0] == stamp else None
-        if found is None or found.hosts_version not in (None, self._hosts.version):
-            found = self._render(self._chosen(*key), kind)
-            size_bytes = 0 if found.records is None else found.records.size_bytes
-            size_bytes += getsizeof(found.hosts)
-            self._listings.put(key, (stamp, found), size_bytes)
+    def of(self, instances: Instances, kind: int) -> ServiceRecords:
+        """Return the records of one of ``TYPES``. Barred instances are left out."""
+        found = self._listings.get((instances, kind))
+        if (
+            found is None
+            or found.index != self._index_of(instances.names)
+            or (found.named and not self._has_same_addresses(found))
+        ):
+            found = self._render(self._chosen(*instances, kind), kind)
+            found.index = self._index_of(instances.names)
+            self._listings.put((instances, kind), found, found.size_bytes)
         return found
 
-    def hosts(self, names: Names, tag: str, claim: str) -> tuple[str, ...]:
+    def hosts(self, instances: Instances) -> Hosts:
         """Return the hosts of listed instances, which need not be resolved."""
-        cached = self._listings.get((names, tag, A, claim))
-        if cached and cached[0] == [*map(self._catalog.service_index, names)]:
-            return cached[1].hosts
-        return self.of(names, tag, A, claim).hosts
+        found = self._listings.get((instances, A))
+        if found is not None and found.index == self._index_of(instances.names):
+            return found.hosts
+        return self.of(instances, A).hosts
 
-    def of_hosts(self, hosts: tuple[str, ...], kind: int) -> ServiceRecords:
-        """Return the address records of a node. They are not cached."""
-        found = [*map(self._hosts.of, hosts)] if kind in _ADDRESS_BYTES else []
-        records = self._addresses(filter(None, found), kind) if found else None
-        is_unknown = None in found and not any(found)
-        return ServiceRecords(records, is_unknown, self._hosts.version, hosts)
+    def of_hosts(self, hosts: Hosts, kind: int) -> ServiceRecords:
+        """Return the address records of a node."""
+        if kind not in _ADDRESS_BYTES:
+            return _NO_RECORDS
+        cached = self._listings.get((hosts, kind))
+        # Not by ``HostAddresses.version``: a node may have left and come back, and the
+        # addresses of its host were forgotten meanwhile.
+        if cached is not None and self._resolve(cached.named) == cached.resolved:
+            return cached
+        every = self._resolve(hosts)
+        named = tuple(host for host in hosts if packed_address(host) is None)
+        found = ServiceRecords(
+            records=self._addresses(filter(None, every), kind),
+            is_unknown=None in every and not any(every),
+            named=named,
+            resolved=self._resolve(named),
+        )
+        self._listings.put((hosts, kind), found, found.size_bytes)
+        return found
 
     def tags(self, names: Names) -> frozenset[str]:
         """Return the tags of all instances, listed or not, in lower case."""
-        stamp = [*map(self._catalog.service_index, names)]
+        index = self._index_of(names)
         cached = self._tags.get(names)
-        found = cached[1] if cached and cached[0] == stamp else None
+        found = cached[1] if cached and cached[0] == index else None
         if found is None:
             views = filter(None, map(self._catalog.service, names))
             distinct = {i.registration.tags for view in views for i in view.every()}
             found = frozenset().union(*map(_in_lower_case, distinct))
             size_bytes = getsizeof(found) + sum(map(getsizeof, found))
-            self._tags.put(names, (stamp, found), size_bytes)
+            self._tags.put(names, (index, found), size_bytes)
         return found
 
+    def _index_of(self, names: Names) -> int:
+        """Return a number that rises with each change of one of these services."""
+        total = 0
+        for name in names:
+            total += self._catalog.service_index(name)
+        return total
+
+    def _resolve(self, hosts: Hosts) -> tuple[Addresses | None, ...]:
+        return tuple(map(self._hosts.of, hosts)) if hosts else ()
+
+    def _has_same_addresses(self, found: ServiceRecords) -> bool:
+        if found.hosts_version != self._hosts.version:
+            if self._resolve(found.named) != found.resolved:
+                return False
+            found.hosts_version = self._hosts.version
+        return True
+
     def _chosen(
-        self, names: Names, tag: str, kind: int, claim: str
+        self, names: Names, tag: str, claim: str, kind: int
     ) -> list[Registration]:
         """Return the instances to answer with. If there are too many, a random run."""
 
@@ -153,13 +204,13 @@ class Listings:
 
     def _render(self, listed: list[Registration], kind: int) -> ServiceRecords:
         found: list[tuple[Registration, Addresses]] = []
-        version = None
+        named: dict[str, Addresses | None] = {}
         for each in listed:
             if (address := packed_address(each.host)) is not None:
                 found.append((each, (address,)))
                 continue
-            version = self._hosts.version
-            if (addresses := self._hosts.of(each.host)) is not None:
+            addresses = named[each.host] = self._hosts.of(each.host)
+            if addresses is not None:
                 found.append((each, addresses))
         if kind == SRV:
             records = self._services(found)
@@ -167,7 +218,14 @@ class Listings:
             records = self._addresses((each for _, each in found), kind)
         is_unknown = len(found) < len(listed) and not any(each for _, each in found)
         hosts = nsmallest(MAX_FOLLOWED, {each.host for each in listed})
-        return ServiceRecords(records, is_unknown, version, tuple(hosts))
+        return ServiceRecords(
+            records,
+            is_unknown,
+            tuple(hosts),
+            tuple(named),
+            tuple(named.values()),
+            self._hosts.version,
+        )
 
     def _addresses(self, found: Iterable[Addresses], kind: int) -> RecordSet | None:
         sizes = _ADDRESS_BYTES[kind]

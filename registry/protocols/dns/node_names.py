@@ -108,8 +108,8 @@ class NodeNames:
         if former is not None:
             self.count(former, -1)
 
-    def follow_replicas(self, members: Iterable[MemberView]) -> bool:
-        """Each replica is a node, too. Return True if these have changed."""
+    def follow_replicas(self, members: Iterable[MemberView]) -> None:
+        """Each replica is a node, too."""
         former = self._replicas
         self._replicas = {
             Node(Rank.REPLICA, dns_name(member.node_id), (host,))
@@ -118,7 +118,6 @@ class NodeNames:
         }
         for node in former ^ self._replicas:
             self.count(node, -1 if node in former else 1)
-        return former != self._replicas
 
     def count(self, node: Node | str, change: int) -> None:
         """Add a description of a node (1), or take it back (-1)."""

@@ -64,6 +64,9 @@ class Ring:
         return beyond - first, whole[start:end] + whole[: max(0, end - len(whole))]
 
 
+_EMPTY = Ring(())
+
+
 class RecordSet:
     """The answer to one question. Each use begins one record later.
 
@@ -74,7 +77,7 @@ class RecordSet:
 
     def __init__(self, answers: Sequence[bytes], additional: Sequence[bytes] = ()):
         self.answers = Ring(answers)
-        self.additional = Ring(additional)
+        self.additional = Ring(additional) if additional else _EMPTY
         # Else all replicas would name the same instance first after each change.
         self._first = randrange(len(answers))
 

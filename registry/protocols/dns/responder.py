@@ -2,25 +2,21 @@
 
 import struct
 from collections import defaultdict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 
 import dns.flags
 import dns.rcode
 
 from registry.protocols.dns import questions
-from registry.protocols.dns.listings import TYPES
-from registry.protocols.dns.questions import HEADER_BYTES, Question
+from registry.protocols.dns.caller_notes import CallerNotes
+from registry.protocols.dns.questions import HEADER_BYTES, TAIL_BYTES, Form
 from registry.protocols.dns.records import SRV, RecordSet
-from registry.protocols.dns.zone import Found, Lack, Zone
-from registry.services.callers.lookups import DNS, Lookups
+from registry.protocols.dns.zone import Lack, Zone
 
 MAX_TCP_BYTES = 65_535
 # A truncated SRV answer of this size always has the same instances. HAProxy keeps them
 # as its servers, and would change these with every answer.
 STEADY_BYTES = 4_096
-# The questions whose records are at hand without a look at the zone, and their size.
-MAX_RECENT = 1_024
-MAX_RECENT_BYTES = 4_096
 
 # The packet, the address at which it arrived, and the client's address -> the answer;
 # None: none is sent.
@@ -40,21 +36,15 @@ _HEADER = struct.Struct("!2sHHHHH")
 
 
 class Responder:
-    """``version`` returns None while this replica does not know the catalog (I10), and
-    otherwise something that changes whenever the zone may have changed.
-    """
+    """``is_ready`` returns False while this replica does not know the catalog (I10)."""
 
     def __init__(
-        self, zone: Zone, soa: bytes, version: Callable[[], object], lookups: Lookups
+        self, zone: Zone, soa: bytes, is_ready: Callable[[], bool], callers: CallerNotes
     ) -> None:
-        self._lookups = lookups
-        # The questions that were noted lately, with the client and the kind of answer.
-        self._noted: set[Hashable] = set()
         self._zone = zone
         self._soa = soa
-        self._version = version
-        self._recent: dict[tuple[Question, bytes], Found] = {}
-        self._recent_of: object = None
+        self._is_ready = is_ready
+        self._callers = callers
         self._by_rcode: defaultdict[int, int] = defaultdict(int)
         self.truncated = 0
         self.malformed = 0
@@ -76,56 +66,37 @@ class Responder:
         if question is None:
             self.malformed += 1
             return None
-        if (version := self._version()) != self._recent_of:
-            self._recent.clear()
-            self._recent_of = version
-        found = self._recent.get((question, own_address))
-        if found is None:
-            labels = self._zone.relative(question.labels)
-            if question.refusal or labels is None:
-                return self._message(packet, question, question.refusal or _REFUSED)
-            if version is None:
-                return self._message(packet, question, _SERVFAIL)
-            found = self._zone.find(labels, question.type, own_address)
-            self._remember(question, own_address, found)
-        if (key := (question, client, type(found))) not in self._noted:
-            self._note(question, client, key)
-        room = (max_bytes or question.udp_bytes) - question.end - len(question.edns)
+        name, form = question
+        # The answer repeats the question as it was written.
+        asked = packet[: HEADER_BYTES + len(name) + TAIL_BYTES]
+        zone = self._zone
+        meaning = zone.known(name)
+        if form.refusal or (meaning is None and zone.labels(name) is None):
+            return self._message(asked, form, form.refusal or _REFUSED)
+        if not self._is_ready():
+            return self._message(asked, form, _SERVFAIL)
+        found = zone.records(meaning or zone.look_up(name, own_address), form.type)
+        if (key := (name, form.type, client, type(found))) not in self._callers.noted:
+            self._callers.note(key)
+        room = (max_bytes or form.udp_bytes) - len(asked) - len(form.edns)
         if isinstance(found, RecordSet):
-            return self._with_records(packet, question, found, room, not max_bytes)
+            return self._with_records(asked, form, found, room, not max_bytes)
         if found is Lack.UNKNOWN:
-            return self._message(packet, question, _SERVFAIL)
+            return self._message(asked, form, _SERVFAIL)
         rcode = _NXDOMAIN if found is Lack.NO_NAME else _NOERROR
         if len(self._soa) > room:
-            return self._message(packet, question, rcode, _AUTHORITATIVE)
-        return self._message(
-            packet, question, rcode, _AUTHORITATIVE, self._soa, authority=1
-        )
-
-    def _note(self, question: Question, client: str, key: Hashable) -> None:
-        if len(question.labels) > questions.MAX_LABELS_REMEMBERED:
-            return
-        self._lookups.remember(self._noted, key)
-        if question.type in TYPES:
-            labels = self._zone.relative(question.labels) or ()
-            for name in self._zone.services_in(labels):
-                self._lookups.note((name, DNS, "", ""), client.removeprefix("::ffff:"))
-
-    def _remember(self, question: Question, own_address: bytes, found: Found) -> None:
-        if isinstance(found, RecordSet) and found.size_bytes <= MAX_RECENT_BYTES:
-            if len(self._recent) >= MAX_RECENT:
-                self._recent.clear()
-            self._recent[question, own_address] = found
+            return self._message(asked, form, rcode, _AUTHORITATIVE)
+        return self._message(asked, form, rcode, _AUTHORITATIVE, self._soa, authority=1)
 
     def _with_records(
-        self, packet: bytes, question: Question, found: RecordSet, room: int, udp: bool
+        self, asked: bytes, form: Form, found: RecordSet, room: int, udp: bool
     ) -> bytes:
         first = found.rotate()
         # A truncated answer is filled, too: HAProxy uses what it gets.
         answers, records = found.answers.take(first, room)
         flags, additional = _AUTHORITATIVE, 0
         if answers < found.answers.count:
-            if udp and question.type == SRV and question.udp_bytes >= STEADY_BYTES:
+            if udp and form.type == SRV and form.udp_bytes >= STEADY_BYTES:
                 answers, records = found.answers.take(0, room)
             self.truncated += 1
             # Over TCP a client has nothing else to try, and some discard it with TC.
@@ -137,13 +108,13 @@ class Responder:
             )
             records += more
         return self._message(
-            packet, question, _NOERROR, flags, records, answers, 0, additional
+            asked, form, _NOERROR, flags, records, answers, 0, additional
         )
 
     def _message(
         self,
-        packet: bytes,
-        question: Question,
+        asked: bytes,
+        form: Form,
         rcode: int,
         flags: int = 0,
         records: bytes = b"",
@@ -152,7 +123,8 @@ class Responder:
         additional: int = 0,
     ) -> bytes:
         self._by_rcode[rcode] += 1
-        flags |= question.flags | rcode & _RCODE_IN_HEADER
-        additional += bool(question.edns)
-        header = _HEADER.pack(packet, flags, 1, answers, authority, additional)
-        return header + packet[HEADER_BYTES : question.end] + records + question.edns
+        flags |= form.flags | rcode & _RCODE_IN_HEADER
+        if form.edns:
+            additional += 1
+        header = _HEADER.pack(asked, flags, 1, answers, authority, additional)
+        return header + asked[HEADER_BYTES:] + records + form.edns

@@ -8,6 +8,7 @@ from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.machine import Listener
 from registry.config.settings import Address
 from registry.protocols import listening
+from registry.protocols.dns.caller_notes import CallerNotes
 from registry.protocols.dns.listings import Listings
 from registry.protocols.dns.node_names import NodeNames
 from registry.protocols.dns.own_hosts import OwnHosts
@@ -43,22 +44,22 @@ class DnsServer(Listener):
             renderer=renderer,
         )
 
-        def version() -> tuple[int, int, int] | None:
-            if context.view().caught_up and services.scan.is_done:
-                return self._epoch, catalog.index, hosts.version
-            return None
+        self._names = zone.names
+        nodes.on_change.append(self._names.changed)
+
+        def knows_services() -> bool:
+            return context.view().caught_up and services.scan.is_done
 
         def knows_all_names() -> bool:
-            return version() is not None and nodes.scan.is_done
+            return knows_services() and nodes.scan.is_done
 
         self._own_hosts = OwnHosts(zone, hosts, context.pacer, knows_all_names)
         nodes.on_change.append(self._own_hosts.changed)
         hosts.own_zone = self._own_hosts
         hosts.use()
         self._view = context.view
-        # Rises with each restore, and each change of the replicas.
-        self._epoch = 0
-        self.responder = Responder(zone, renderer.soa, version, context.lookups)
+        callers = CallerNotes(zone, context.lookups, context.clock.now_s)
+        self.responder = Responder(zone, renderer.soa, knows_services, callers)
         self._udp: UdpServer | None = None
         self._tcp: TcpServer | None = None
 
@@ -77,12 +78,13 @@ class DnsServer(Listener):
             group.create_task(self._nodes.scan.run())
             group.create_task(self._own_hosts.run())
             while True:
-                self._epoch += self._nodes.follow_replicas(self._view().members)
+                self._nodes.follow_replicas(self._view().members)
                 await asyncio.sleep(MEMBERS_EACH_S)
 
     def changed(self, keys: list[Key]) -> None:
         for key in keys:
             self._services.follow(key[0])
+            self._names.changed(key[0].lower())
             self._own_hosts.changed(key[0])
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
@@ -90,7 +92,7 @@ class DnsServer(Listener):
             self._nodes.follow(key)
 
     def restored(self) -> None:
-        self._epoch += 1
+        self._names.clear()
         self._services.restored()
         self._nodes.restored()
         self._listings.restored()
@@ -110,12 +112,13 @@ class DnsServer(Listener):
     def counters(self) -> dict[str, float]:
         """Return the other metrics."""
         tcp = self._tcp
+        cache_bytes = self._names.size_bytes + self._listings.size_bytes
         return {
             "registry_dns_truncated_total": self.responder.truncated,
             "registry_dns_malformed_total": self.responder.malformed,
             "registry_dns_connections": 0 if tcp is None else tcp.connections,
             "registry_dns_connections_cut_off_total": 0 if tcp is None else tcp.cut_off,
-            "registry_dns_cache_bytes": self._listings.size_bytes,
+            "registry_dns_cache_bytes": cache_bytes,
         }
 
 

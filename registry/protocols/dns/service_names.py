@@ -33,12 +33,21 @@ class ServiceNames:
 
     def spellings(self, name: str) -> tuple[str, ...]:
         """Return the services that this name in lower case reaches."""
-        return self._spellings.unbarred(name)
+        # Most invented names end at the first call, which is the cheaper one.
+        return self._spellings.of(name) and self._spellings.unbarred(name)
 
     def have_claim(self, names: Sequence[str], tag: str) -> bool:
         """True unless another service had the DNS name with this tag first."""
         has_claim = self._catalog.claims.is_registered
         return not is_claimed(names[0], tag) or any(has_claim(n, tag) for n in names)
+
+    def has_bars(self, name: str) -> bool:
+        """True if a service of this name in lower case has a barred registration.
+
+        Then ``spellings`` also depends on other services, which may claim the name.
+        """
+        barred = self._catalog.claims.barred
+        return any(each in barred for each in self._spellings.of(name))
 
     def meant_by(self, name: str, claim: str) -> Sequence[str]:
         """Return the services that a name means, or else those that have vanished.
@@ -47,6 +56,8 @@ class ServiceNames:
         """
         if names := self.spellings(name):
             return names if self.have_claim(names, claim) else ()
+        if not self._catalog.outages.spelled(name):
+            return ()
         return vanished_as(self._catalog, name, claim)
 
     def similar_to(self, name: str) -> tuple[str, ...]:

@@ -12,16 +12,20 @@ A name that only has names below it exists, too (RFC 8020): resolvers ask for
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import Enum
+from functools import lru_cache
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from registry.catalog.indexes import host_value
 from registry.catalog.name_claims import SPELLING, WHOLE
 from registry.fields import NAME
 from registry.protocols.dns import listings
-from registry.protocols.dns.listings import Listings, Names
+from registry.protocols.dns.known_names import KnownNames
+from registry.protocols.dns.listings import Instances, Listings, Names
 from registry.protocols.dns.node_names import NodeNames, dns_name
+from registry.protocols.dns.questions import labels_of
 from registry.protocols.dns.records import (
     AAAA,
     ADDRESSES_LABEL,
@@ -43,6 +47,8 @@ _ANY_TAG = ("_tcp", "_udp")
 # Consul's own servers, and what systems try with each domain of their search path.
 _NO_TYPOS = ("consul", "localhost", "wpad")
 _HEX_ADDRESS = re.compile(r"[0-9a-f]{8}|[0-9a-f]{32}")
+# How many of the latest names and addresses are kept, whether they are real or not.
+_LATEST = 256
 
 
 class Lack(Enum):
@@ -55,25 +61,25 @@ class Lack(Enum):
     UNKNOWN = "unknown"
 
 
-class _Instances(NamedTuple):
-    names: Names
-    # Empty: all instances.
-    tag: str = ""
-    # What an instance must not be barred from: see ``catalog.name_claims``.
-    claim: str = SPELLING
-
-
 class _Node(NamedTuple):
     hosts: tuple[str, ...]
 
 
+class _Apex:
+    """The name of the zone itself."""
+
+
 Found = RecordSet | Lack
 # What a name stands for. Bytes are an IP address.
-_Meaning = _Instances | _Node | bytes | Lack
+Meaning = Instances | _Node | _Apex | bytes | Lack
 
 
 class Zone:
-    """All names are in lower case."""
+    """All names are in lower case.
+
+    Only the names of present services and nodes are kept. Any client can invent the
+    other names, and would push the real ones out.
+    """
 
     def __init__(
         self,
@@ -93,50 +99,76 @@ class Zone:
         self._renderer = renderer
         soa = RecordSet([renderer.soa])
         self._apex = {SOA: soa, ANY: soa, NS: RecordSet([renderer.ns])}
+        self._address = lru_cache(_LATEST)(self._render_address)
+        # Returns the relative labels of a name in a packet: see ``relative``.
+        self.labels = lru_cache(_LATEST)(self._relative_labels)
+        self.names: KnownNames[Instances | _Node] = KnownNames()
+        # Returns what ``look_up`` has returned for a name, if that still holds.
+        self.known: Callable[[bytes], Meaning | None] = self.names.get
 
     def relative(self, labels: tuple[str, ...]) -> tuple[str, ...] | None:
         """Return the labels in front of the zone's; None for a name outside of it."""
         own = self._labels
         return labels[: -len(own)] if labels[-len(own) :] == own else None
 
-    def find(self, labels: tuple[str, ...], kind: int, own_address: bytes) -> Found:
-        """Return the records of a relative name."""
+    def look_up(self, name: bytes, own_address: bytes) -> Meaning:
+        """Return the meaning of a name in the zone that is not ``known``."""
+        labels = self.labels(name)
         if not labels:
-            return self._apex.get(kind, Lack.NO_DATA)
+            return _Apex()
         if labels == (SERVER_LABEL,):
-            return self._address(own_address, kind)
-        match self._meaning(labels):
-            case Lack() as lack:
-                return lack
-            case bytes() as address:
-                return self._address(address, kind)
-            case _Node(hosts):
-                listing = self._listings.of_hosts(hosts, kind)
-            case _Instances(names, tag, claim) if kind in listings.TYPES:
-                listing = self._listings.of(names, tag, kind, claim)
-            case _:
+            return own_address
+        sources: set[str] = set()
+        meaning = self._meaning(labels, sources)
+        has_bars = self._services.has_bars
+        if isinstance(meaning, (Instances, _Node)) and not any(map(has_bars, sources)):
+            self.names.put(name, meaning, sources)
+        return meaning
+
+    def records(self, meaning: Meaning, kind: int) -> Found:
+        """Return the records of one type that a name with this meaning has."""
+        if isinstance(meaning, Instances):
+            if kind not in listings.TYPES:
                 return Lack.NO_DATA
+            listing = self._listings.of(meaning, kind)
+        elif isinstance(meaning, Lack):
+            return meaning
+        elif isinstance(meaning, _Node):
+            listing = self._listings.of_hosts(meaning.hosts, kind)
+        elif isinstance(meaning, bytes):
+            return self._address(meaning, kind)
+        else:
+            return self._apex.get(kind, Lack.NO_DATA)
         return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
 
-    def services_in(self, labels: tuple[str, ...]) -> Sequence[str]:
-        """Return the services that a relative name asks for, even if they are gone.
+    def tag_and_service(self, name: bytes) -> tuple[tuple[str, ...], str]:
+        """Return the labels of a name that may be a tag and a service, if any.
 
-        An unknown name counts only if it is one label, alone or behind a tag of a
-        similar service. Others come from search paths: ``example.com.service.consul``.
+        The second value is the claim that a service needs to have all of these labels.
         """
+        labels = self.labels(name) or ()
         if labels[-1:] == (self._datacenter,):
             labels = labels[:-1]
         if is_service := labels[-1:] == (SERVICES_LABEL,):
             labels = labels[:-1]
-        claim = WHOLE
         if len(labels) > 1 and labels[0][:1] == labels[-1][:1] == "_":
-            labels, claim = (labels[0][1:], *labels[1:-1]), SPELLING
-        elif not is_service:
-            return ()
+            return (labels[0][1:], *labels[1:-1]), SPELLING
+        return labels if is_service else (), WHOLE
+
+    def services_in(self, labels: tuple[str, ...], claim: str) -> Sequence[str]:
+        """Return the services that a ``tag_and_service`` means, also vanished ones."""
         for cut in range(len(labels)):
             if names := self._services.meant_by(".".join(labels[cut:]), claim):
                 return names
             claim = SPELLING
+        return ()
+
+    def typos_in(self, labels: tuple[str, ...]) -> Sequence[str]:
+        """Return the unknown service that a ``tag_and_service`` asks for.
+
+        It counts only if it is one label, alone or behind a tag of a similar service.
+        Others come from search paths: ``example.com.service.consul``.
+        """
         if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
             has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
             labels = labels[-1:] if has_tag else labels
@@ -158,72 +190,81 @@ class Zone:
 
     def hosts_at(self, labels: tuple[str, ...]) -> tuple[str, ...]:
         """Return the IP addresses and host names that a relative name points to."""
-        match self._meaning(labels):
+        match self._meaning(labels, set()):
             case bytes() as address:
                 return (str(ip_address(address)),)
             case _Node(hosts):
                 return hosts
-            case _Instances(names, tag, claim):
-                return self._listings.hosts(names, tag, claim)
+            case Instances() as instances:
+                return self._listings.hosts(instances)
         return ()
 
-    def _meaning(self, labels: tuple[str, ...]) -> _Meaning:
-        found = self._in_datacenter(labels)
+    def _relative_labels(self, name: bytes) -> tuple[str, ...] | None:
+        return self.relative(labels_of(name))
+
+    def _meaning(self, labels: tuple[str, ...], sources: set[str]) -> Meaning:
+        """Adds each service and node that it looks for to ``sources``."""
+        found = self._in_datacenter(labels, sources)
         if found is Lack.NO_NAME and labels[-1] == self._datacenter:
-            return self._in_datacenter(labels[:-1])
+            return self._in_datacenter(labels[:-1], sources)
         return found
 
-    def _in_datacenter(self, labels: tuple[str, ...]) -> _Meaning:
+    def _in_datacenter(self, labels: tuple[str, ...], sources: set[str]) -> Meaning:
         if not labels or (len(labels) == 1 and labels[0] in _BRANCHES):
             return Lack.NO_DATA
         last = labels[-1]
         if last == SERVICES_LABEL:
-            return self._service(labels[:-1])
+            return self._service(labels[:-1], sources)
         if last == NODES_LABEL:
-            return self._node(".".join(labels[:-1]))
+            return self._node(".".join(labels[:-1]), sources)
         if last == ADDRESSES_LABEL:
             if len(labels) == 2 and _HEX_ADDRESS.fullmatch(labels[0]):
                 return bytes.fromhex(labels[0])
         elif last.startswith("_"):
-            return self._by_rfc_2782(labels)
+            return self._by_rfc_2782(labels, sources)
         return Lack.NO_NAME
 
-    def _node(self, name: str) -> _Meaning:
+    def _node(self, name: str, sources: set[str]) -> Meaning:
+        sources.add(host_value(name))
         if not self._nodes.scan.is_done:
             return Lack.UNKNOWN
         if hosts := self._nodes.hosts_of(name):
             return _Node(hosts)
         return Lack.NO_DATA if self._nodes.dotted.is_parent(name) else Lack.NO_NAME
 
-    def _service(self, labels: tuple[str, ...]) -> _Meaning:
+    def _service(self, labels: tuple[str, ...], sources: set[str]) -> Meaning:
         """Names and tags may have dots: the longest name that is not barred wins."""
         whole, have_claim = ".".join(labels), self._services.have_claim
-        if (names := self._services.spellings(whole)) and have_claim(names, WHOLE):
-            return _Instances(names, "", WHOLE)
+        if (names := self._spellings(whole, sources)) and have_claim(names, WHOLE):
+            return Instances(names, "", WHOLE)
         is_parent = self._services.dotted.is_parent(whole)
         for cut in range(1, len(labels)):
-            if names := self._services.spellings(".".join(labels[cut:])):
+            if names := self._spellings(".".join(labels[cut:]), sources):
                 tag, tags = ".".join(labels[:cut]), self._listings.tags(names)
                 if tag in tags and have_claim(names, tag):
-                    return _Instances(names, tag, tag)
+                    return Instances(names, tag, tag)
                 ending = f".{tag}"
                 is_parent = is_parent or any(each.endswith(ending) for each in tags)
-        found = self._by_rfc_2782(labels)
+        found = self._by_rfc_2782(labels, sources)
         return Lack.NO_DATA if found is Lack.NO_NAME and is_parent else found
 
-    def _by_rfc_2782(self, labels: tuple[str, ...]) -> _Meaning:
+    def _by_rfc_2782(self, labels: tuple[str, ...], sources: set[str]) -> Meaning:
         name, protocol = ".".join(labels[:-1]), labels[-1]
         if not protocol.startswith("_") or protocol == "_":
             return Lack.NO_NAME
-        if name.startswith("_") and (names := self._services.spellings(name[1:])):
+        if name.startswith("_") and (names := self._spellings(name[1:], sources)):
             if protocol in _ANY_TAG:
-                return _Instances(names)
+                return Instances(names)
             if protocol[1:] in self._listings.tags(names):
-                return _Instances(names, protocol[1:])
+                return Instances(names, protocol[1:])
         is_parent = not name or self._services.dotted.is_parent(name)
         return Lack.NO_DATA if is_parent else Lack.NO_NAME
 
-    def _address(self, address: bytes, kind: int) -> Found:
+    def _spellings(self, name: str, sources: set[str]) -> Names:
+        sources.add(name)
+        return self._services.spellings(name)
+
+    def _render_address(self, address: bytes, kind: int) -> Found:
         if address and kind in (ANY, A if len(address) == 4 else AAAA):
             return self._renderer.addresses([address])
         return Lack.NO_DATA

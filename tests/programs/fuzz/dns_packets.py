@@ -1,13 +1,20 @@
-"""Packets of DNS: what gets an answer is a question, and the answer fits it."""
+"""Packets of DNS: our parser agrees with dnspython, and the answer fits."""
 
 from contextlib import suppress
 from functools import cache
 
 import dns.edns
 import dns.exception
+import dns.flags
 import dns.message
+import dns.name
+import dns.opcode
+import dns.rcode
+import dns.rdataclass
+import dns.rdatatype
 
-from registry.protocols.dns.questions import MAX_UDP_BYTES
+from registry.protocols.dns import questions
+from registry.protocols.dns.questions import HEADER_BYTES, MAX_UDP_BYTES
 from registry.protocols.dns.responder import Responder
 from tests.support.dns_bed import OWN_ADDRESS, DnsBed
 
@@ -32,8 +39,68 @@ def _responder() -> Responder:
     return bed.server.responder
 
 
+def compare_parsers(packet: bytes) -> bool:
+    """Return True if both parsers find a question. They must find the same one."""
+    ours, query = questions.read(packet), _by_dnspython(packet)
+    assert (ours is None) == (query is None), packet
+    if ours is None or query is None:
+        return False
+    (name, form), asked = ours, query.question[0]
+    labels = asked.name.canonicalize().labels[:-1]
+    assert name + b"\0" == asked.name.to_digestable(), packet
+    assert questions.labels_of(name) == tuple(
+        label.decode(errors="replace") for label in labels
+    )
+    answer = dns.message.Message(id=0)
+    answer.flags = dns.flags.QR | query.flags & (dns.flags.RD | dns.flags.CD)
+    answer.set_opcode(query.opcode())
+    assert (form.type, form.flags) == (asked.rdtype, answer.flags), packet
+    assert form.udp_bytes == min(MAX_UDP_BYTES, max(512, query.payload)), packet
+    assert form.refusal == _refusal(query), packet
+    if query.edns >= 0:
+        answer.use_edns(0, query.ednsflags & dns.flags.DO, 1_232)
+    answer.set_rcode(_refusal(query))
+    assert form.edns == answer.to_wire()[HEADER_BYTES:], packet
+    return True
+
+
+def _by_dnspython(packet: bytes) -> dns.message.Message | None:
+    """Return a query with one question, no compression and no record but EDNS's."""
+    if len(packet) > questions.MAX_QUESTION_BYTES:
+        return None
+    try:
+        name, used = dns.name.from_wire(packet, HEADER_BYTES)
+        end = HEADER_BYTES + used + 4
+        # We ignore the options of EDNS, and dnspython would check them.
+        length, options = packet[end + 9 : end + 11], packet[end + 11 :]
+        if options and int.from_bytes(length) == len(options):
+            packet = packet[: end + 9] + bytes(2)
+        query = dns.message.from_wire(packet)
+    except dns.exception.DNSException:
+        return None
+    has_edns = query.edns >= 0
+    is_plain = (
+        packet[4:HEADER_BYTES] == bytes((0, 1, 0, 0, 0, 0, 0, has_edns))
+        and packet.startswith(name.to_wire(), HEADER_BYTES)
+        and len(packet) == end + 11 * has_edns
+    )
+    return query if is_plain and not query.flags & dns.flags.QR else None
+
+
+def _refusal(query: dns.message.Message) -> dns.rcode.Rcode:
+    asked = query.question[0]
+    if query.edns > 0:
+        return dns.rcode.BADVERS
+    if query.opcode() != dns.opcode.QUERY:
+        return dns.rcode.NOTIMP
+    is_served = asked.rdclass in (dns.rdataclass.IN, dns.rdataclass.ANY)
+    is_transfer = asked.rdtype in (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
+    return dns.rcode.NOERROR if is_served and not is_transfer else dns.rcode.REFUSED
+
+
 def compare(packet: bytes) -> None:
     """Have dnspython read both messages in full."""
+    compare_parsers(packet)
     wire = _responder().over_udp(packet, OWN_ADDRESS)
     if wire is None:
         assert packet not in SAMPLES

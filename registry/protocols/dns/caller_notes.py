@@ -1,0 +1,51 @@
+"""Notes the senders of questions as the callers of services."""
+
+from collections.abc import Callable
+
+from registry.protocols.dns.listings import TYPES
+from registry.protocols.dns.zone import Zone
+from registry.services.callers.lookups import DNS, Lookups
+
+# All protocols share the room for look-ups. A flood of invented names gets a tenth.
+MAX_UNKNOWN_PER_S = 1_000
+
+# The name, the type of the question, the client, and the kind of answer. So a client
+# is noted again when it begins to get nothing.
+Asked = tuple[bytes, int, str, type]
+
+
+class CallerNotes:
+    def __init__(
+        self, zone: Zone, lookups: Lookups, now_s: Callable[[], float]
+    ) -> None:
+        self._zone = zone
+        self._lookups = lookups
+        self._now_s = now_s
+        # What needs no further note in this round.
+        self.noted: set[Asked] = set()
+        self._second = 0
+        self._unknown = 0
+
+    def note(self, asked: Asked) -> None:
+        """Note a question that is not in ``noted``.
+
+        The callers of present and vanished services are noted in a flood, too.
+        """
+        zone, (name, kind, client, _) = self._zone, asked
+        if kind not in TYPES:
+            return
+        labels, claim = zone.tag_and_service(name)
+        services = zone.services_in(labels, claim) if labels else ()
+        if zone.known(name) or (labels and self._admits_unknown()):
+            self._lookups.remember(self.noted, asked)
+            services = services or zone.typos_in(labels)
+        elif labels and not services:
+            self._lookups.dropped += 1
+        for service in services:
+            self._lookups.note((service, DNS, "", ""), client.removeprefix("::ffff:"))
+
+    def _admits_unknown(self) -> bool:
+        if (second := int(self._now_s())) != self._second:
+            self._second, self._unknown = second, 0
+        self._unknown += 1
+        return self._unknown <= MAX_UNKNOWN_PER_S

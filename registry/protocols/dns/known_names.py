@@ -1,0 +1,61 @@
+"""Keeps what a name means until a service or node changes that it could mean."""
+
+from sys import getsizeof
+from typing import Generic, TypeVar
+
+from registry.cache import Cache
+
+MAX_NAMES_BYTES = 32 * 1024**2
+# What an entry takes beside its texts, and what each of its sources adds.
+_ENTRY_BYTES = 450
+_SOURCE_BYTES = 280
+
+T = TypeVar("T")
+
+
+class KnownNames(Generic[T]):
+    """The meanings of names as they stand in a packet.
+
+    The *sources* of a meaning are the services and nodes that were looked for to find
+    it, in lower case, whether they exist or not: ``blue.web`` is a tag of ``web`` only
+    until a service has that whole name.
+    """
+
+    def __init__(self) -> None:
+        self._meanings: Cache[bytes, T] = Cache(
+            MAX_NAMES_BYTES, overhead=_ENTRY_BYTES, on_drop=self._dropped
+        )
+        self._sources: dict[bytes, tuple[str, ...]] = {}
+        self._dependents: dict[str, set[bytes]] = {}
+        self.get = self._meanings.get
+
+    @property
+    def size_bytes(self) -> int:
+        return self._meanings.size
+
+    def put(self, name: bytes, meaning: T, sources: set[str]) -> None:
+        """Keep the meaning of a name that is not kept yet."""
+        self._sources[name] = tuple(sources)
+        # The meaning has parts of the name as texts of its own.
+        size_bytes = 2 * getsizeof(name)
+        for source in sources:
+            self._dependents.setdefault(source, set()).add(name)
+            size_bytes += _SOURCE_BYTES + getsizeof(source)
+        self._meanings.put(name, meaning, size_bytes)
+
+    def changed(self, source: str) -> None:
+        """Drop the names that may mean this service or node."""
+        if source in self._dependents:
+            for name in list(self._dependents[source]):
+                self._meanings.drop(name)
+
+    def clear(self) -> None:
+        self._meanings.clear()
+        self._sources.clear()
+        self._dependents.clear()
+
+    def _dropped(self, name: bytes, _: T) -> None:
+        for source in self._sources.pop(name):
+            self._dependents[source].remove(name)
+            if not self._dependents[source]:
+                del self._dependents[source]
