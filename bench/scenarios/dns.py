@@ -1,7 +1,8 @@
 """Answers of DNS on one core, beside CoreDNS: `dns`.
 
 The questions are those of a resolver: no two packets in a row are the same. Names that
-are new each time show the worst case, in which nothing that is kept helps.
+are new each time show the worst case, in which nothing that is kept helps. At the end
+our side gets 10,000 services, and is asked for them beside their heartbeats.
 """
 
 import os
@@ -19,14 +20,18 @@ import dns.rcode
 from bench.load import cores
 from bench.load.meter import CpuMeter, wanted_s
 from bench.load.questions import ask
+from bench.load.run import loads
+from bench.load.spec import Load
+from bench.load.stream import Stream
 from bench.peers.coredns import HOSTS
 from bench.peers.coredns import NAME as COREDNS
 from bench.peers.peer import SERVICE, Peer, Server
 from bench.peers.processes import ports
 from bench.peers.table import opened
 from bench.peers.words import RegistryWords
-from bench.runs.results import Figure, Outcome, Sample, figure
-from bench.scenarios.ratios import per_core, rates
+from bench.runs.results import Figure, Outcome, Sample, figure, ratio
+from bench.scenarios import filling
+from bench.scenarios.ratios import NO_LIMITS, per_core, rates
 from bench.scenarios.sides import OURS, Turns, cpu, fill, pace, rate, setting, told
 from bench.scenarios.stage import Stage
 from tests.support.processes.cluster import ProcessCluster, process_cluster
@@ -45,6 +50,13 @@ EXPECTED = {
     "SRV": (dns.rcode.NOERROR, len(HOSTS)),
     NEW_NAMES: (dns.rcode.NXDOMAIN, 0),
 }
+# Aim and floor of our rate over that of CoreDNS.
+NEW_NAMES_LIMITS = (None, 0.8)
+SERVICES, QUICK_SERVICES = 10_000, 50
+HEARTBEAT_EACH_S = 30
+HEARTBEAT_CONNECTIONS = 600
+ONE = f"{OURS}, one service beside heartbeats"
+MANY = f"{OURS}, all services beside heartbeats"
 QUICK_S = 0.2
 _DIFFERENT_PACKETS = 256
 _BIND = "SERVICE_REGISTRY_DNS_BIND"
@@ -67,8 +79,12 @@ def run(stage: Stage) -> Outcome:
                 for name, server in servers.items():
                     _take(turns, f"{name}, {kind}", turn, server, kind, stream, seconds)
                     stage.tell(told(turns.samples[-1], of=wanted.turns))
+        _take_many(stage, turns, cluster, mine, seconds)
         elections = _term(cluster) - term
     figures = [one for kind in EXPECTED for one in _figures(turns, kind, bool(peers))]
+    many, single = turns.values(MANY, rate), turns.values(ONE, rate)
+    name = f"{_services(stage):,} services in random order, beside heartbeats"
+    figures += [figure(name, many, "/s"), ratio(f"{name} / one service", many, single)]
     wrong = sum(one.errors for one in turns.samples if one.side.startswith(OURS))
     figures += [
         figure("wrong or lost answers", [wrong], "", floor=0, better="lower"),
@@ -115,6 +131,48 @@ def _questions(kind: str) -> Iterator[bytes]:
     return cycle(packets)
 
 
+def _services(stage: Stage) -> int:
+    return QUICK_SERVICES if stage.quick else SERVICES
+
+
+def _take_many(
+    stage: Stage, turns: Turns, cluster: ProcessCluster, server: Server, seconds: float
+) -> None:
+    """Ask for one service and for many in turns, beside the heartbeats of all."""
+    services, rounds = _services(stage), pace(stage).turns
+    # The replica that is asked has an instance when it has answered its registration.
+    asked = [replica.url for replica in cluster if replica.pid in server.pids]
+    writes = map(filling.write, range(services * filling.PER_SERVICE))
+    beats = [
+        *filter(None, map(RegistryWords().heartbeat, filling.register(asked, writes)))
+    ]
+    load = Load(
+        urls=tuple(replica.url for replica in cluster),
+        stream=Stream(tuple(beats)),
+        connections=HEARTBEAT_CONNECTIONS,
+        seconds=seconds,
+        rate_per_s=len(beats) / HEARTBEAT_EACH_S,
+        core=cores.LOAD,
+        is_patient=True,
+    )
+    names = [f"{filling.service(number)}.service.consul" for number in range(services)]
+    packets = [dns.message.make_query(name, "A").to_wire() for name in names]
+    Random(1).shuffle(packets)
+    streams = {ONE: cycle(packets[:1]), MANY: cycle(packets)}
+    # The first answer for a service renders its records: these turns do not count.
+    first = Turns()
+    while sum(one.requests for one in first.samples) < services:
+        _take(first, MANY, 0, server, "A", streams[MANY], seconds)
+    for turn in range(rounds):
+        for side, questions in streams.items():
+            with loads(load) as (beating,):
+                _take(turns, side, turn, server, "A", questions, seconds)
+                beaten = beating.result()
+            if beaten.errors > beaten.requests:
+                raise RuntimeError(f"{side}: {beaten.errors} heartbeats failed")
+            stage.tell(told(turns.samples[-1], of=rounds))
+
+
 def _take(
     turns: Turns,
     side: str,
@@ -151,6 +209,7 @@ def _figures(turns: Turns, kind: str, has_peer: bool) -> list[Figure]:
         name = f"{kind}: answers per second of CPU time"
         figures.append(figure(name, per_cpu_s, "/s", floor=floor))
     if has_peer:
-        figures.append(rates(turns, kind, mine, other))
-        figures += per_core(turns, kind, mine, other)
+        limits = NEW_NAMES_LIMITS if kind == NEW_NAMES else NO_LIMITS
+        figures.append(rates(turns, kind, mine, other, limits))
+        figures += per_core(turns, kind, mine, other, limits)
     return figures
