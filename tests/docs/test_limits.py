@@ -44,7 +44,15 @@ from registry.protocols.consul.writing.services import (
     MAX_NODE_ADDRESSES,
     MAX_PORTS,
 )
-from registry.protocols.dns import listings, questions, responder, tcp, udp
+from registry.protocols.dns import (
+    caller_notes,
+    known_names,
+    listings,
+    questions,
+    responder,
+    tcp,
+    udp,
+)
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.frontend import Context
@@ -209,6 +217,7 @@ BOUNDS = {
     "answer over TCP": f"{responder.MAX_TCP_BYTES:,} bytes",
     "hosts that are followed": f"{listings.MAX_FOLLOWED}",
     "addresses of a host": f"{resolver.MAX_ADDRESSES}",
+    "new unknown names": f"{caller_notes.MAX_UNKNOWN_PER_S:,} a second",
     "open TCP": f"{open_files.MAX_FOR_DNS}, at most an eighth of those of HTTP",
     "time for a question": f"{tcp.IDLE_S:g} s",
     "look-ups of new": f"{host_addresses.MAX_AT_ONCE}",
@@ -301,7 +310,7 @@ BOUNDS = {
     "our API: rendered": _size(service_lists.MAX_CACHED_BYTES),
     "fast requests: picks": _size(MAX_ROTAS_BYTES),
     "signed tokens": f"{logins.MAX_REMEMBERED:,}",
-    "DNS: parsed": f"{questions.MAX_REMEMBERED:,}",
+    "DNS: known": _size(known_names.MAX_NAMES_BYTES),
     "DNS: rendered": _size(listings.MAX_RECORDS_BYTES),
     "DNS: tags": _size(listings.MAX_TAGS_BYTES),
     "Eureka: rendered": _size(answers.MAX_KEPT_BYTES),
