@@ -36,7 +36,8 @@ class Cache(Generic[K, V]):
         ``keeps_newest``. ``on_drop`` gets each entry that is evicted, dropped or
         replaced.
         """
-        self._max_size = max_size
+        # A lower value takes effect when the next entry grows.
+        self.max_size = max_size
         self._overhead = overhead
         self._keeps_newest = keeps_newest
         self._on_drop = on_drop
@@ -66,10 +67,10 @@ class Cache(Generic[K, V]):
         size += self._overhead
         growth, self._sizes[key] = size - self._sizes[key], size
         self.size += growth
-        if size > self._max_size and key in self._unused and not self._keeps_newest:
+        if size > self.max_size and key in self._unused and not self._keeps_newest:
             self.drop(key)
         spared = 1 if self._keeps_newest else 0
-        while growth > 0 and self.size > self._max_size and len(self._unused) > spared:
+        while growth > 0 and self.size > self.max_size and len(self._unused) > spared:
             self.drop(next(iter(self._unused)))
 
     def touch(self, key: K) -> None:

@@ -37,6 +37,10 @@ CONTACT_STEP_MS = 200
 # shares its body with the protocol's own cache, but counts it, as it may outlive that.
 MAX_READS_BYTES = 64 * 1024 * 1024
 MAX_ANSWERS_BYTES = 256 * 1024 * 1024
+# These bounds are for a catalog of this size. A smaller one has its share of them, so
+# that invented filters cannot fill the memory of a small replica.
+FULL_SERVICES, FULL_INSTANCES = 10_000, 50_000
+LEAST_READS_SHARE, LEAST_ANSWERS_SHARE = 1 / 2, 1 / 4
 # What an entry costs in addition to its texts, about.
 READ_BYTES, ANSWER_BYTES = 800, 2_500
 # What each byte of a target costs in a source, about: it may name a thousand tags.
@@ -126,6 +130,7 @@ class CachedAnswers:
         if self._tokens is not self._gate.tokens:
             self._tokens = self._gate.tokens
             self._reads.clear()
+        self._follow_catalog_size()
         answer = self._answers.get(source.key)
         if answer is None:
             answer = _Answer(source, TARGET_COST * len(sent.target), set())
@@ -188,6 +193,17 @@ class CachedAnswers:
         else:
             read.route.statuses[200] += 1
         return data
+
+    def _follow_catalog_size(self) -> None:
+        catalog = self._context.catalog
+        share = max(
+            catalog.services / FULL_SERVICES, catalog.instances / FULL_INSTANCES
+        )
+        for cache, max_bytes, least in (
+            (self._reads, MAX_READS_BYTES, LEAST_READS_SHARE),
+            (self._answers, MAX_ANSWERS_BYTES, LEAST_ANSWERS_SHARE),
+        ):
+            cache.max_size = int(max_bytes * min(1, max(least, share)))
 
     def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups

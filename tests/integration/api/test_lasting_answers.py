@@ -154,6 +154,7 @@ async def test_the_caches_hold_10_000_services_of_5_instances_in_each_protocol(
     monkeypatch,
 ):
     """A ten-thousandth of each bound holds one such service."""
+    monkeypatch.setattr(cached_answers, "FULL_SERVICES", 1)
     labels = {"metadata": {"team": "payments", "commit": "0" * 40}, "tags": ["a", "b"]}
     for bound in ("MAX_READS_BYTES", "MAX_ANSWERS_BYTES"):
         monkeypatch.setattr(

@@ -82,7 +82,7 @@ async def test_a_read_that_is_left_to_its_handler_is_not_counted_twice():
     assert [reader.ask() is not None for _ in range(3)] == [True, True, False]
 
 
-@pytest.mark.parametrize(("bound", "size"), [("READS", 3_000), ("ANSWERS", 40_000)])
+@pytest.mark.parametrize(("bound", "size"), [("READS", 6_000), ("ANSWERS", 160_000)])
 async def test_the_oldest_reads_make_room(monkeypatch, bound, size):
     monkeypatch.setattr(cached_answers, f"MAX_{bound}_BYTES", size)
     reader, targets = Reader(), [f"/{number}" for number in range(10)]
@@ -91,6 +91,13 @@ async def test_the_oldest_reads_make_room(monkeypatch, bound, size):
         assert reader.ask(target)
 
     assert list(filter(reader.ask, targets)) == targets[-3:]
+
+    # A larger catalog has more room.
+    monkeypatch.setattr(cached_answers, "FULL_SERVICES", 1)
+    await reader.cases.register()
+    for target in targets[:3]:
+        reader.learn(target, key=target)
+    assert list(filter(reader.ask, targets)) == targets[:3] + targets[-3:]
 
 
 async def test_a_token_that_is_revoked_during_its_read_cannot_repeat_it():
