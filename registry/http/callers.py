@@ -10,6 +10,7 @@ from registry.http.guard import is_forwarded, judged_grant
 from registry.http.problems import PAGE_HEADER
 from registry.http.request import ASKED, PlainRequest, Request, Services, seen_in
 from registry.services.callers.lookups import Lookups, said_name
+from registry.services.callers.naming import Client
 
 CALLER_HEADER = "X-Registry-Caller"
 # The user agents of programs that look at services, but do not depend on them.
@@ -39,12 +40,18 @@ def origin_in(headers: Mapping[str, str]) -> str | None:
     return None if named and is_loopback(named) else named
 
 
-def identity_of(request: Request) -> tuple[str, str] | None:
-    """Return the name that a caller gives itself, and its token's; None: no caller."""
-    said, grant = said_in(request.headers), judged_grant(request)
+def client_of(request: Request) -> Client | None:
+    """Return what names the caller of a request; None if it is no caller."""
+    if type(request) is PlainRequest:  # Its headers were read when they were parsed.
+        head = request.sent.head
+        said = head.said
+        address = request.protocol.remote if head.origin is None else head.origin
+    else:
+        said, address = said_in(request.headers), address_of(request)
     if said is None:
         return None
-    return said, "" if grant is None or grant is LOCAL else grant.name
+    grant = judged_grant(request)
+    return said, "" if grant is None or grant is LOCAL else grant.name, address
 
 
 def address_of(request: Request) -> str:
@@ -60,18 +67,13 @@ def note(
 
     ``name`` is what the caller calls itself in the body.
     """
-    if type(request) is PlainRequest:  # Its headers were read when they were parsed.
-        head = request.sent.head
-        said = head.said
-        address = request.protocol.remote if head.origin is None else head.origin
-    else:
-        said, address = said_in(request.headers), address_of(request)
-    if name and said == "":
-        said = said_name(name)
-    if said is None:
+    if (client := client_of(request)) is None:
         return
-    grant = judged_grant(request)
-    token = "" if grant is None or grant is LOCAL else grant.name
+    said, token, address = client
+    if name and not said:
+        if (named := said_name(name)) is None:
+            return
+        said = named
     asked = (services, way, said, token)
     request[ASKED] = asked, address
     if type(services) is str:

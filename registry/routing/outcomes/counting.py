@@ -40,19 +40,22 @@ class CallOutcome(StrEnum):
     CANCELLED = "cancelled"
 
 
+# What an outcome counts as. For the first two, a status takes precedence.
+_ANSWERED: dict[str, Counts] = {CallOutcome.SUCCESS: OK, CallOutcome.ERROR: ERROR}
+_UNANSWERED: dict[str, Counts] = {
+    CallOutcome.CONNECT_ERROR: CONNECT_ERROR,
+    CallOutcome.TIMEOUT: ERROR,
+    CallOutcome.RESET: ERROR,
+}
+
+
 def counts_of(
     outcome: str, *, status: int, latency_ms: float, settings: BreakerSettings
 ) -> Counts:
     """Return what one call counts as. ``status`` 0: there was none."""
-    match outcome:
-        case CallOutcome.CONNECT_ERROR:
-            return CONNECT_ERROR
-        case CallOutcome.TIMEOUT | CallOutcome.RESET:
-            return ERROR
-        case CallOutcome.SUCCESS | CallOutcome.ERROR:
-            pass
-        case _:  # Also outcomes that only a newer version knows.
-            return NOTHING
+    if outcome not in _ANSWERED:
+        # Outcomes that only a newer version knows count as nothing.
+        return _UNANSWERED.get(outcome, NOTHING)
     if status:
         if _is_listed(status, settings.ignore_statuses):
             return NOTHING
@@ -60,10 +63,9 @@ def counts_of(
             return ERROR
         if status == TOO_MANY_REQUESTS:
             return NOTHING
-    if outcome == CallOutcome.ERROR:
-        return ERROR
+    counts = _ANSWERED[outcome]
     is_slow = settings.slow_rate_pct > 0 and latency_ms > settings.slow_ms
-    return SLOW if is_slow else OK
+    return SLOW if is_slow and counts is OK else counts
 
 
 def aggregated(

@@ -12,14 +12,16 @@ counts twice could cut off a good instance.
 import asyncio
 import math
 from collections import deque
+from collections.abc import Callable
 
 import structlog
 
 from registry.catalog.commands import Counts, Key, Outcomes, PickReport
 from registry.catalog.machine import Listener
 from registry.catalog.policy import BreakerSettings
+from registry.catalog.records import key_of
 from registry.errors import NotReplicated, OutcomeUnknown, RegistryError
-from registry.model import BreakerState
+from registry.model import BreakerState, Instance
 from registry.replication.context import DEADLINE_S, ReplicaContext
 from registry.replication.work_queue import wait_for_event
 from registry.routing.outcomes.counting import (
@@ -85,6 +87,9 @@ class OutcomeGatherer(Listener):
         self._sent = 0
         self._lost = 0
         self._expired = 0
+        # Counts the successes that wait in ``Reports``. It is called before the counts
+        # are read or changed, so that they keep the order of their arrival.
+        self.settle: Callable[[], None] = lambda: None
         context.listen(self)
 
     def settings(self, name: str) -> BreakerSettings:
@@ -97,16 +102,27 @@ class OutcomeGatherer(Listener):
         They are ignored if the breaker's ``epoch`` has changed since the pick, if the
         instance is cut off, and if the breakers of its service are off.
         """
+        self.settle()
         instance = self._catalog.shown(key)
-        if instance is None or not calls(counts):
-            return
-        breaker, settings = instance.breaker, self.settings(key[0])
-        is_counted = breaker is None or breaker.state not in NOT_COUNTED
-        if epoch != instance.epoch or not is_counted:
+        if instance is not None and epoch == instance.epoch and calls(counts):
+            settings, now_s = self.settings(key[0]), self._clock.now_s()
+            self.add_at(now_s, instance, settings, reporter, counts)
+
+    def add_at(
+        self,
+        now_s: float,
+        instance: Instance,
+        settings: BreakerSettings,
+        reporter: str,
+        counts: Counts,
+    ) -> None:
+        """Like ``add``, with the instance and its settings as of ``now_s``."""
+        breaker = instance.breaker
+        if breaker is not None and breaker.state in NOT_COUNTED:
             return
         if not is_judged(settings, is_enabled=self._is_enabled):
             return
-        now_s = self._clock.now_s()
+        key, epoch = key_of(instance.registration), instance.epoch
         self._skips.add(key, epoch, counts, settings, now_s)
         due_s = self._pending.due_s
         self._pending.add(
@@ -130,6 +146,7 @@ class OutcomeGatherer(Listener):
         """Return whether picks avoid an instance until the cluster has decided."""
         if not self._skips:
             return False
+        self.settle()
         instance = self._catalog.shown(key)
         epoch = 0 if instance is None else instance.epoch
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
@@ -138,6 +155,7 @@ class OutcomeGatherer(Listener):
         """Pending calls and skips name their epoch, so outdated ones have no effect."""
 
     def changed(self, keys: list[Key]) -> None:
+        self.settle()
         if not self._pending.instances and not self._skips:
             return  # The usual case. This runs for each registration.
         for key in keys:
@@ -151,6 +169,7 @@ class OutcomeGatherer(Listener):
         The successes here are then sent as well, as the leader needs them for its
         rates.
         """
+        self.settle()
         if command.replica != self._node_id and self._pending.instances:
             now_s = self._clock.now_s()
             for item in command.items:
@@ -167,6 +186,7 @@ class OutcomeGatherer(Listener):
 
     def counters(self) -> dict[str, float]:
         """Return the metrics."""
+        self.settle()
         return {
             "registry_inflight": float(self._leases.in_flight),
             "registry_picks_expired_total": float(self._expired),
@@ -194,6 +214,7 @@ class OutcomeGatherer(Listener):
 
     async def _send_once(self) -> float:
         """Propose one command. Return how long to wait before the next one."""
+        self.settle()
         since_s = self._pending.due_s
         batch = self._pending.take(self._clock.now_s())
         if not batch.items and not batch.picks:

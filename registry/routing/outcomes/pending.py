@@ -40,6 +40,8 @@ BYTES_AT_ONCE = 64 * 1024
 SUCCESS_WAIT_S = 1.0
 
 _NEVER_S = -math.inf
+# Looking up a member of an enum takes long.
+_COUNT = WindowType.COUNT
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -137,14 +139,16 @@ class PendingWindow:
 
     def has_failed(self, now_s: float) -> bool:
         """Return whether a call failed within the window, sent already or not."""
-        if self.window.type is WindowType.COUNT:
-            return self._failed_s > _NEVER_S and self._since_failure < self.window.size
+        if self._failed_s == _NEVER_S:
+            return False
+        if self.window.type is _COUNT:
+            return self._since_failure < self.window.size
         return now_s - self._failed_s < self.window.size / 1000
 
     def expire(self, now_s: float) -> int:
         """Drop the buckets that have left the window. Return their tallies."""
         buckets, window, expired = self._buckets, self.window, 0
-        if window.type is WindowType.COUNT:
+        if window.type is _COUNT:
             left = self.calls
             while (
                 expired < len(buckets) and left - buckets[expired].calls >= window.size
@@ -207,13 +211,13 @@ def _width_s(window: Window) -> float:
 
 
 def _is_over(bucket: Bucket, window: Window, now_s: float) -> bool:
-    if window.type is WindowType.COUNT:
+    if window.type is _COUNT:
         return bucket.calls * window.buckets >= window.size
     return int(now_s / _width_s(window)) > bucket.number
 
 
 def _number(former: Bucket | None, window: Window, now_s: float) -> int:
-    if window.type is WindowType.COUNT:
+    if window.type is _COUNT:
         return 0 if former is None else former.number + 1
     return int(now_s / _width_s(window))
 
@@ -287,14 +291,16 @@ class PendingOutcomes:
             pending = self._windows[key] = PendingWindow(epoch, window)
         else:
             self._windows.move_to_end(key)
-        self._tallies += pending.add(reporter, counts, now_s)
+        added = pending.add(reporter, counts, now_s)
+        self._tallies += added
         if is_on_trial or fails(counts):
             self._due[key] = None
             self.due_s = min(self.due_s, now_s)
         elif pending.has_failed(now_s):
             self._due[key] = None
             self.due_s = min(self.due_s, now_s + SUCCESS_WAIT_S)
-        self._make_room()
+        if added > 0:
+            self._make_room()
 
     def failed_elsewhere(self, key: Key, epoch: int, now_s: float) -> None:
         """Send the calls that passed here, as calls through another replica failed."""

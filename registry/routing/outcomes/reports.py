@@ -11,9 +11,15 @@ reports to all replicas, whether a breaker changes.
 
 For the traffic of a service (rate, errors, latency), a call counts at the replica that
 got its report, whatever has become of its instance, lease or breaker.
+
+The most common report, one success of a named instance, has a short way. A replica
+wakes up for each with cold caches, so it answers at once and counts many in a row.
+Whatever reads or changes the counts calls ``settle`` first. So a success counts before
+any later failure, with the time, the breaker and the policy of its arrival.
 """
 
-from collections import Counter, OrderedDict
+import asyncio
+from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
@@ -26,6 +32,7 @@ from registry.model import Breaker, BreakerState, Instance
 from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.counting import (
     NOTHING,
+    OK,
     UNREPORTED,
     CallOutcome,
     aggregated,
@@ -41,9 +48,16 @@ CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 FIRST_ERROR_STATUS = 400
 # Traffic is shown for this time. Of a report about a longer one, only a share counts.
 TRAFFIC_WINDOW_MS = 60_000
+# Successes of the short way wait at most this long, and at most so many.
+SETTLE_S, MAX_WAITING = 0.05, 128
 
 # Takes a service, the numbers of calls and of errors, and a sample of latencies in ms.
 AddTraffic = Callable[[str, int, int, Sequence[float]], None]
+# The time of its arrival, the instance and its settings then, the reporter, where its
+# traffic goes, and its latency in ms.
+_Success = tuple[float, Instance, BreakerSettings, str, AddTraffic | None, float]
+# Looking up a member of an enum takes long.
+_SUCCESS, _CLOSED = CallOutcome.SUCCESS.value, BreakerState.CLOSED
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +122,10 @@ class Reports:
         # The last picks in the traffic. The leases know only those that they ended.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
         self._with_successes: OrderedDict[tuple[str, Hashable], None] = OrderedDict()
+        self._now_s = context.clock.now_s
+        self._waiting: list[_Success] = []
+        self._timer: asyncio.TimerHandle | None = None
+        gatherer.settle = self.settle
 
     def report(
         self,
@@ -117,6 +135,7 @@ class Reports:
         add_traffic: AddTraffic | None = None,
     ) -> ReportAnswer:
         """Take the reports of one client; breakers limit the weight of each."""
+        self.settle()
         answers: Counter[str] = Counter()
         ended: Counter[str] = Counter()
         others: frozenset[str] = frozenset()
@@ -138,6 +157,51 @@ class Reports:
             self._context.observer.observe_report(outcome, count)
         return ReportAnswer(**answers)
 
+    def take_success(
+        self,
+        service: str,
+        name: str,
+        status: int,
+        latency_ms: float,
+        reporter: str,
+        add_traffic: AddTraffic | None,
+    ) -> bool:
+        """Accept one success of the instance ``name``; False: use ``report``."""
+        instance = self._instance(service, name)
+        if instance is None or (instance.breaker and instance.breaker.state != _CLOSED):
+            return False
+        settings = self._catalog.policy_in_force(service).breaker
+        if (status or latency_ms > settings.slow_ms) and OK is not counts_of(
+            _SUCCESS, status=status, latency_ms=latency_ms, settings=settings
+        ):
+            return False
+        self._waiting.append(
+            (self._now_s(), instance, settings, reporter, add_traffic, latency_ms)
+        )
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self.settle)
+        elif len(self._waiting) >= MAX_WAITING:
+            self.settle()
+        return True
+
+    def settle(self) -> None:
+        """Count the successes that wait. It reads nothing but the catalog's index."""
+        if self._timer is None:
+            return
+        self._timer.cancel()
+        waiting, self._waiting, self._timer = self._waiting, [], None
+        # A sample stands for all calls of its group, so those without a latency have
+        # a group of their own.
+        groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
+        for at_s, instance, settings, reporter, add, latency_ms in waiting:
+            self._gatherer.add_at(at_s, instance, settings, reporter, OK)
+            if add is not None:
+                service = instance.registration.name
+                groups[add, service, latency_ms > 0].append(latency_ms)
+        for (add, name, is_timed), latencies_ms in groups.items():
+            add(name, len(latencies_ms), 0, latencies_ms if is_timed else ())
+        self._context.observer.observe_report(_SUCCESS, len(waiting))
+
     def service_of(self, report: Report) -> str | None:
         """Return the service of a report.
 
@@ -154,6 +218,7 @@ class Reports:
 
     def has_successes(self, service: str, client: Hashable) -> bool:
         """True if the client has reported a successful call to this replica."""
+        self.settle()
         return (service, client) in self._with_successes
 
     def _count_traffic(self, report: Report, add: AddTraffic) -> None:
@@ -236,8 +301,12 @@ class Reports:
         shown = self._catalog.instance(instance)
         if shown is not None and shown.registration.name == service:
             return shown
-        place = split_host_port(instance)
-        keys = () if place is None else self._catalog.keys_of(service, *place)
+        if (place := split_host_port(instance)) is None:
+            return None
+        host, port = place
+        if (shown := self._catalog.shown((service, host, port))) is not None:  # type: ignore[arg-type]
+            return shown  # Nearly always: it is spelled as it was registered.
+        keys = self._catalog.keys_of(service, host, port)
         return self._catalog.shown(keys[0]) if keys else None
 
     @staticmethod

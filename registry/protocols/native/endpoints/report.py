@@ -6,7 +6,7 @@ judges those a moment later, by the reports of all replicas. Then ``GET /breaker
 """
 
 from collections.abc import Sequence
-from functools import partial
+from functools import lru_cache, partial
 from itertools import compress
 
 import orjson
@@ -15,25 +15,39 @@ from registry.errors import InvalidField, NotPermitted
 from registry.fields import NAME
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import JSON_TYPE, Reply
-from registry.http.callers import address_of, identity_of
+from registry.http.callers import client_of
 from registry.http.guard import judged_grant, may, permit
 from registry.http.reading import parse
-from registry.http.request import Request
+from registry.http.request import PlainRequest, Request
 from registry.http.warnings import warn
+from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
 from registry.routing.outcomes.reports import AddTraffic, Report, ReportAnswer
 from registry.services.callers.lookups import PICK
+from registry.services.callers.naming import Client
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
 MAX_SINGLE_BYTES = 4 * 1024
+# The clients whose way into the traffic figures is kept.
+MAX_CLIENTS = 4_096
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
+_LF, _CR = b"\n\r"
+# Looking up a member of an enum takes long.
+_REPORT = Right.REPORT
 
 
 class ReportApi(Endpoints):
     """The handler for reports of calls."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._traffic_of = lru_cache(MAX_CLIENTS)(partial(_traffic_of, context))
+        # Only then are reports taken. It stays true until the replica ends (I10).
+        self._has_caught_up = False
+        context.metrics.register_settling(context.reports.settle)
 
     @handles("POST /report")
     async def report(self, request: Request) -> Reply:
@@ -42,17 +56,36 @@ class ReportApi(Endpoints):
         Reports that the client may not send are ignored. Raises NotPermitted if it may
         send none of them.
         """
-        body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
-        request[parse.BODY] = body  # The log of refusals looks there for the service.
-        taken = self._context.reports
-        take = partial(
-            taken.report,
-            reporter=reporter_of(request.remote),
-            add_traffic=self._traffic_of(request),
+        context, taken = self._context, self._context.reports
+        if type(request) is PlainRequest:
+            body = request.sent.body
+        else:
+            body = await context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
+        client = client_of(request)
+        add_traffic = None if client is None else self._traffic_of(client)
+        reporter = reporter_of(request.remote)
+        # An object in one line means the same in JSON and in NDJSON.
+        line = body.rstrip(b"\r\n")
+        is_single = (
+            self._has_caught_up
+            and len(line) <= MAX_SINGLE_BYTES
+            and _LF not in line
+            and _CR not in line
         )
         if (
-            (one := _single(body)) is not None
-            and self._context.discovery.is_fresh()
+            is_single
+            and (ok := report_rules.success(line)) is not None
+            and may(request, _REPORT, ok.service)
+            and taken.take_success(
+                ok.service, ok.instance, ok.status, ok.latency_ms, reporter, add_traffic
+            )
+        ):
+            return _ONE_ACCEPTED
+        request[parse.BODY] = body  # The log of refusals looks there for the service.
+        take = partial(taken.report, reporter=reporter, add_traffic=add_traffic)
+        if (
+            is_single
+            and (one := _single(line)) is not None
             and (
                 not judged_grant(request)
                 or _is_permitted(request, taken.service_of(one))
@@ -64,7 +97,7 @@ class ReportApi(Endpoints):
         reports: list[Report] = []
         refused: set[str] = set()
         checked = report_rules.parsed(found, partial(warn, request))
-        lane = self._context.pacer.lane("reports")
+        lane = context.pacer.lane("reports")
         async for part in lane.slices(checked):
             concerned = [taken.service_of(each) for each in part]
             permitted = {of: _is_permitted(request, of) for of in set(concerned)}
@@ -76,39 +109,33 @@ class ReportApi(Endpoints):
             if not reports:
                 raise
             warn(request, f"some reports were ignored: {error.detail}")
-        await self._context.reach()
+        await context.reach()
+        self._has_caught_up = True
         answer = ReportAnswer(ignored=len(found) - len(reports))
         async for part in lane.slices(reports):
             answer += take(part)
         return _reported(answer)
 
-    def _traffic_of(self, request: Request) -> AddTraffic | None:
-        if (identity := identity_of(request)) is None:
-            return None
-        address = address_of(request)
-        traffic, client = self._context.traffic, (*identity, address)
 
-        def add(service: str, calls: int, errors: int, sample: Sequence[float]) -> None:
-            # A client that picks from its own list sends nothing but reports.
-            self._context.lookups.note_found((service, PICK, *identity), address)
-            if errors < calls:
-                self._context.reports.note_success(service, client)
-            traffic.add(
-                service, client, calls=calls, errors=errors, latencies_ms=sample
-            )
+def _traffic_of(context: Context, client: Client) -> AddTraffic:
+    said, token, address = client
 
-        return add
+    def add(service: str, calls: int, errors: int, sample: Sequence[float]) -> None:
+        # A client that picks from its own list sends nothing but reports.
+        context.lookups.note_found((service, PICK, said, token), address)
+        if errors < calls:
+            context.reports.note_success(service, client)
+        context.traffic.add(
+            service, client, calls=calls, errors=errors, latencies_ms=sample
+        )
+
+    return add
 
 
-def _single(body: bytes) -> Report | None:
-    """Return the report if the body is exactly one, and valid: clients send many.
-
-    An object in one line means the same in JSON and in NDJSON.
-    """
-    if len(body) > MAX_SINGLE_BYTES or b"\n" in body or b"\r" in body:
-        return None
+def _single(line: bytes) -> Report | None:
+    """Return the report if the line is exactly one, and valid: clients send many."""
     try:
-        document = orjson.loads(body)
+        document = orjson.loads(line)
         if not isinstance(document, dict) or not document.keys() <= report_rules.FIELDS:
             return None  # Also for other spellings, which may cause warnings.
         return report_rules.report("", document)
@@ -118,6 +145,9 @@ def _single(body: bytes) -> Report | None:
 
 def _reported(answer: ReportAnswer) -> Reply:
     return Reply(202, (JSON_TYPE,), orjson.dumps(answer))
+
+
+_ONE_ACCEPTED = _reported(ReportAnswer(accepted=1))
 
 
 def _is_permitted(request: Request, service: str | None) -> bool:

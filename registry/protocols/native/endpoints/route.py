@@ -25,7 +25,7 @@ from registry.http.answers import (
     age_headers,
     json_response,
 )
-from registry.http.callers import address_of, identity_of, note
+from registry.http.callers import client_of, note
 from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
 from registry.http.request import Request
@@ -132,10 +132,9 @@ class RouteApi(Endpoints):
 
     def _count_refusal(self, request: Request, name: str) -> None:
         """Count an error, unless the caller's traffic would be nothing but refusals."""
-        if (identity := identity_of(request)) is not None:
-            client = (*identity, address_of(request))
-            if self._context.reports.has_successes(name, client):
-                self._context.traffic.add(name, client, calls=1, errors=1)
+        client = client_of(request)
+        if client is not None and self._context.reports.has_successes(name, client):
+            self._context.traffic.add(name, client, calls=1, errors=1)
 
     def _pick_plainly(self, name: str) -> Reply | None:
         """Return the next instance in turn; None if the picker must decide more."""

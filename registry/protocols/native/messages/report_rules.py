@@ -9,10 +9,13 @@ absent, since serializers write them for fields that are not set.
 from codecs import BOM_UTF8
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import lru_cache
+from typing import Annotated, Literal
 
+import msgspec
 import orjson
 
-from registry.addresses import canonical_host
+from registry.addresses import MAX_REMEMBERED, canonical_host
 from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import (
@@ -51,6 +54,7 @@ MAX_CALLS = 1_000_000
 MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS = 3_600_000
 MAX_SAMPLE = 100
+MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
 _COUNTED = frozenset(COUNTED)
@@ -124,7 +128,7 @@ _ONE_CALL: Table = (
     Field("outcome", _OUTCOME, is_required=True, other_words=("result",)),
     Field(
         "status",
-        integer(100, 599),
+        integer(MIN_STATUS, MAX_STATUS),
         "The HTTP status, which takes precedence over `outcome`",
         unset=_EMPTY,
         other_words=("status_code",),
@@ -165,6 +169,31 @@ SCHEMA = {
     "description": "One report or a list. Each is about one call or about many.",
     "anyOf": [*_ONE, _LIST, _WRAPPED],
 }
+
+
+class Success(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+    """One call that has passed, as most clients write it."""
+
+    service: str
+    instance: Annotated[str, msgspec.Meta(max_length=MAX_INSTANCE_LENGTH)]
+    outcome: Literal["success"]
+    status: Annotated[int, msgspec.Meta(ge=MIN_STATUS, le=MAX_STATUS)] = 0
+    latency_ms: Annotated[float, msgspec.Meta(ge=0, le=MAX_LATENCY_MS)] = 0.0
+
+
+_decode_success = msgspec.json.Decoder(Success).decode
+
+
+def success(line: bytes) -> Success | None:
+    """Parse a success in one typed step; None leaves the body to ``report``.
+
+    If the catalog has its service and instance, ``report`` would find the same.
+    """
+    try:
+        sent = _decode_success(line)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return None
+    return sent if sent.instance.isprintable() and " " not in sent.instance else None
 
 
 def documents(body: bytes, content_type: str) -> list[tuple[str, object]]:
@@ -253,6 +282,7 @@ def parsed(found: list[tuple[str, object]], warn: Warn = ignore) -> Iterator[Rep
         yield report(where, document, warn if place < MAX_WARNINGS else ignore)
 
 
+@lru_cache(MAX_REMEMBERED)
 def reporter_of(remote: str | None) -> str:
     """Return the name of a reporter: its address.
 

@@ -1,0 +1,123 @@
+"""Successes that are answered at once and counted later count as all others do."""
+
+import asyncio
+from collections import Counter
+from random import Random
+
+import pytest
+
+from registry.catalog.commands import Deregister, Heard, Outcomes
+from registry.catalog.policy import BreakerMode, BreakerSettings, Window, WindowType
+from registry.model import BreakerState
+from registry.routing.outcomes.counting import ERROR
+from registry.routing.outcomes.reports import MAX_WAITING, SETTLE_S, Report
+from tests.support.fakes.clock import LoopClock
+from tests.support.simulation.virtual import virtually
+from tests.unit.registry.routing.outcomes.outcomes_world import ANN, BOB, World, key_of
+
+PORTS = (80, 81)
+POLICIES = (
+    BreakerSettings(),
+    BreakerSettings(window=Window(WindowType.COUNT, 20), consecutive_connect_errors=2),
+    BreakerSettings(slow_ms=10, ignore_statuses=("404",), consecutive_connect_errors=1),
+    BreakerSettings(mode=BreakerMode.DISABLED),
+)
+OUTCOMES = (*["success"] * 8, "error", "connect_error")
+
+
+def take_success(world, add_traffic=None):
+    return world.reports.take_success("web", "id-80", 0, 0.0, ANN, add_traffic)
+
+
+async def history(seed, *, has_short_way):
+    """Return all that a random history shows, and how often it took the short way."""
+    # Each history begins at the same place of a bucket, and off its borders.
+    await asyncio.sleep(3.4 - asyncio.get_running_loop().time() % 3.0)
+    random, world = Random(seed), World(LoopClock())
+    shown, traffic, short = [], Counter(), 0
+
+    def add(service, calls, errors, sample):
+        traffic.update({"calls": calls, "errors": errors})
+        for latency_ms in sample:
+            traffic[latency_ms] += calls / len(sample)
+
+    async with world.running():
+        for _ in range(600):
+            port, step = random.choice(PORTS), random.random()
+            key = key_of(port)
+            if step < 0.8:
+                name = random.choice((f"id-{port}", f"10.0.0.1:{port}"))
+                outcome, reporter = random.choice(OUTCOMES), random.choice((ANN, BOB))
+                status = random.choice((0, 0, 0, 200, 200, 404, 503))
+                ms = random.choice((0.0, 5.0, 5.0, 50.0))
+                if (
+                    has_short_way
+                    and outcome == "success"
+                    and world.reports.take_success(
+                        "web", name, status, ms, reporter, add
+                    )
+                ):
+                    short += 1
+                    shown.append(1)
+                    continue
+                report = Report("", "web", name, outcome, status, ms)
+                answer = world.reports.report(
+                    [report], reporter=reporter, add_traffic=add
+                )
+                shown.append(answer.accepted)
+            elif step < 0.86:
+                shown.append(world.gatherer.is_skipped(key))
+            elif step < 0.88:
+                shown.append(world.gatherer.counters()["registry_outcomes_waiting"])
+            elif step < 0.90:
+                items = (Heard(key, world.epoch(key), ANN, ERROR),)
+                world.apply(Outcomes(replica="b", items=items, picks=(), at_ms=1))
+            elif step < 0.91:
+                world.set_policy(random.choice(POLICIES))
+            elif step < 0.915:
+                world.move(BreakerState.FORCED_OPEN, key)
+            elif step < 0.935:
+                world.apply(Deregister(service_id=f"id-{port}", at_ms=1))
+                world.register(port)
+            else:
+                await asyncio.sleep(random.choice((2.0, 2.0, 40.0)))
+        await asyncio.sleep(2.0)
+    return (shown, world.items, traffic, world.observer.reported), short
+
+
+@pytest.mark.parametrize("seed", range(10))
+@virtually
+async def test_breakers_traffic_and_metrics_get_the_same_on_both_ways(seed):
+    expected, _ = await history(seed, has_short_way=False)
+
+    found, short = await history(seed, has_short_way=True)
+
+    assert found == expected
+    assert short > 50
+
+
+@virtually
+async def test_a_success_is_counted_once_even_if_nothing_follows():
+    world = World()
+    assert take_success(world)
+
+    await asyncio.sleep(SETTLE_S * 1.1)
+    assert world.observer.reported == {"success": 1}
+    world.reports.settle()
+    assert world.observer.reported == {"success": 1}
+
+
+async def test_few_successes_wait():
+    world = World()
+    for _ in range(2 * MAX_WAITING + 1):
+        take_success(world)
+
+    assert world.observer.reported == {"success": 2 * MAX_WAITING}
+
+
+async def test_a_refused_pick_knows_of_a_success_that_still_waits():
+    world = World()
+
+    take_success(world, lambda name, *_: world.reports.note_success(name, "shop"))
+
+    assert world.reports.has_successes("web", "shop")
