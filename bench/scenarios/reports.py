@@ -2,15 +2,17 @@
 
 A service of 1,000 instances, 2,000 calls/s reported at one replica: each by itself, a
 hundred in a request, or as sums of a second as a client library sends them. None of
-them may become a command: what is well is known without the log.
+them may become a command: what is well is known without the log. With
+`--peer last=COMMIT`, the single report is judged beside the last release.
 """
 
 import orjson
 
 from bench.load.stream import request
 from bench.peers.peer import SERVICE, Peer
-from bench.peers.table import opened_one
-from bench.runs.results import Figure, Outcome, Sample, figure
+from bench.peers.table import opened
+from bench.peers.versions import LAST
+from bench.runs.results import Figure, Outcome, Sample, figure, ratio
 from bench.scenarios.calling import Calls, take
 from bench.scenarios.filling import host
 from bench.scenarios.sides import (
@@ -41,8 +43,12 @@ PER_REQUEST = 100
 CONNECTIONS = 16
 # Calls of each instance in a second.
 SUM_OK = 2
+# Of a core, for calls that are reported together.
 SHARE_FLOOR = 10.0
+# The CPU of a single report over that in the last release.
+SINGLE_FLOOR = 0.5
 SINGLE, LINES, SUMS = "one a request", "100 as lines", "sums of 100 instances"
+SINGLE_AT_LAST = f"{SINGLE}, {LAST}"
 PICKED = "a pick with lease=1 and its report"
 # As many as the others would be more than a core.
 PICKS_PER_S = 200.0
@@ -54,12 +60,18 @@ def run(stage: Stage) -> Outcome:
     count, seconds = (1, 1.0) if stage.quick else (5, 4.0)
     instances = FEW if stage.quick else INSTANCES
     turns = Turns()
-    with opened_one(OURS, setting(stage)) as mine:
-        fill(mine, {SERVICE: instances})
+    names = [OURS, LAST] if LAST in stage.trees else [OURS]
+    with opened(names, setting(stage)) as (peers, absent):
+        for peer in peers:
+            fill(peer, {SERVICE: instances})
+        mine = peers[0]
         sides = _sides(mine, instances)
+        for last in peers[1:]:
+            single = reading(last, sides[0][0].requests, SINGLE_AT_LAST)
+            sides.insert(0, (single, CALLS_PER_S))
         commands, entries = _commands(mine), _index(mine)
         for turn in range(count):
-            for side, rate_per_s in sides:
+            for side, rate_per_s in reversed(sides) if turn % 2 else sides:
                 wanted = Pace(count, seconds, CONNECTIONS, rate_per_s)
                 found = turns.take(side, load_of(side, wanted), turn)
                 stage.tell(told(found, of=count))
@@ -74,7 +86,7 @@ def run(stage: Stage) -> Outcome:
         workload=WORKLOAD,
         samples=tuple(turns.samples),
         figures=tuple(_figures(turns, commands, entries)),
-        absent=(),
+        absent=tuple(absent),
     )
 
 
@@ -138,10 +150,14 @@ def _figures(turns: Turns, commands: float, entries: float) -> list[Figure]:
     for side in (SINGLE, LINES, SUMS):
         if shares := turns.values(side, _share_percent):
             what = f"{CALLS_PER_S:,} calls/s, {side}: of a core"
-            found.append(figure(what, shares, "%", floor=SHARE_FLOOR, better="lower"))
+            floor = None if side == SINGLE else SHARE_FLOOR
+            found.append(figure(what, shares, "%", floor=floor, better="lower"))
             used = turns.values(side, cpu)
             name = f"CPU per request, {side}"
             found.append(figure(name, used, "us", better="lower"))
+    if before := turns.values(SINGLE_AT_LAST, cpu):
+        name, used = f"CPU per single report / {LAST}", turns.values(SINGLE, cpu)
+        found.append(ratio(name, used, before, floor=SINGLE_FLOOR, better="lower"))
     if used := turns.values(PICKED, cpu):
         found.append(figure(f"CPU per {PICKED}", used, "us", better="lower"))
     return found
