@@ -12,6 +12,7 @@ When a caller stops, the replica writes its last time, without the mark.
 """
 
 from collections import OrderedDict
+from functools import lru_cache
 from typing import TypeVar
 
 import msgspec
@@ -74,27 +75,36 @@ class Callers:
 
     def note(self, new: Dependency, position: int) -> None:
         """Add what a replica has seen to what is known."""
-        if (former := self.entries.get(new.key)) is not None:
-            ways = tuple(sorted({*former.ways, *new.ways}))
-            seen_ms = max(new.seen_ms, self.seen_ms(former))
-            new = replace(new, ways=ways, seen_ms=seen_ms)
         # Without ways, a replica only removes its mark from before a restart.
-        if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
-            self.put(replace(new, position=position))
+        if (former := self.entries.get(new.key)) is None:
+            if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
+                self.put(replace(new, position=position))
+        elif ways := all_ways(former.ways, new.ways):
+            seen_ms = max(new.seen_ms, self.seen_ms(former))
+            key = former.key  # The indexes hold this one.
+            self.put(
+                replace(new, key=key, ways=ways, seen_ms=seen_ms, position=position)
+            )
 
     def put(self, dependency: Dependency) -> None:
         """Store a dependency as the newest."""
         key, replica = dependency.key, dependency.steady_at
-        pulse = self.pulses.get(replica)
-        self.drop(key)
+        former = self.entries.get(key)
         self.entries[key] = dependency
-        self.of_service.setdefault(key[0], set()).add(key)
-        self.of_caller.setdefault(key[2], set()).add(key)
+        if former is None:
+            self.of_service.setdefault(key[0], set()).add(key)
+            self.of_caller.setdefault(key[2], set()).add(key)
+        else:
+            self.entries.move_to_end(key)
+            if former.is_unknown:
+                self.unknown.remove(key)
+            if former.steady_at != replica:
+                self._unmark(former)
         if dependency.is_unknown:
             self.unknown.add(key)
         if replica:
             self.steady.setdefault(replica, set()).add(key)
-            self.pulses[replica] = pulse or Pulse(dependency.position, 0)
+            self.pulses.setdefault(replica, Pulse(dependency.position, 0))
 
     def drop(self, key: DependencyKey) -> None:
         """Remove a dependency, if it is there."""
@@ -103,8 +113,11 @@ class Callers:
         _remove(self.of_service, key[0], key)
         _remove(self.of_caller, key[2], key)
         self.unknown.discard(key)
+        self._unmark(former)
+
+    def _unmark(self, former: Dependency) -> None:
         if replica := former.steady_at:
-            _remove(self.steady, replica, key)
+            _remove(self.steady, replica, former.key)
             if replica not in self.steady:
                 del self.pulses[replica]
 
@@ -131,6 +144,12 @@ class Callers:
 
     def __len__(self) -> int:
         return len(self.entries)
+
+
+@lru_cache(256)
+def all_ways(some: tuple[str, ...], others: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the ways of both, sorted."""
+    return tuple(sorted({*some, *others}))
 
 
 def _remove(index: dict[str, set[T]], name: str, key: T) -> None:

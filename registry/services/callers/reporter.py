@@ -7,16 +7,20 @@
 The reporter compares what it has seen with the catalog, and remembers nothing of what
 it has written. So a command that is lost, or a restart, needs no special case.
 Wall clocks may be wrong, so only indexes and monotonic time decide what a miss is.
+
+A pass over all look-ups or callers rests between its steps (``spreading``), and
+commands are small, as each replica applies a command in one step.
 """
 
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from math import inf
 
-from registry.catalog.callers import EVERYTHING, OTHERS
+import msgspec
+
+from registry.catalog.callers import EVERYTHING, OTHERS, all_ways
 from registry.catalog.commands import Dependency, DependencyKey, NoteCallers
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.outages import Reason, ServiceState
@@ -28,32 +32,37 @@ from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.services.callers.lookups import DNS, FOUND, WATCH, Lookups, Seen
 from registry.services.callers.naming import Naming
+from registry.services.callers.spreading import COMMAND_STEPS, Sleep, Spreader
 
 EACH_S = 1.0
 ROUND_S = 10.0
 # Each look-up lengthens the next pause by this, up to a round. Repeated look-ups are
 # then taken as one, which keeps the reporter below a hundredth of the processor.
 PAUSE_PER_LOOKUP_S = 0.000_5
+# What the rests of one report may add to its time.
+RESTS_S = 2.0
 WATCHES_EACH_S = 5.0
 # Tools that follow all services need some time to end the watch of a finished job.
 WATCH_GRACE_S = 10.0
 # A pulse can lag by two rounds. An older one means that its replica has stopped.
 PULSE_LAG_MS = 23_000
+# A caller's time is not written while the catalog shows one that is so recent.
+RECENT_MS = 10_000
 # How often the log hears that callers still miss a service.
 MISS_EACH_S = 600.0
 # At a limit, a caller that has been silent for this time makes room for a new one.
 IDLE_MS = 600_000
-# In one command. A replica writes at most one command for each second.
-MAX_BYTES = 48 * 1024
+# What a replica writes for each second, and in one command.
+MAX_BYTES, COMMAND_BYTES = 48 * 1024, 24 * 1024
 MAX_MISSED = 100
 # How many idle callers each round selects while the catalog is full.
 MAX_IDLE = 2_000
 
 
-@dataclass(slots=True)
-class _Sighting:
+class _Sighting(msgspec.Struct, gc=False):
     address: str
-    ways: set[str]
+    # Sorted.
+    ways: tuple[str, ...]
     seen_ms: int
     # Whether it was seen in this round, and in how many finished rounds in a row.
     is_fresh: bool = True
@@ -67,11 +76,15 @@ class _Sighting:
 class CallerReporter:
     """Runs on every replica."""
 
-    def __init__(self, context: ReplicaContext, lookups: Lookups) -> None:
+    def __init__(
+        self, context: ReplicaContext, lookups: Lookups, sleep: Sleep = asyncio.sleep
+    ) -> None:
         self._context = context
         self._catalog = context.catalog
         self._clock = context.clock
         self._lane = context.pacer.lane("callers")
+        self._sleep = sleep
+        self._spreader = Spreader(self._lane, sleep, RESTS_S)
         self._lookups = lookups
         self._replica = context.view().node_id
         self._seen: dict[DependencyKey, _Sighting] = {}
@@ -101,7 +114,7 @@ class CallerReporter:
             count = await self.report()
             pause_s = EACH_S + count * PAUSE_PER_LOOKUP_S
             left_s = self._round_s + ROUND_S - self._clock.now_s()
-            await asyncio.sleep(min(pause_s, max(EACH_S, left_s)))
+            await self._sleep(min(pause_s, max(EACH_S, left_s)))
 
     async def report(self) -> int:
         """Take the look-ups and write what is due. Return how many there were."""
@@ -110,7 +123,8 @@ class CallerReporter:
         taken = self._lookups.take(ends_round=is_round)
         if not self._catalog.rules.outages:
             return 0
-        commands = max(1, int(min(ROUND_S, now_s - self._taken_s) / EACH_S))
+        seconds = min(ROUND_S, max(EACH_S, now_s - self._taken_s))
+        self._spreader = Spreader(self._lane, self._sleep, RESTS_S)
         self._taken_s, self._taken_ms = now_s, self._clock.wall_ms()
         index = self._catalog.index
         await self._take(taken.items())
@@ -125,15 +139,13 @@ class CallerReporter:
             await self._end_round()
         if self._context.proposals.has_leader():
             with suppress(RegistryError):  # The next round finds the same differences.
-                for _ in range(commands):
-                    await self._write(has_pulse=is_round)
-                    if not self._due:
-                        break
+                commands = int(seconds * MAX_BYTES / COMMAND_BYTES)
+                await self._write_due(commands, has_pulse=is_round)
         return len(taken)
 
     async def _take(self, taken: Iterable[tuple[Seen, int]]) -> None:
         naming = Naming(self._catalog)
-        async for part in self._lane.slices(taken):
+        async for part in self._spreader.steps(taken):
             for ((service, way, said, token), address), index in part:
                 began_by = self._watch_indexes[0] if way == WATCH else index
                 outage = self._catalog.missed_outage(service, began_by)
@@ -154,10 +166,10 @@ class CallerReporter:
                 if len(self._seen) >= MAX_DEPENDENCIES:
                     self._lookups.dropped += 1
                     return
-            seen = self._seen[key] = _Sighting(address, set(), 0)
+            seen = self._seen[key] = _Sighting(address, (), 0)
         seen.address, seen.seen_ms, seen.is_fresh = address, self._taken_ms, True
         if way not in seen.ways:
-            seen.ways.add(way)
+            seen.ways = all_ways(seen.ways, (way,))
             stored = self._catalog.callers.entries.get(key)
             if stored is None or way not in stored.ways:
                 self._due[key] = None
@@ -165,23 +177,26 @@ class CallerReporter:
     async def _end_round(self) -> None:
         callers = self._catalog.callers
         # Before a restart, this replica may have marked some as steady.
-        async for part in self._lane.slices(self._steady()):
+        async for part in self._spreader.steps(self._steady()):
             for key in part:
                 if key not in self._seen and (stored := callers.entries.get(key)):
-                    self._seen[key] = _Sighting(stored.address, set(), 0, False)
-        async for part in self._lane.slices(list(self._seen)):
+                    self._seen[key] = _Sighting(stored.address, (), 0, False)
+        async for part in self._spreader.steps(list(self._seen)):
             for key in part:
                 seen = self._seen[key]
                 seen.rounds = seen.rounds + 1 if seen.is_fresh else 0
                 seen.is_fresh = False
-                if self._differs(key, seen):
+                stored = callers.entries.get(key)
+                if self._differs(stored, seen):
                     self._due[key] = None
-                elif not seen.rounds and not self._lag_ms(key, seen):
+                elif not seen.rounds and (
+                    stored is None or seen.seen_ms <= callers.seen_ms(stored)
+                ):
                     del self._seen[key]
                     self._due.pop(key, None)
         self._idle = []
         if len(callers) >= callers.limits.dependencies:
-            async for part in self._lane.slices(list(callers.entries)):
+            async for part in self._spreader.steps(list(callers.entries)):
                 self._idle += filter(self._is_idle, part)
                 if len(self._idle) >= MAX_IDLE:
                     break
@@ -189,29 +204,46 @@ class CallerReporter:
     def _steady(self) -> list[DependencyKey]:
         return list(self._catalog.callers.steady.get(self._replica, ()))
 
-    def _lag_ms(self, key: DependencyKey, seen: _Sighting) -> int:
-        callers = self._catalog.callers
-        stored = callers.entries.get(key)
-        return max(0, seen.seen_ms - callers.seen_ms(stored)) if stored else 0
-
-    def _differs(self, key: DependencyKey, seen: _Sighting) -> bool:
-        stored = self._catalog.callers.entries.get(key)
-        if stored is None or not seen.ways.issubset(stored.ways):
+    def _differs(self, stored: Dependency | None, seen: _Sighting) -> bool:
+        """True if the catalog must hear of this sighting now."""
+        if stored is None or (
+            seen.ways != stored.ways and not {*seen.ways}.issubset(stored.ways)
+        ):
             return bool(seen.ways)
-        if stored.is_unknown and not self._is_unknown(key[0]):
+        if stored.is_unknown and not self._is_unknown(stored.key[0]):
             return True
         if stored.steady_at == self._replica:
             return not seen.is_steady
-        lag_ms = self._lag_ms(key, seen)
-        age_ms = self._taken_ms - seen.seen_ms + lag_ms
-        return lag_ms > 0 and (not stored.steady_at or age_ms > PULSE_LAG_MS)
+        shown_ms = self._catalog.callers.seen_ms(stored)
+        if seen.seen_ms <= shown_ms:
+            return False
+        age_ms = self._taken_ms - shown_ms
+        if stored.steady_at:
+            return age_ms > PULSE_LAG_MS
+        # The age is negative after the clock was set back.
+        return not 0 <= age_ms < RECENT_MS or seen.is_steady
 
     def _is_unknown(self, name: str) -> bool:
         state = self._catalog.state_of(name)
         return state is ServiceState.UNKNOWN and name != EVERYTHING
 
-    async def _write(self, *, has_pulse: bool) -> None:
-        written, dropped = await self._take_due()
+    async def _write_due(self, commands: int, *, has_pulse: bool) -> None:
+        """The pulse comes last: a mark that is yet to be removed would hold it back."""
+        for left in reversed(range(commands)):
+            written, dropped = await self._take_due()
+            is_last = not (left and self._due)
+            await self._write(written, dropped, has_pulse=has_pulse and is_last)
+            if is_last:
+                return
+            await self._spreader.rest(COMMAND_STEPS)
+
+    async def _write(
+        self,
+        written: list[Dependency],
+        dropped: list[DependencyKey],
+        *,
+        has_pulse: bool,
+    ) -> None:
         missed = await self._due_misses()
         pulse = self._catalog.callers.pulses.get(self._replica)
         if not (written or missed or (has_pulse and pulse)):
@@ -219,7 +251,7 @@ class CallerReporter:
         times = [one.seen_ms for one in written if one.steady_at]
         if has_pulse:
             keys = {one.key for one in written}
-            async for part in self._lane.slices(self._steady()):
+            async for part in self._spreader.steps(self._steady()):
                 others = (self._seen.get(key) for key in part if key not in keys)
                 times += [seen.seen_ms if seen else 0 for seen in others]
         elif pulse:
@@ -237,28 +269,35 @@ class CallerReporter:
 
     async def _take_due(self) -> tuple[list[Dependency], list[DependencyKey]]:
         """Return the dependencies for one command, and those that make room."""
-        written, dropped, size_bytes = [], [], 0
+        written: list[Dependency] = []
+        dropped: list[DependencyKey] = []
+        size_bytes = 0
         idle: dict[object, Iterator[DependencyKey]] = {}
-        async for key in self._lane.paced(list(self._due)):
-            del self._due[key]
-            seen, is_unknown = self._seen[key], self._is_unknown(key[0])
-            if not self._catalog.callers.has_room(key, is_unknown=is_unknown):
-                limit, rivals = self._rivals(key[0], is_unknown=is_unknown)
-                if limit not in idle:
-                    idle[limit] = iter(sorted(filter(self._is_idle, rivals)))
-                if (former := next(idle[limit], None)) is None:
-                    self._give_up(key)
-                    continue
-                dropped.append(former)
-                size_bytes += len(encode(former))
-            ways = tuple(sorted(seen.ways))
-            steady_at = self._replica if seen.is_steady else ""
-            written.append(
-                Dependency(key, seen.address, ways, seen.seen_ms, steady_at, is_unknown)
-            )
-            size_bytes += len(encode(written[-1]))
-            if size_bytes > MAX_BYTES:
-                break
+        async for part in self._spreader.steps(list(self._due)):
+            callers = self._catalog.callers
+            for key in part:
+                del self._due[key]
+                seen, stored = self._seen[key], callers.entries.get(key)
+                if stored is not None and not self._differs(stored, seen):
+                    continue  # Another replica has written it meanwhile.
+                is_unknown = self._is_unknown(key[0])
+                if stored is None and not callers.has_room(key, is_unknown=is_unknown):
+                    limit, rivals = self._rivals(key[0], is_unknown=is_unknown)
+                    if limit not in idle:
+                        idle[limit] = iter(sorted(filter(self._is_idle, rivals)))
+                    if (former := next(idle[limit], None)) is None:
+                        self._give_up(key)
+                        continue
+                    dropped.append(former)
+                    size_bytes += len(encode(former))
+                steady_at = self._replica if seen.is_steady else ""
+                row = Dependency(
+                    key, seen.address, seen.ways, seen.seen_ms, steady_at, is_unknown
+                )
+                written.append(row)
+                size_bytes += len(encode(row))
+                if size_bytes > COMMAND_BYTES:
+                    return written, dropped
         return written, dropped
 
     def _rivals(

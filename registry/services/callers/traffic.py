@@ -24,10 +24,13 @@ from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.services.callers.naming import Client, Naming
 from registry.services.callers.reporter import MAX_BYTES, ROUND_S
+from registry.services.callers.spreading import COMMAND_STEPS, Sleep, Spreader
 
 WINDOW_MS = 60_000
 # The counts of all replicas have arrived after this time.
 COMPLETE_MS = int(ROUND_S * 1000) + 1_000
+# What the rests of a round may take of that last second.
+RESTS_S = 0.5
 # The commands of one replica in a round, and those of all replicas that are kept.
 MAX_COMMANDS, MAX_KEPT = 4, 250
 # Each bucket of latency is this factor above the one before: 10 % off at most.
@@ -53,8 +56,9 @@ class _Counted(NamedTuple):
 class TrafficMeter(Listener):
     """Runs on every replica."""
 
-    def __init__(self, context: ReplicaContext) -> None:
+    def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
         self._context = context
+        self._sleep = sleep
         self._clock = context.clock
         self._lane = context.pacer.lane("callers")
         self._pending: dict[tuple[str, Client], CallCounts] = {}
@@ -90,7 +94,7 @@ class TrafficMeter(Listener):
     async def run(self) -> None:
         """Report until cancelled."""
         while True:
-            await asyncio.sleep(ROUND_S)
+            await self._sleep(ROUND_S)
             await self.report()
 
     async def report(self) -> None:
@@ -101,13 +105,15 @@ class TrafficMeter(Listener):
         if not context.catalog.rules.outages or not context.proposals.has_leader():
             return
         naming = Naming(context.catalog)
-        async for (service, client), counts in self._lane.paced(pending.items()):
-            key = naming.key(service, client, is_direct=True)
-            is_known = context.catalog.state_of(service) is not ServiceState.UNKNOWN
-            if is_known and (
-                key in self._unsent or len(self._unsent) < MAX_DEPENDENCIES
-            ):
-                _add_to(self._unsent.setdefault(key, CallCounts(key)), counts)
+        spreader = Spreader(self._lane, self._sleep, RESTS_S)
+        async for part in spreader.steps(list(pending)):
+            for service, client in part:
+                counts = pending.pop((service, client))  # Freeing them takes time, too.
+                if context.catalog.state_of(service) is ServiceState.UNKNOWN:
+                    continue
+                key = naming.key(service, client, is_direct=True)
+                if key in self._unsent or len(self._unsent) < MAX_DEPENDENCIES:
+                    _add_to(self._unsent.setdefault(key, CallCounts(key)), counts)
         for counts in self._unsent.values():
             counts.span_ms += span_ms
         with suppress(RegistryError):
@@ -115,6 +121,8 @@ class TrafficMeter(Listener):
                 if items := self._take_unsent():
                     at_ms = self._clock.wall_ms()
                     await context.propose(NoteTraffic(items=items, at_ms=at_ms))
+                if self._unsent:
+                    await spreader.rest(COMMAND_STEPS)
 
     def _take_unsent(self) -> tuple[CallCounts, ...]:
         items, size_bytes = [], 0

@@ -7,6 +7,8 @@ import pytest
 from registry.catalog.commands import OUTAGES, Forget, decode
 from registry.errors import NoLeader
 from registry.services.callers.lookups import DNS, READ, WATCH
+from registry.services.callers.reporter import COMMAND_BYTES, RESTS_S
+from registry.services.callers.spreading import STEP
 from tests.unit.registry.services.callers.world import World
 
 
@@ -51,6 +53,70 @@ async def test_5000_steady_callers_show_within_a_round_and_then_cost_only_the_pu
     assert are_pulses(written)
     assert sum(map(len, written)) < 1_000
     assert max(world.ages_s().values()) == 0
+
+
+def many(count):
+    return [f"caller-{number}" for number in range(count)]
+
+
+async def test_a_round_rests_between_its_steps_and_between_small_commands():
+    world, events = await with_web(callers=2_000), []
+    entries = world.catalog.callers.entries
+    await world.run(10, partial(world.a.ask, *many(2_000)), step_s=10)
+    world.a.on_rest = lambda _: events.append(len(world.consensus.proposed))
+    before = len(world.consensus.proposed)
+
+    written = await world.run(10, partial(world.a.ask, *many(2_000)), step_s=10)
+
+    assert sum(len(decode(one).dependencies) for one in written) == len(entries)
+    assert max(map(len, written)) < COMMAND_BYTES + 200
+    assert len(written) <= sum(map(len, written)) // COMMAND_BYTES + 1
+    # Once to take the look-ups, and once to compare them with the catalog.
+    assert events.count(before) >= 2 * 2_000 // STEP
+    assert set(events) >= set(range(before, before + len(written)))
+
+
+@pytest.mark.slow
+async def test_rests_delay_no_report_by_more_than_their_allowance():
+    world, rests_s = await with_web(callers=20_000), []
+    world.a.on_rest = rests_s.append
+
+    await world.run(10, partial(world.a.ask, *many(20_000)), step_s=10)
+
+    assert RESTS_S / 2 < sum(rests_s) < RESTS_S
+    assert min(rests_s) > 0
+
+
+async def test_a_caller_that_the_catalog_shows_as_recent_waits_for_the_next_round():
+    world, written = await with_web(), []
+    for replica in world.replicas:
+        replica.ask("shop")
+        written += await world.run(3)
+
+    written += await world.run(10)
+    assert (len(written), world.ages_s()) == (1, {"shop": 18})
+    await world.run(1)
+    assert world.ages_s() == {"shop": 13}
+
+
+async def test_what_another_replica_has_written_meanwhile_is_not_written_again():
+    world = await with_web(callers=2_000)
+    for replica in world.replicas:
+        replica.ask(*many(2_000))
+
+    written = await world.run(9)
+
+    assert sum(len(decode(one).dependencies) for one in written) == 2_000
+
+
+async def test_a_look_up_is_written_although_the_clock_was_set_back_after_it():
+    world = await with_web()
+    await world.run(3, partial(world.a.ask, "shop"))
+    world.a.clock.ahead_s = -3_600
+
+    await world.run(20)
+
+    assert world.ages_s() == {"shop": 20}
 
 
 async def test_a_caller_that_polls_seldom_is_written_once_for_each_poll():

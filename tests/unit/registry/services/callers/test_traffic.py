@@ -76,3 +76,18 @@ async def test_unknown_names_have_no_traffic_and_unknown_latencies_are_null():
     await run(world, 10, has_calls=False)
 
     assert (world.b.traffic.of("wbe"), world.b.traffic.of("web").p50_ms) == (None, None)
+
+
+async def test_a_large_round_rests_but_is_complete_in_time():
+    world, rests_s = World(), []
+    await world.start()
+    world.a.on_rest = rests_s.append
+    for number in range(2_000):
+        world.a.traffic.add("web", (f"caller-{number}", "", ""), calls=10, errors=0)
+    world.a.clock.advance(10)
+
+    await world.a.traffic.report()
+
+    assert world.a.traffic.of("web").calls_per_second == 2_000
+    assert len(rests_s) >= 10
+    assert sum(rests_s) < 1.0

@@ -18,15 +18,19 @@ from tests.unit.registry.health.world import Observer
 class Replica:
     def __init__(self, world, node_id):
         self.clock, view = FakeClock(), partial(replace, LEADING, node_id=node_id)
+        self.on_rest = lambda seconds: None
         self.context = replica_context(
             world.machine, world.consensus, self.clock, Observer(), view=view
         )
-        self.traffic = TrafficMeter(self.context)
+        self.traffic = TrafficMeter(self.context, self.sleep)
         self.restart()
 
     def restart(self):
         self.lookups = Lookups(self.context.catalog)
-        self.reporter = CallerReporter(self.context, self.lookups)
+        self.reporter = CallerReporter(self.context, self.lookups, self.sleep)
+
+    async def sleep(self, seconds):
+        self.on_rest(seconds)
 
     def ask(self, *callers, name="web", way=READ):
         for caller in callers:
