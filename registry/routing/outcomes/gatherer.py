@@ -14,6 +14,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 
+import msgspec
 import structlog
 
 from registry.catalog.commands import Counts, Key, Outcomes, PickReport
@@ -57,6 +58,16 @@ NOT_COUNTED = frozenset(
 ON_TRIAL = frozenset((BreakerState.HALF_OPEN, BreakerState.MONITOR))
 
 _log = structlog.stdlib.get_logger("registry.routing")
+
+
+class Target(msgspec.Struct, frozen=True, gc=False):
+    """An instance, with all that decides how its calls count."""
+
+    key: Key
+    epoch: int
+    settings: BreakerSettings
+    is_counted: bool
+    is_on_trial: bool
 
 
 class OutcomeGatherer(Listener):
@@ -105,24 +116,24 @@ class OutcomeGatherer(Listener):
         self.settle()
         instance = self._catalog.shown(key)
         if instance is not None and epoch == instance.epoch and calls(counts):
-            settings, now_s = self.settings(key[0]), self._clock.now_s()
-            self.add_at(now_s, instance, settings, reporter, counts)
+            self.add_at(self._clock.now_s(), self.target(instance), reporter, counts)
+
+    def target(self, instance: Instance) -> Target:
+        """Return how calls count until the instance or its policy changes."""
+        key, breaker = key_of(instance.registration), instance.breaker
+        state = BreakerState.CLOSED if breaker is None else breaker.state
+        settings = self.settings(key[0])
+        is_on = is_judged(settings, is_enabled=self._is_enabled)
+        is_counted = is_on and state not in NOT_COUNTED
+        return Target(key, instance.epoch, settings, is_counted, state in ON_TRIAL)
 
     def add_at(
-        self,
-        now_s: float,
-        instance: Instance,
-        settings: BreakerSettings,
-        reporter: str,
-        counts: Counts,
+        self, now_s: float, target: Target, reporter: str, counts: Counts
     ) -> None:
-        """Like ``add``, with the instance and its settings as of ``now_s``."""
-        breaker = instance.breaker
-        if breaker is not None and breaker.state in NOT_COUNTED:
+        """Count calls that ended at ``now_s``."""
+        if not target.is_counted:
             return
-        if not is_judged(settings, is_enabled=self._is_enabled):
-            return
-        key, epoch = key_of(instance.registration), instance.epoch
+        key, epoch, settings = target.key, target.epoch, target.settings
         self._skips.add(key, epoch, counts, settings, now_s)
         due_s = self._pending.due_s
         self._pending.add(
@@ -131,7 +142,7 @@ class OutcomeGatherer(Listener):
             reporter,
             counts,
             window=settings.window,
-            is_on_trial=breaker is not None and breaker.state in ON_TRIAL,
+            is_on_trial=target.is_on_trial,
             now_s=now_s,
         )
         if self._pending.due_s < due_s:

@@ -20,7 +20,7 @@ import msgspec
 
 from registry.catalog.commands import Counts, Heard, Key, PickReport
 from registry.catalog.policy import Window, WindowType
-from registry.routing.outcomes.counting import Tally, calls, fails
+from registry.routing.outcomes.counting import OK, Tally, calls, fails
 
 MAX_INSTANCES = 100_000
 # In all windows together, some hundred bytes each.
@@ -125,6 +125,18 @@ class PendingWindow:
         else:
             self._since_failure += count
         return added
+
+    def add_success(self, reporter: str, now_s: float) -> bool:
+        """Count a success if that changes only two numbers; False: use ``add``."""
+        if self._failed_s != _NEVER_S or not self._buckets:
+            return False
+        bucket = self._buckets[-1]
+        tally = bucket.tallies.get(reporter)
+        if tally is None or _is_over(bucket, self.window, now_s):
+            return False
+        tally.ok += 1
+        bucket.calls += 1
+        return True
 
     def _end_row(self) -> None:
         # Failures in a row are counted over all reporters of an instance, so a success
@@ -291,6 +303,12 @@ class PendingOutcomes:
             pending = self._windows[key] = PendingWindow(epoch, window)
         else:
             self._windows.move_to_end(key)
+            if (
+                counts is OK
+                and not is_on_trial
+                and pending.add_success(reporter, now_s)
+            ):
+                return
         added = pending.add(reporter, counts, now_s)
         self._tallies += added
         if is_on_trial or fails(counts):

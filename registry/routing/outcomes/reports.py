@@ -24,8 +24,9 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
 from registry.addresses import split_host_port
-from registry.catalog.commands import Counts, PickReport
+from registry.catalog.commands import Counts, InstanceKey, PickReport
 from registry.catalog.limits import MAX_DEPENDENCIES
+from registry.catalog.machine import Listener
 from registry.catalog.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
 from registry.model import Breaker, BreakerState, Instance
@@ -40,7 +41,7 @@ from registry.routing.outcomes.counting import (
     counts_of,
     fails,
 )
-from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer
+from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.picks.leases import ENDED_KEPT, PickLeases
 
 CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
@@ -50,12 +51,14 @@ FIRST_ERROR_STATUS = 400
 TRAFFIC_WINDOW_MS = 60_000
 # Successes of the short way wait at most this long, and at most so many.
 SETTLE_S, MAX_WAITING = 0.05, 128
+# After so many instances, the short way forgets those that it has found.
+MAX_TARGETS = 20_000
 
 # Takes a service, the numbers of calls and of errors, and a sample of latencies in ms.
 AddTraffic = Callable[[str, int, int, Sequence[float]], None]
-# The time of its arrival, the instance and its settings then, the reporter, where its
+# The time of its arrival, the instance as it was then, the reporter, where its
 # traffic goes, and its latency in ms.
-_Success = tuple[float, Instance, BreakerSettings, str, AddTraffic | None, float]
+_Success = tuple[float, Target, str, AddTraffic | None, float]
 # Looking up a member of an enum takes long.
 _SUCCESS, _CLOSED = CallOutcome.SUCCESS.value, BreakerState.CLOSED
 
@@ -111,7 +114,9 @@ class ReportAnswer:
         )
 
 
-class Reports:
+class Reports(Listener):
+    """Takes the reports that clients send to this replica."""
+
     def __init__(
         self, context: ReplicaContext, leases: PickLeases, gatherer: OutcomeGatherer
     ) -> None:
@@ -125,7 +130,11 @@ class Reports:
         self._now_s = context.clock.now_s
         self._waiting: list[_Success] = []
         self._timer: asyncio.TimerHandle | None = None
+        # By service, and by the name that a report gives the instance.
+        self._targets: dict[str, dict[str, Target]] = {}
+        self._targets_room = 0
         gatherer.settle = self.settle
+        context.listen(self)
 
     def report(
         self,
@@ -135,7 +144,6 @@ class Reports:
         add_traffic: AddTraffic | None = None,
     ) -> ReportAnswer:
         """Take the reports of one client; breakers limit the weight of each."""
-        self.settle()
         answers: Counter[str] = Counter()
         ended: Counter[str] = Counter()
         others: frozenset[str] = frozenset()
@@ -167,22 +175,41 @@ class Reports:
         add_traffic: AddTraffic | None,
     ) -> bool:
         """Accept one success of the instance ``name``; False: use ``report``."""
-        instance = self._instance(service, name)
-        if instance is None or (instance.breaker and instance.breaker.state != _CLOSED):
+        known = self._targets.get(service)
+        target = (known and known.get(name)) or self._find_target(service, name)
+        if target is None:
             return False
-        settings = self._catalog.policy_in_force(service).breaker
+        settings = target.settings
         if (status or latency_ms > settings.slow_ms) and OK is not counts_of(
             _SUCCESS, status=status, latency_ms=latency_ms, settings=settings
         ):
             return False
-        self._waiting.append(
-            (self._now_s(), instance, settings, reporter, add_traffic, latency_ms)
-        )
+        self._waiting.append((self._now_s(), target, reporter, add_traffic, latency_ms))
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self.settle)
         elif len(self._waiting) >= MAX_WAITING:
             self.settle()
         return True
+
+    def _find_target(self, service: str, name: str) -> Target | None:
+        """Return an instance whose breaker is closed, and remember it."""
+        instance = self._instance(service, name)
+        if instance is None or (instance.breaker and instance.breaker.state != _CLOSED):
+            return None
+        if not self._targets or not self._targets_room:
+            self._targets, self._targets_room = {}, MAX_TARGETS
+        self._targets_room -= 1
+        target = self._gatherer.target(instance)
+        self._targets.setdefault(service, {})[name] = target
+        return target
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        if self._targets:
+            for key in keys:
+                self._targets.pop(key[0], None)
+
+    def restored(self) -> None:
+        self._targets = {}
 
     def settle(self) -> None:
         """Count the successes that wait. It reads nothing but the catalog's index."""
@@ -193,11 +220,10 @@ class Reports:
         # A sample stands for all calls of its group, so those without a latency have
         # a group of their own.
         groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
-        for at_s, instance, settings, reporter, add, latency_ms in waiting:
-            self._gatherer.add_at(at_s, instance, settings, reporter, OK)
+        for at_s, target, reporter, add, latency_ms in waiting:
+            self._gatherer.add_at(at_s, target, reporter, OK)
             if add is not None:
-                service = instance.registration.name
-                groups[add, service, latency_ms > 0].append(latency_ms)
+                groups[add, target.key[0], latency_ms > 0].append(latency_ms)
         for (add, name, is_timed), latencies_ms in groups.items():
             add(name, len(latencies_ms), 0, latencies_ms if is_timed else ())
         self._context.observer.observe_report(_SUCCESS, len(waiting))
@@ -301,12 +327,8 @@ class Reports:
         shown = self._catalog.instance(instance)
         if shown is not None and shown.registration.name == service:
             return shown
-        if (place := split_host_port(instance)) is None:
-            return None
-        host, port = place
-        if (shown := self._catalog.shown((service, host, port))) is not None:  # type: ignore[arg-type]
-            return shown  # Nearly always: it is spelled as it was registered.
-        keys = self._catalog.keys_of(service, host, port)
+        place = split_host_port(instance)
+        keys = () if place is None else self._catalog.keys_of(service, *place)
         return self._catalog.shown(keys[0]) if keys else None
 
     @staticmethod

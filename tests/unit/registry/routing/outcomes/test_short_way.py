@@ -12,6 +12,7 @@ from registry.model import BreakerState
 from registry.routing.outcomes.counting import ERROR
 from registry.routing.outcomes.reports import MAX_WAITING, SETTLE_S, Report
 from tests.support.fakes.clock import LoopClock
+from tests.support.registrations import register_command
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import ANN, BOB, World, key_of
 
@@ -46,7 +47,7 @@ async def history(seed, *, has_short_way):
             port, step = random.choice(PORTS), random.random()
             key = key_of(port)
             if step < 0.8:
-                name = random.choice((f"id-{port}", f"10.0.0.1:{port}"))
+                name = random.choice((f"id-{port}", f"twin-{port}", f"10.0.0.1:{port}"))
                 outcome, reporter = random.choice(OUTCOMES), random.choice((ANN, BOB))
                 status = random.choice((0, 0, 0, 200, 200, 404, 503))
                 ms = random.choice((0.0, 5.0, 5.0, 50.0))
@@ -79,6 +80,12 @@ async def history(seed, *, has_short_way):
             elif step < 0.935:
                 world.apply(Deregister(service_id=f"id-{port}", at_ms=1))
                 world.register(port)
+            elif step < 0.965:  # A second registration comes, or goes.
+                twin = f"twin-{port}"
+                if world.catalog.registration(twin):
+                    world.apply(Deregister(service_id=twin, at_ms=1))
+                else:
+                    world.apply(register_command(twin, *key, at_ms=1, ttl_seconds=0.0))
             else:
                 await asyncio.sleep(random.choice((2.0, 2.0, 40.0)))
         await asyncio.sleep(2.0)
@@ -121,3 +128,24 @@ async def test_a_refused_pick_knows_of_a_success_that_still_waits():
     take_success(world, lambda name, *_: world.reports.note_success(name, "shop"))
 
     assert world.reports.has_successes("web", "shop")
+
+
+async def test_waiting_successes_are_sent_when_calls_fail_through_another_replica():
+    world = World()
+    take_success(world)
+
+    items = (Heard(key_of(80), 0, BOB, ERROR),)
+    world.apply(Outcomes(replica="b", items=items, picks=(), at_ms=1))
+
+    assert world.gatherer.counters()["registry_outcomes_waiting"] == 1
+
+
+async def test_an_instance_that_a_snapshot_lacks_is_not_remembered():
+    world = World()
+    assert take_success(world)
+    world.machine.listeners = ()  # A snapshot announces no change.
+    world.apply(Deregister(service_id="id-80", at_ms=1))
+
+    world.reports.restored()
+
+    assert not take_success(world)
