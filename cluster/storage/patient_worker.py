@@ -9,6 +9,7 @@ happens before it is done, and later jobs wait behind it.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import TypeVar
 
 from cluster.ports import Worker
@@ -48,9 +49,18 @@ class PatientWorker:
 
         ``failed(error)`` is only for errors that waiting does not mend.
         """
-        number = self._submitted
         self._submitted += 1
+        self._start(self._submitted - 1, job, done, failed)
 
+    def _start(
+        self,
+        number: int,
+        job: Callable[[], T],
+        done: Callable[[T], None],
+        failed: Callable[[BaseException], None],
+    ) -> None:
+        # These functions form no cycle: one for each write of the log would make the
+        # garbage collector pause the loop every few seconds.
         def run() -> T:
             if number != self._next:
                 raise _OutOfTurn
@@ -72,12 +82,9 @@ class PatientWorker:
             elif not isinstance(error, _OutOfTurn):
                 failed(error)
                 return
-            self._waiting[number] = start
+            self._waiting[number] = partial(self._start, number, job, done, failed)
 
-        def start() -> None:
-            self._worker.submit(run, finished, came_back)
-
-        start()
+        self._worker.submit(run, finished, came_back)
 
     def repeat(self) -> bool:
         """Try the first waiting job again; False if none waits or it is running."""

@@ -1,6 +1,7 @@
 """Jobs that a full disk refused are repeated, in their order."""
 
 import errno
+import gc
 
 import pytest
 
@@ -81,3 +82,13 @@ def test_a_broken_disk_is_told_at_once() -> None:
 
     assert len(disk.failed) == 1
     assert not disk.worker.repeat()
+
+
+def test_a_finished_job_leaves_nothing_for_the_garbage_collector() -> None:
+    disk = Disk()
+    gc.collect()
+
+    disk.submit("a")
+    disk.thread.release()
+
+    assert (disk.done, gc.collect()) == (["a"], 0)
