@@ -38,14 +38,19 @@ def _compare(found: beside.Comparison) -> None:
     stage = found.stage
     cold = []
 
-    def measure(what: str, prepare: Callable[[Peer], list[bytes]], how: Pace) -> None:
+    def measure(
+        what: str,
+        prepare: Callable[[Peer], list[bytes]],
+        how: Pace,
+        floor: float | None = FLOOR,
+    ) -> None:
         def side_of(peer: Peer) -> Side:
             side = writing(peer, prepare(peer))
             if peer in found.theirs and (stage.quick or not _warm_up(stage, side)):
                 cold.append(what)
             return side
 
-        found.measure(what, side_of, how, floor_per_core=FLOOR)
+        found.measure(what, side_of, how, floor_per_core=floor)
 
     def deltas(peer: Peer) -> list[bytes]:
         for service in CHANGED:
@@ -65,7 +70,8 @@ def _compare(found: beside.Comparison) -> None:
     for peer in (*found.ours, *found.theirs):
         _checked_delta(peer)
     measure("reads", reads, wanted)
-    measure("renewals", renewals, wanted)
+    # No target: a majority syncs our renewals, and Netflix's server only notes them.
+    measure("renewals", renewals, wanted, floor=None)
     found.figures.append(cost("kinds of request with a cold JVM", len(cold), "", 0))
 
 
