@@ -10,7 +10,6 @@ between requests to leave its core to others, so it sends up to a millisecond la
 
 import gc
 import math
-import os
 import resource
 import select
 import subprocess
@@ -26,7 +25,6 @@ import msgspec
 from bench.load.connections import Connection, Connections
 from bench.load.cores import pin_self
 from bench.load.histogram import percentiles
-from bench.load.meter import CpuMeter
 from bench.load.open import LINGER_S
 from bench.load.spec import Result
 from bench.load.tally import Tally
@@ -76,26 +74,31 @@ class Fleet:
 
     def __init__(self, process: subprocess.Popen[bytes], setup: _Setup) -> None:
         self.groups = setup.groups
+        self.pid = process.pid
         self._process = process
+        self._is_sending = False
         self._tell(setup)
         self._hear()
 
     def start(self, *rates_per_s: float, seconds: float = LONGEST_S) -> None:
         """Begin a turn, with a rate for each group."""
         self._tell(_Turn(rates_per_s, seconds))
+        self._is_sending = True
+
+    def wait(self) -> None:
+        """Wait for the end of the turn. Its results take a moment longer."""
+        if self._is_sending:
+            self._hear()
+            self._is_sending = False
 
     def results(self) -> list[Result]:
         """Wait for the end of the turn; return a result for each group."""
+        self.wait()
         return msgspec.json.decode(self._hear(), type=list[Result])
 
     def stop(self) -> list[Result]:
         """End the turn early."""
         self._tell(None)
-        return self.results()
-
-    def run(self, *rates_per_s: float, seconds: float) -> list[Result]:
-        """Take a whole turn."""
-        self.start(*rates_per_s, seconds=seconds)
         return self.results()
 
     def _tell(self, message: object) -> None:
@@ -179,7 +182,7 @@ class _Sender:
         if queue := self._queues.get(connection):
             Connections.send(connection, *queue.popleft())
 
-    def result(self, seconds: float, wanted_s: float) -> Result:
+    def result(self, seconds: float) -> Result:
         now_s = time.perf_counter()
         due_s = [one.sent_at_s for one in self.connections]
         due_s += [at_s for queue in self._queues.values() for _, at_s in queue]
@@ -191,7 +194,6 @@ class _Sender:
             latency_us=percentiles([*self._took_s, *unanswered]),
             rate_by_second=self._tally.rate_by_second(seconds)[: math.ceil(seconds)],
             generator="ours",
-            wanted_s=wanted_s,
             late_us=percentiles(self._late_s),
         )
 
@@ -216,7 +218,6 @@ class _Clients:
         while self._receive(0.0):
             pass
         self._connect()
-        meter = CpuMeter([os.getpid()])
         began_s = now_s = look_s = clock()
         seconds = turn.seconds
         for sender, rate_per_s in zip(senders, turn.rates_per_s, strict=True):
@@ -237,8 +238,8 @@ class _Clients:
                         sender.next_s = math.inf
                 if all(sender.is_over for sender in senders):
                     break
-        wanted_s = meter.wanted_s() or 0.0
-        return [sender.result(seconds, wanted_s) for sender in senders]
+        print("over", flush=True)
+        return [sender.result(seconds) for sender in senders]
 
     def _connect(self) -> None:
         for connection in self._connections.connect(time.perf_counter()):

@@ -1,5 +1,6 @@
 """The CPU time of servers, busy and idle (Linux only)."""
 
+import os
 import sys
 import time
 from collections.abc import Iterable, Sequence
@@ -51,14 +52,24 @@ def idle_share(pids: Iterable[int]) -> float | None:
     return used_s / (time.perf_counter() - began_s)
 
 
-def wait_quiet(pids: Sequence[int]) -> None:
+def wait_quiet(pids: Sequence[int], within_s: float = QUIET_WITHIN_S) -> None:
     """Wait until servers have finished what a load left them, such as a snapshot.
 
-    Gives up after ``QUIET_WITHIN_S``: some servers are never quiet.
+    Gives up after ``within_s``: some servers are never quiet.
     """
-    until_s = time.monotonic() + QUIET_WITHIN_S
+    until_s = time.monotonic() + within_s
     while (idle_share(pids) or 0.0) > QUIET_SHARE and time.monotonic() < until_s:
         pass
+
+
+def machine_idle_s(cores: Iterable[int]) -> float:
+    """Return how long these cores have been idle, in all; 0 if it is unknown."""
+    if sys.platform != "linux":
+        return 0.0
+    names = {f"cpu{core}" for core in cores}
+    rows = map(str.split, Path("/proc/stat").read_text().splitlines())
+    ticks = sum(int(row[4]) + int(row[5]) for row in rows if row[0] in names)
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def wanted_s(pids: Iterable[int]) -> float:

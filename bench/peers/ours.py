@@ -36,29 +36,39 @@ def open_and_secured(setting: Setting) -> Iterator[tuple[Peer, Peer]]:
 
     Both have the default log level, so audit lines are part of the cost.
     """
+    with (
+        starting(setting.own_folder(NAME), settings=_default_logging()) as free,
+        secured(setting) as guarded,
+    ):
+        yield as_peer(NAME, free, setting.cores), guarded
+
+
+@contextmanager
+def secured(setting: Setting) -> Iterator[Peer]:
+    """Run a cluster whose clients need TLS and a team's token; it logs at `info`."""
     folder = setting.own_folder("secured")
-    logging = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "info")}
     tokens, token = _tokens_file(folder, f"{TEAM}*")
     files = certificate(folder)
     tls = {
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
         "SERVICE_REGISTRY_TLS_KEY_FILE": str(files.key_file),
     }
-    with (
-        starting(setting.own_folder(NAME), settings=logging) as free,
-        starting(folder, settings=logging | tokens | tls) as cluster,
-    ):
+    with starting(folder, settings=_default_logging() | tokens | tls) as cluster:
         servers = tuple(
             Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster
         )
-        secured = Peer(NAME + SECURED, servers, TokenWords(token), token=token)
+        peer = Peer(NAME + SECURED, servers, TokenWords(token), token=token)
         wait_until(
-            lambda: all(try_ask(url, request("GET", "/ready")) for url in secured.urls),
+            lambda: all(try_ask(url, request("GET", "/ready")) for url in peer.urls),
             "ready replicas with TLS",
             deadline_s=READY_S,
         )
-        pin(secured.pids, setting.cores)
-        yield as_peer(NAME, free, setting.cores), secured
+        pin(peer.pids, setting.cores)
+        yield peer
+
+
+def _default_logging() -> dict[str, str]:
+    return {LOG_LEVEL: os.environ.get(LOG_LEVEL, "info")}
 
 
 @contextmanager

@@ -14,7 +14,7 @@ class Scenario(NamedTuple):
     module: str
     # Whether it can measure a running cluster (`--url`) without harm to it.
     takes_url: bool = False
-    # The peers of `bench/peers/table.py` that it measures.
+    # The peers of `bench/peers/table.py` that it measures, or `last`.
     peers: tuple[str, ...] = ()
     # Whether it also measures other versions, and other servers with our API.
     takes_any_peer: bool = False
@@ -38,7 +38,10 @@ SCENARIOS = {
     "registrations": _comparison(
         "registrations", "idle", "etcd", "etcd fast", "consul", "seed"
     ),
-    "platform": Scenario("platform_day", takes_url=True),
+    "proofs": Scenario("proofs", peers=("last",)),
+    "platform": Scenario("platform_day", takes_url=True, peers=("last",)),
+    "platform-consul": Scenario("platform_consul", peers=("consul",)),
+    "capacity": Scenario("capacity"),
     "flood": Scenario("flood", takes_url=True),
     "failover": Scenario("failover", peers=("etcd",)),
     "recovery": Scenario("recovery"),

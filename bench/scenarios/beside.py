@@ -76,6 +76,12 @@ class Comparison:
         self.figures += disturbances(turns, f", {what}")
 
 
+def too_slow_for_quick(stage: Stage, peer: str) -> tuple[str, ...]:
+    """Return a line for the results if a quick run leaves this peer out."""
+    reason = f"{peer} starts slowly, so --quick needs --peer {peer}=PROGRAM"
+    return (reason,) if stage.quick and peer not in stage.peers else ()
+
+
 def outcome(
     stage: Stage,
     peer: str,
@@ -85,9 +91,8 @@ def outcome(
 ) -> Outcome:
     """Start the peer's clusters and ours on all cores, and compare them."""
     name = f"beside-{peer}"
-    if stage.quick and peer not in stage.peers:
-        reason = f"{peer} starts slowly, so --quick needs --peer {peer}=PROGRAM"
-        return Outcome(name, workload, absent=(reason,))
+    if reason := too_slow_for_quick(stage, peer):
+        return Outcome(name, workload, absent=reason)
     shared = setting(stage, ALL_CORES)
     with ExitStack() as stack:
         stage.tell("the servers start")

@@ -5,7 +5,6 @@ leader, which saves it that hop. All other requests are spread over the three se
 """
 
 import re
-import resource
 import socket
 import time
 from collections.abc import Sequence
@@ -14,6 +13,7 @@ from functools import partial
 import msgspec
 
 from bench.load.answers import body_of
+from bench.load.fleet import allow_all_files
 from bench.load.meter import wait_quiet
 from bench.load.sockets import (
     RequestFailed,
@@ -48,8 +48,7 @@ _INDEX = re.compile(rb"(?i)\r\nX-Consul-Index: (\d+)")
 def run(stage: Stage) -> Outcome:
     """Compare open with open, and secured with secured."""
     # The servers inherit this limit.
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    allow_all_files()
     openings = [consul.cluster, partial(consul.cluster, is_secured=True)]
     return beside.outcome(stage, consul.NAME, WORKLOAD, openings, _compare)
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from bench.load.cores import LOAD
+from bench.load.cores import ALL, LOAD, SERVER, pin
 from bench.load.fleet import fleet
 from bench.load.sockets import ask_all
 from bench.peers.clients import Client, ConsulClient, EurekaClient, NativeClient
@@ -14,7 +14,7 @@ from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, Sample, cost, figure
 from bench.scenarios import population
 from bench.scenarios.filling import PER_SERVICE
-from bench.scenarios.ratios import NO_LIMITS, cpus, disturbances, rates
+from bench.scenarios.ratios import NO_LIMITS, disturbances, rates
 from bench.scenarios.sides import (
     OURS,
     Side,
@@ -58,7 +58,7 @@ def run(stage: Stage) -> Outcome:
     figures: list[Figure] = []
     for number, (protocol, kind) in enumerate(protocols.items()):
         own = msgspec.structs.replace(stage, folder=stage.folder / str(number))
-        with opened_one(OURS, setting(own)) as mine:
+        with opened_one(OURS, setting(own, ALL)) as mine:
             turns, failed = _measure(stage, mine, protocol, kind(ttl_s=mine.ttl_s))
         samples += turns.samples
         figures += _figures(turns, protocol, (None, FLOOR))
@@ -87,6 +87,7 @@ def _measure(
         # Twice, because a replica keeps only an answer that was asked for again.
         for side in sides * 2:
             ask_all(side.urls[0], side.requests)
+        pin(mine.pids, [SERVER])
         clients.start(len(beats) / population.HEARTBEAT_S)
         turns = interleaved(stage, sides, pace(stage))
         (beaten,) = clients.stop()
@@ -94,6 +95,7 @@ def _measure(
 
 
 def _sides(mine: Peer, what: str, reads: Sequence[bytes]) -> list[Side]:
+    # Only rates count: the CPU time of a read cannot be told from the heartbeats'.
     return [
         reading(mine, reads, f"{what}, {MANY}"),
         reading(mine, reads[:1], f"{what}, {ONE}"),
@@ -106,6 +108,5 @@ def _figures(
     many, one = f"{what}, {MANY}", f"{what}, {ONE}"
     return [
         rates(turns, f"reads of {MANY}", many, one, limits),
-        *cpus(turns, f"read of {MANY}", many, one),
         *(figure(side, turns.values(side, rate), "requests/s") for side in (many, one)),
     ]

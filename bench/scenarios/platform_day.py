@@ -1,126 +1,151 @@
-"""A day of a platform: many instances that live by heartbeats, and far more reads."""
+"""A day of a platform: many instances that live by heartbeats, and far more reads.
 
-from collections.abc import Iterable, Iterator, Sequence
+The versions take turns as A B A B. Then no instance waits for more than two of its
+intervals, and its lease outlasts the turns of the other version.
+"""
+
+import statistics
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 
 import msgspec
-import orjson
 
-from bench.load.cores import ALL, LOAD
-from bench.load.meter import CpuMeter
-from bench.load.run import as_sample, loads
-from bench.load.spec import Load
-from bench.load.stream import Stream
+from bench.load.cores import ALL, LOAD, SERVER, pin
+from bench.load.fleet import Fleet, fleet
+from bench.peers.clients import NativeClient
 from bench.peers.peer import Peer
-from bench.peers.table import opened_one
-from bench.runs.results import Figure, Outcome, Sample, figure
-from bench.scenarios.filling import PER_SERVICE, host, register, registered_as, service
-from bench.scenarios.sides import OURS, listed, setting
+from bench.peers.versions import LAST
+from bench.runs.results import Figure, Outcome, cost, figure, ratio
+from bench.scenarios import population
+from bench.scenarios.filling import PER_SERVICE
+from bench.scenarios.population import READS_PER_BEAT, Turn, kept_up
 from bench.scenarios.stage import Stage
 
 NAME = "platform"
 WORKLOAD = (
     "10,000 instances of 2,000 services with a lease of 90 s each send a heartbeat "
-    "every 30 s to any of three replicas; 19 discovery reads of any service come to "
-    "each heartbeat: 333 and 6,333 requests a second, each at a fixed rate; all "
-    "replicas on one core, the load on another"
+    "every 30 s, from their own address and connection, to one of three replicas; 19 "
+    "reads come to each heartbeat, by 10,000 pairs of caller and service: 333 and "
+    "6,333 requests a second in an open loop; all share all cores. Then, beside the "
+    "last release: all replicas on one core, and so few reads that the release needs "
+    "at most 60 % of it"
 )
-READS, BEATS = "reads", "heartbeats"
-INSTANCES = 10_000
-QUICK_INSTANCES = 50
-HEARTBEAT_S = 30.0
-QUICK_HEARTBEAT_S = 2.0
-TTL_S = 90
-# 95 % of all requests.
-READS_PER_BEAT = 19
+INSTANCES, QUICK_INSTANCES = 10_000, 50
 TURNS = 3
-STEP = 769
-# For reads, and as many for heartbeats.
-CONNECTIONS = 64
+CPU_LIMIT, P99_LIMIT = 0.6, 0.4
+# Of the last release's core in the calm turns: what is aimed at, and what is too much.
+CALM_SHARE, BUSY_SHARE = 0.52, 0.62
+# Calm turns that are dropped because the release was too busy in them.
+REPEATED_TURNS = 2
+
+
+class _Side:
+    """One version, and its turns."""
+
+    def __init__(self, stage: Stage, peer: Peer, clients: Fleet) -> None:
+        self.peer = peer
+        self.clients = clients
+        self.full: list[Turn] = []
+        self.calm: list[Turn] = []
+        self._stage = stage
+
+    def take(self, what: str, reads_per_beat: float) -> Turn:
+        self._stage.tell(f"{self.peer.name}: {what}")
+        return population.day(self._stage, self.peer, self.clients, reads_per_beat)
 
 
 def run(stage: Stage) -> Outcome:
-    """Run as many turns as there are, each as long as all heartbeats take."""
-    with opened_one(OURS, setting(stage, ALL - {LOAD} or ALL)) as mine:
-        return _day(stage, mine)
-
-
-def _day(stage: Stage, mine: Peer) -> Outcome:
+    """Measure the full load, and then the calm one if there is a release beside it."""
     count = QUICK_INSTANCES if stage.quick else INSTANCES
-    period_s = QUICK_HEARTBEAT_S if stage.quick else HEARTBEAT_S
-    stage.tell(f"filling to {count:,} instances")
-    mine.answers.extend(register(mine.urls, _registrations(mine, count)))
-    beats_per_s = count / period_s
-    made = [mine.words.heartbeat(answer) for answer in mine.answers]
-    beats = [one for one in made if one is not None]
-    beating = _load(mine.urls, beats, beats_per_s, period_s)
-    reads = _reads(mine, count)
-    reading = _load(mine.urls, reads, beats_per_s * READS_PER_BEAT, period_s)
-    load = msgspec.structs.replace(reading, beside=(beating,))
-    samples: list[Sample] = []
-    shares: list[float] = []
-    for turn in range(1 if stage.quick else TURNS):
-        stage.tell(f"turn {turn + 1}")
-        with loads(load) as (running,):
-            meter = CpuMeter(mine.pids)
-            result = running.result()
-        used_s = meter.used_s()
-        samples.append(as_sample(READS, turn, result, None))
-        samples.append(as_sample(BEATS, turn, result.beside[0], None))
-        if used_s is not None:
-            shares.append(100.0 * used_s / result.seconds)
-    found = tuple(_figures(samples, shares, mine))
-    return Outcome(NAME, WORKLOAD, tuple(samples), found, absent=())
+    services = count // PER_SERVICE
+    turns = 1 if stage.quick else stage.turns or TURNS
+    client = NativeClient(ttl_s=population.TTL_S)
+    with ExitStack() as stack:
+        sides = []
+        for peer in stack.enter_context(population.ours_and_last(stage, ALL)):
+            stage.tell(f"{peer.name}: registering {count:,} instances")
+            beats = population.beating(population.register(peer, client, range(count)))
+            reads = population.polling(peer, client.read, services)
+            clients = stack.enter_context(fleet(peer.urls, beats, reads, core=LOAD))
+            sides.append(_Side(stage, peer, clients))
+        population.introduce(stage, *(side.clients for side in sides))
+        for side in sides:
+            side.take("warming up", READS_PER_BEAT)
+        for turn in range(turns):
+            for side in sides:
+                side.full.append(side.take(f"turn {turn + 1}", READS_PER_BEAT))
+        if len(sides) > 1 and sides[1].full[0].cores:
+            _take_calm_turns(*sides, turns=turns)
+        ended = count - population.count_listed(sides[0].peer, client.read, services)
+    samples = [
+        sample
+        for side in sides
+        for what, taken in (("", side.full), (", calm", side.calm))
+        for number, one in enumerate(taken)
+        for sample in one.samples(side.peer.name + what, number)
+    ]
+    figures = (*_figures(sides), cost("instances that ended", ended, "", 0))
+    absent = (*population.without_last(stage), *population.sharing(beats))
+    return Outcome(NAME, WORKLOAD, tuple(samples), figures, absent)
 
 
-def _load(
-    urls: Sequence[str], requests: Iterable[bytes], rate_per_s: float, seconds: float
-) -> Load:
-    return Load(
-        urls=tuple(urls),
-        stream=Stream(tuple(requests)),
-        connections=CONNECTIONS,
-        seconds=seconds,
-        rate_per_s=rate_per_s,
-        core=LOAD,
+def _take_calm_turns(mine: _Side, last: _Side, *, turns: int) -> None:
+    reads_per_beat = _calmer(READS_PER_BEAT, last.full[-1])
+    repeats = REPEATED_TURNS
+    while len(mine.calm) < turns:
+        taken = []
+        for side, waiting in ((mine, last), (last, mine)):
+            # The waiting version still writes down its callers.
+            pin(waiting.peer.pids, [LOAD])
+            pin(side.peer.pids, [SERVER])
+            what = f"calm turn, {reads_per_beat:.1f} reads for each heartbeat"
+            taken.append(side.take(what, reads_per_beat))
+        if repeats and not mine.calm and _share(taken[1]) > BUSY_SHARE:
+            repeats -= 1
+            reads_per_beat = _calmer(reads_per_beat, taken[1])
+        else:
+            mine.calm.append(taken[0])
+            last.calm.append(taken[1])
+
+
+def _share(turn: Turn) -> float:
+    return max(sum(turn.cores), 1.0 if turn.fell_behind else 0.0)
+
+
+def _calmer(reads_per_beat: float, turn: Turn) -> float:
+    # Squared, because the heartbeats keep their part of the core.
+    factor = min(1.0, CALM_SHARE / _share(turn)) ** 2
+    return max(1.0, reads_per_beat * factor)
+
+
+def _figures(sides: Sequence[_Side]) -> Iterator[Figure]:
+    mine, last = sides[0], sides[-1]
+    if last is not mine and mine.full[0].cores:
+        used = [[turn.cpu_us for turn in side.full] for side in sides]
+        found = ratio(f"CPU / {LAST}", *used, floor=CPU_LIMIT, better="lower")
+        yield msgspec.structs.replace(found, note=kept_up(LAST, last.full))
+    if mine.calm:
+        yield _p99_ratio(mine.calm, last.calm)
+        rates = [
+            turn.results[1].requests / turn.results[1].seconds for turn in mine.calm
+        ]
+        yield figure("calm: reads", rates, "requests/s")
+    for side in sides:
+        yield from population.figures(side.peer.name, side.full)
+        if side.calm:
+            yield from population.figures(f"calm, {side.peer.name}", side.calm)
+
+
+def _p99_ratio(mine: Sequence[Turn], last: Sequence[Turn]) -> Figure:
+    """Return the ratio, which is judged only if the release had time to spare."""
+    share = statistics.median(sum(turn.cores) for turn in last)
+    is_fair = share <= BUSY_SHARE and not any(turn.fell_behind for turn in last)
+    found = ratio(
+        f"calm: p99 of reads / {LAST}",
+        [turn.read_ms("p99") for turn in mine],
+        [turn.read_ms("p99") for turn in last],
+        floor=P99_LIMIT if is_fair else None,
+        better="lower",
     )
-
-
-def _registrations(mine: Peer, count: int) -> Iterator[bytes]:
-    for number in range(count):
-        made = mine.words.register(service(number // PER_SERVICE), host(number))
-        assert made is not None
-        yield registered_as(made, ttl_seconds=TTL_S)
-
-
-def _reads(mine: Peer, instances: int) -> Iterator[bytes]:
-    """Return a read of each service, in an order in which no neighbours follow."""
-    services = instances // PER_SERVICE
-    # A step without a divisor in common with the number of services meets them all.
-    for number in range(services):
-        yield mine.words.read(service(number * STEP % services))
-
-
-def _figures(
-    samples: Sequence[Sample], shares: Sequence[float], mine: Peer
-) -> Iterator[Figure]:
-    for side in (READS, BEATS):
-        turns = [sample.latency_us for sample in samples if sample.side == side]
-        for name in ("p50", "p99", "p99.9"):
-            values_ms = [latency_us[name] / 1e3 for latency_us in turns]
-            yield figure(f"{side}, {name}", values_ms, "ms", better="lower")
-    errors = [float(sample.errors) for sample in samples]
-    yield figure("requests that failed", errors, "", floor=0.0, better="lower")
-    gone = float(_listed_short(mine))
-    yield figure("instances that ended", [gone], "", floor=0.0, better="lower")
-    if shares:
-        yield figure("CPU of all replicas", shares, "% of a core", better="lower")
-
-
-def _listed_short(mine: Peer) -> int:
-    """Return how many of our instances are no longer listed as healthy."""
-    wanted = {str(orjson.loads(answer)["service_id"]) for answer in mine.answers}
-    for number in range(len(wanted) // PER_SERVICE):
-        url = mine.urls[number % len(mine.urls)]
-        found = listed(url, mine.words.read(service(number)))
-        wanted.difference_update(str(one["service_id"]) for one in found)
-    return len(wanted)
+    note = f"{kept_up(LAST, last)}, its core {100 * share:.0f} % busy"
+    return msgspec.structs.replace(found, note=note)
