@@ -16,6 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench import slices
+from bench.gate_platform import COLD_READ, STEADY_HEARTBEAT, Platforms
 from bench.load.sockets import ask_all
 from bench.load.stream import NUMBER, TRACEPARENT
 from bench.peers.clients import EurekaClient
@@ -39,9 +40,12 @@ from tests.support.processes.replica import TOP
 from tests.support.releases import LAST_RELEASE, RELEASES
 
 LIMIT = 1.10
-# The gate ends after the least turns if no figure is above CLEAR. Otherwise it takes
-# the most turns, so only the steadier median can turn it red.
-CLEAR = 1.05
+# Lower limits that keep a gain over a release. They lie between the gain and 1, far
+# from both. The next release has the gain, so beside it LIMIT keeps it.
+GAINS = {"0.3.0": {COLD_READ: 0.85, STEADY_HEARTBEAT: 0.7}}
+# The gate ends after the least turns if each figure is this far below its limit.
+# Otherwise it takes the most turns, so only the steadier median can turn it red.
+CLEAR = 0.05
 LEAST_TURNS, MAX_TURNS = 5, 9
 # A machine that stands still causes an election, which can fail a request.
 REPEATED_TURNS = 2
@@ -85,7 +89,9 @@ def main(commit: str = RELEASES[LAST_RELEASE]) -> int:
     return code
 
 
-def measure(take_turn: Callable[[int], Turn]) -> list[Figure]:
+def measure(
+    take_turn: Callable[[int], Turn], release: str = LAST_RELEASE
+) -> list[Figure]:
     """Take as many turns as a verdict needs. Raises RequestFailed if too many fail."""
     turns: list[Turn] = []
     failed = 0
@@ -99,28 +105,32 @@ def measure(take_turn: Callable[[int], Turn]) -> list[Figure]:
             print(f"repeating a turn: {error}", flush=True)
             continue
         print(f"turn {len(turns)} done", flush=True)
-        if len(turns) == LEAST_TURNS and all(f.value <= CLEAR for f in _figures(turns)):
+        if len(turns) == LEAST_TURNS and all(map(_is_clear, _figures(turns, release))):
             break
-    return _figures(turns)
+    return _figures(turns, release)
 
 
 def judge(figures: Sequence[Figure]) -> int:
-    """Show the figures; return 1 if one is beyond the limit."""
+    """Show the figures; return 1 if one is beyond its limit."""
     with Screen() as screen:
         screen.add(Outcome("gate", "", (), tuple(figures), ()))
     missed = [one for one in figures if one.verdict == "missed"]
     for one in missed:
-        print(f"too slow: {one.name} is {one.value:.3f}; the limit is {LIMIT:.2f}")
+        print(f"too slow: {one.name} is {one.value:.3f}; the limit is {one.floor:.2f}")
     return 1 if missed else 0
 
 
-def _figures(turns: Sequence[Turn]) -> list[Figure]:
+def _is_clear(one: Figure) -> bool:
+    return one.floor is not None and one.value <= one.floor - CLEAR
+
+
+def _figures(turns: Sequence[Turn], release: str) -> list[Figure]:
     return [
         ratio(
-            f"CPU per {kind} / release {LAST_RELEASE}",
+            f"CPU per {kind} / release {release}",
             [turn[kind][0] for turn in turns],
             [turn[kind][1] for turn in turns],
-            floor=LIMIT,
+            floor=GAINS.get(release, {}).get(kind, LIMIT),
             better="lower",
         )
         for kind in turns[0]
@@ -156,21 +166,24 @@ def _turn(trees: tuple[Path, Path], folder: Path, number: int) -> Turn:
             )
             for tree in trees[::step]
         ]
-        first, second = (
-            dict(
-                _sides(
-                    as_peer(name, three, ONE_CORE),
-                    as_peer(name, alone, ONE_CORE, words),
-                    account,
-                )
-            )
+        peers = [
+            (as_peer(name, three, ONE_CORE), as_peer(name, alone, ONE_CORE, words))
             for name, three, alone in started
-        )
+        ]
+        first, second = (dict(_sides(*pair, account)) for pair in peers)
         turn = {}
-        for kind, waves in WAVES.items():
-            one, other = slices.cpu_us(first[kind], second[kind], waves=waves)
-            turn[kind] = (one, other) if step == 1 else (other, one)
-        return turn
+        try:
+            platforms = Platforms([cluster for cluster, _ in peers], stack)
+            for kind, waves in WAVES.items():
+                turn[kind] = slices.cpu_us(first[kind], second[kind], waves=waves)
+                platforms.read_if_cold()
+            turn |= platforms.finish()
+        except OSError as error:
+            raise slices.RequestFailed(f"no answer: {error}") from error
+        return {
+            kind: (one, other) if step == 1 else (other, one)
+            for kind, (one, other) in turn.items()
+        }
 
 
 def _add_account(tokens_file: Path) -> TokenWords:

@@ -56,7 +56,7 @@ def measure(sides: Sequence[Side], plan: Plan) -> list[tuple[float, ...]]:
     """
     with ExitStack() as stack, on_one_core():
         try:
-            clients = [_Client(side, plan, stack) for side in sides]
+            clients = [Client(side, plan, stack) for side in sides]
             slices = [
                 [client.slice_us() for client in clients]
                 for _ in range(WARM_UP + plan.slices)
@@ -66,7 +66,7 @@ def measure(sides: Sequence[Side], plan: Plan) -> list[tuple[float, ...]]:
     return list(zip(*slices[WARM_UP:], strict=True))
 
 
-class _Client:
+class Client:
     """Sends a request on every connection, then waits for all answers: one wave."""
 
     def __init__(self, side: Side, plan: Plan, stack: ExitStack) -> None:
@@ -79,6 +79,7 @@ class _Client:
         self._sockets = stack.enter_context(connected(side.urls, kept))
 
     def slice_us(self) -> float:
+        """Take one slice; return the CPU time per request."""
         plan = self._plan
         before_s = cpu_s(self._side.pids)
         for _ in range(plan.waves):

@@ -3,6 +3,7 @@
 import pytest
 
 from bench import gate
+from bench.gate_platform import COLD_READ, STEADY_HEARTBEAT
 from bench.slices import RequestFailed
 
 FAILS = None
@@ -45,6 +46,19 @@ def test_unlucky_first_turns_do_not_make_it_red() -> None:
 
 def test_lucky_turns_do_not_hide_a_loss() -> None:
     assert verdict(80.0, 80.0, *[115.0] * 7) == (1, 9)
+
+
+@pytest.mark.parametrize("kind", [COLD_READ, STEADY_HEARTBEAT])
+@pytest.mark.parametrize(
+    ("release", "used_us", "code"),
+    [("0.3.0", 50.0, 0), ("0.3.0", 95.0, 1), ("0.4.0", 100.0, 0), ("0.4.0", 111.0, 1)],
+)
+def test_lost_gain_is_red_beside_any_release(
+    kind: str, release: str, used_us: float, code: int
+) -> None:
+    figures = gate.measure(lambda _: {kind: (used_us, 100.0)}, release)
+
+    assert gate.judge(figures) == code
 
 
 def test_turn_with_a_failed_request_is_repeated() -> None:
