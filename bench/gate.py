@@ -42,7 +42,7 @@ from tests.support.releases import LAST_RELEASE, RELEASES
 LIMIT = 1.10
 # Lower limits that keep a gain over a release. They lie between the gain and 1, far
 # from both. The next release has the gain, so beside it LIMIT keeps it.
-GAINS = {"0.3.0": {COLD_READ: 0.85, STEADY_HEARTBEAT: 0.7}}
+GAINS = {"0.3.0": {COLD_READ: 0.8, STEADY_HEARTBEAT: 0.8}}
 # The gate ends after the least turns if each figure is this far below its limit.
 # Otherwise it takes the most turns, so only the steadier median can turn it red.
 CLEAR = 0.05

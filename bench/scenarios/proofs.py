@@ -11,6 +11,7 @@ import msgspec
 
 from bench.load.cores import LOAD, on_core
 from bench.load.fleet import Fleet, fleet
+from bench.load.meter import idle_share
 from bench.load.sockets import connect, receive
 from bench.peers.clients import Client, ConsulClient, EurekaClient, NativeClient
 from bench.peers.peer import Peer
@@ -60,6 +61,8 @@ class _Side:
         self.clients = clients
         self.turns: list[population.Turn] = []
         self.row_ms = defaultdict[str, list[float]](list)
+        # What the idle replicas use, divided among the proofs of that time.
+        self.idle_us: list[float] = []
         self.errors = 0
         self._beats = clients.groups[0].requests
         self._rate_per_s = len(self._beats) / population.pause_s(stage)
@@ -72,6 +75,7 @@ class _Side:
         )
         self.turns.append(turn)
         self.errors += turn.errors
+        self.idle_us.append((idle_share(self.peer.pids) or 0.0) / turn.rate_per_s * 1e6)
 
     def take_rows(self) -> None:
         self.clients.start(self._rate_per_s)
@@ -144,6 +148,8 @@ def _figures(proof: str, sides: Sequence[_Side]) -> Iterator[Figure]:
             yield figure(
                 f"CPU per {proof}: {name}", used_us[name], "us", better="lower"
             )
+            idle = f"{proof}, idle use in that CPU: {name}"
+            yield figure(idle, side.idle_us, "us", better="lower")
         waits_ms = [turn.results[0].latency_us["p50"] / 1e3 for turn in side.turns]
         yield figure(f"{proof}, p50: {name}", waits_ms, "ms", better="lower")
     for row, took_ms in mine.row_ms.items():
