@@ -239,6 +239,8 @@ def figures(side: str, turns: Sequence[Turn]) -> Iterator[Figure]:
     for percentile in ("p50", "p99"):
         took_ms = [turn.read_ms(percentile) for turn in turns]
         yield figure(f"{side}: reads, {percentile}", took_ms, "ms", better="lower")
+    waits_ms = [turn.results[0].latency_us["p50"] / 1e3 for turn in turns]
+    yield figure(f"{side}: heartbeats, p50", waits_ms, "ms", better="lower")
     late_ms = [turn.late_ms for turn in turns]
     yield figure(
         f"{side}: delay in the load generator, p99", late_ms, "ms", better="lower"
