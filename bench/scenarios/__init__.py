@@ -48,7 +48,7 @@ SCENARIOS = {
     "growth": Scenario("growth"),
     "memory": Scenario("memory", takes_any_peer=True),
     "picking": Scenario("picking", takes_url=True),
-    "reports": Scenario("reports"),
+    "reports": Scenario("reports", takes_any_peer=True),
     "routing": Scenario("routing"),
     "watch": Scenario("watch"),
     "dns": Scenario("dns", peers=("coredns",)),
