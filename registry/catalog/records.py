@@ -256,6 +256,8 @@ class Service(msgspec.Struct, gc=False):
     renewed: set[ServiceId] = set()
     # The addresses with several instances.
     crowds: dict[Key, Crowd] = {}
+    # See ``Catalog.view_number``. It is not stored.
+    view_number: int = 0
 
     @property
     def lists_any(self) -> bool:

@@ -105,6 +105,7 @@ class Catalog:
 
     def __init__(self, state: State) -> None:
         self._state = state
+        self._views_built = 0
 
     def adopt(self, state: State) -> None:
         """Switch to another state: the last step of a restore."""
@@ -153,7 +154,16 @@ class Catalog:
         if service.view is not None:
             return service.view
         self._state.show_renewals(service)
+        self._views_built = service.view_number = self._views_built + 1
         return build(service)
+
+    def view_number(self, name: str) -> int:
+        """Return a number that only the service's present view has; 0: none is built.
+
+        A reader that kept the view to compare it would keep all its instances alive.
+        """
+        service: Service | None = self._state.services.get(name)  # type: ignore[call-overload]
+        return 0 if service is None or service.view is None else service.view_number
 
     def counts(self, name: str) -> tuple[int, int]:
         """Return how many addresses a service has, and how many of them are healthy."""

@@ -101,7 +101,7 @@ class CachedAnswers:
         self._period: tuple[object, ...] | None = None
         self._check_at_s = 0.0
         self._cluster_id = ""
-        self._rules = context.catalog.rules
+        self._schema = context.catalog.rules.schema
         # These belong to the period.
         self._second = 0
         self._ending = b""
@@ -288,13 +288,13 @@ class CachedAnswers:
     def _check(self, now_s: float) -> None:
         self._check_at_s = now_s + CHECK_EVERY_S
         context, view = self._context, self._context.view()
-        rules = context.catalog.rules
-        if view.cluster_id != self._cluster_id or rules.schema != self._rules.schema:
+        schema = context.catalog.rules.schema
+        if view.cluster_id != self._cluster_id or schema != self._schema:
             if self._cluster_id not in ("", view.cluster_id):
                 self._reads.clear()  # The indexes in their targets mean nothing now.
             for answer in self._answers.values():
                 answer.version, answer.whole = None, b""
-            self._cluster_id, self._rules = view.cluster_id, rules
+            self._cluster_id, self._schema = view.cluster_id, schema
         seconds = (context.clock.wall_ms() // 1000, int(time()))
         contact = context.discovery.silent_ms() // CONTACT_STEP_MS
         period = (seconds, view.leader, contact)
@@ -309,4 +309,5 @@ class CachedAnswers:
 
 
 def _empty(_key: Hashable, answer: _Answer) -> None:
-    answer.source, answer.headers, answer.body, answer.whole = None, (), b"", b""
+    answer.source, answer.headers = None, ()
+    answer.top = answer.rest = answer.body = answer.whole = b""

@@ -1,6 +1,7 @@
 """An answer lasts until its service changes, and is the one that a handler gives."""
 
 import asyncio
+import sys
 from contextlib import contextmanager
 from random import Random
 from unittest.mock import patch
@@ -12,6 +13,7 @@ from registry.http.fast import cached_answers
 from registry.http.fast.cached_answers import CHECK_EVERY_S, CachedAnswers
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
+from registry.protocols.native.messages import render
 from tests.support.api.differential import Settings, both
 from tests.support.api.http_bytes import get, heartbeat, register, request
 from tests.support.examples import examples
@@ -166,3 +168,20 @@ async def test_the_caches_hold_10_000_services_of_5_instances_in_each_protocol(
         await later(sides)
         with nothing_is_rendered():
             await sides.agree(OF_EACH_PROTOCOL)
+
+
+async def test_a_304_renders_no_list_that_would_stay_uncounted():
+    async with both() as sides:
+        with patch.object(render, "instance_fields") as fields:
+            told = await sides.agree([get("/services/web?tag=red", "If-None-Match: *")])
+
+    assert (told.answers[:12], fields.called) == (b"HTTP/1.1 304", False)
+
+
+async def test_a_filtered_list_keeps_no_former_view_of_its_service():
+    async with both() as sides:
+        await sides.agree([register(8)])
+        view, unused = sides.fast.context.catalog.service("web"), object()
+        await sides.agree([get("/services/web?tag=red"), register(9)])
+
+        assert sys.getrefcount(view) == sys.getrefcount(unused)

@@ -155,7 +155,7 @@ class CatalogPaths:
     ) -> QueryResult:
         """Add the client's node here, so that all clients still share one query."""
         own = self._own_node(request)
-        is_missing = own and not live.shows((own,))
+        is_missing = own and not live.is_dropped and not live.shows((own,))
         for _, node in live.query.items(agent_entry(own, own)) if is_missing else ():
             first, *rest = answer.pieces
             comma = b"" if first == b"[]" else b","

@@ -152,7 +152,8 @@ class LiveQuery:
         """Take the changes of one entry of the log, to apply them later."""
         self._ceiling, self._revision = max(self._ceiling, index), object()
         self._pending.append((index, changes))
-        self.has_new_outputs = True  # These entries may be old when they are shown.
+        # The changes have the outputs of this moment, and may be shown much later.
+        self.has_new_outputs = True
         self._pending_count += len(changes)
         if self._pending_count > MAX_PENDING:
             self.reload(self.names)
@@ -256,6 +257,7 @@ class LiveQuery:
         catalog, outputs = self._catalog, self._items.outputs
         for key in list(outputs):
             if self._pending:  # The catalog is ahead of the items.
+                self._are_outputs_due = True
                 return
             entry = entry_at(catalog, key)
             if entry is not None and entry.outputs != outputs.get(key):

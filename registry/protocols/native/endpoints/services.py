@@ -170,15 +170,17 @@ class ServicesApi(Endpoints):
         # A cached read would keep its way after a change of the failover.
         is_cached = consistency is PLAIN and not follows and self._lasts(name, blocking)
         if is_unchanged(request.headers.get("If-None-Match"), headers.get("ETag")):
-            body = self._bodies.at_once(name, wanted) if is_cached else None
-            source = None if body is None else self._source(name, wanted, body)
+            short = self._bodies.short_list(name, wanted) if is_cached else None
+            source = None if short is None else self._source(name, wanted, short)
             return Reply(304, tuple(headers.items()), b"", source)
         body = self._bodies.at_once(name, wanted)
         body = body or await self._built(name, wanted, deadline_s)
         if body.index != index:
             headers = self._headers(name, wanted, body.index, blocking)
             headers |= age_headers(provenance)
-        source = self._source(name, wanted, body) if is_cached else None
+        # The service may have changed while a large body was built.
+        is_cached &= body.index == self._context.discovery.service_index(name)
+        source = self._source(name, wanted, body.short or body) if is_cached else None
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
     def _lasts(self, name: str, asked: options.Blocking | None) -> bool:
@@ -187,23 +189,22 @@ class ServicesApi(Endpoints):
         may_wait = asked is not None and not watch.has_changed(name, asked.index)
         return not may_wait and discovery.is_known(name)
 
-    def _source(self, name: str, wanted: InstanceFilter, body: Body) -> Source | None:
+    def _source(
+        self, name: str, wanted: InstanceFilter, listing: ShortList | Body
+    ) -> Source:
         version = partial(self._context.discovery.service_index, name)
-        if body.index != version():  # It has changed while the body was built.
-            return None
-        listing = body.short or body
         list_now = partial(self._list_now, name, wanted, listing)
         return Source((name, wanted), version, list_now, listing.body_at)
 
     def _list_now(
         self, name: str, wanted: InstanceFilter, listing: ShortList | Body
     ) -> Reply | None:
-        index = self._context.discovery.service_index(name)
-        is_outdated = isinstance(listing, Body) and listing.index != index
-        if is_outdated or (body := listing.body_at(self._bodies.now_s())) is None:
+        if (text := self._bodies.text_of(name, wanted, listing)) is None:
             return None
-        headers = self._headers(name, wanted, index)
-        return Reply(200, (*headers.items(), JSON_TYPE), body)
+        index = self._context.discovery.service_index(name)
+        return Reply(
+            200, (*self._headers(name, wanted, index).items(), JSON_TYPE), text
+        )
 
     @handles("GET /services")
     async def services(self, request: Request) -> Answer:

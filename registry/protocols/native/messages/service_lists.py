@@ -95,31 +95,46 @@ class ServiceBodies:
 
     def at_once(self, name: str, wanted: InstanceFilter) -> Body | None:
         """Return the present body; None if that would take more than one turn."""
-        count, key = self._catalog.counts(name)[0], (name, wanted is EVERY)
+        key, is_plain = (name, wanted is EVERY), wanted is HEALTHY or wanted is EVERY
         index, at_s = self._catalog.service_index(name), self.now_s()
-        if not count:  # Not cached: clients can invent any number of names.
-            self._kept.drop(key)
+        if not self._discovery.is_known(name):
+            self._kept.drop(key)  # Clients can invent any number of names.
             return _body(index, at_s, (render.service_head(name), render.SERVICE_END))
-        is_plain = wanted is HEALTHY or wanted is EVERY
-        short = self._kept.get(key) if is_plain else None
-        if isinstance(short, _LargeList):
-            body, short = short.body, None
+        kept = self._kept.get(key) if is_plain else None
+        if isinstance(kept, _LargeList):
             # The same second, not a later one: the clock may have been set back.
-            if (body.index, body.at_s) == (index, at_s):
-                return body
-            if body.size > JOINED_BYTES:
+            if (kept.body.index, kept.body.at_s) == (index, at_s):
+                return kept.body
+            if kept.body.size > JOINED_BYTES:
                 return None
-        if count > MAX_INSTANCES:
+        short = self.short_list(name, wanted)
+        if short is None or (text := self.text_of(name, wanted, short)) is None:
             return None
-        is_new = short is None
-        short = short or ShortList(self._catalog, name, wanted, self._fields(wanted))
-        if (text := short.body_at(at_s)) is None:
-            return None
-        if is_plain and is_new:
+        if is_plain and short is not kept:
             self._kept.put(key, short, len(text))
-        elif is_plain:
-            self._kept.resize(key, len(text))
         return Body(index, at_s, (text,), len(text), short)
+
+    def short_list(self, name: str, wanted: InstanceFilter) -> ShortList | None:
+        """Return a small service's list, without rendering it."""
+        if self._catalog.counts(name)[0] > MAX_INSTANCES:
+            return None
+        is_plain = wanted is HEALTHY or wanted is EVERY
+        kept = self._kept.get((name, wanted is EVERY)) if is_plain else None
+        if isinstance(kept, ShortList):
+            return kept
+        return ShortList(self._catalog, name, wanted, self._fields(wanted))
+
+    def text_of(
+        self, name: str, wanted: InstanceFilter, listing: ShortList | Body
+    ) -> bytes | None:
+        """Return the present bytes of a list, if it can still give them."""
+        key, index = (name, wanted is EVERY), self._catalog.service_index(name)
+        if isinstance(listing, Body) and listing.index != index:
+            return None
+        text = listing.body_at(self.now_s())
+        if text is not None and self._kept.get(key) is listing:
+            self._kept.resize(key, len(text))
+        return text
 
     async def build(self, name: str, wanted: InstanceFilter) -> Body:
         """Return a body that shows at least everything applied before this call.

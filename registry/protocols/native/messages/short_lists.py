@@ -13,11 +13,10 @@ instance in the catalog, so only instances with a new identity are rendered agai
 
 from array import array
 from collections.abc import Sequence
-from itertools import accumulate, pairwise
+from itertools import pairwise
 
 import orjson
 
-from registry.catalog.records import ServiceView
 from registry.catalog.views import Catalog
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance
@@ -31,12 +30,13 @@ MAX_INSTANCES = 250
 class ShortList:
     """One service with one filter. It follows the catalog whenever it is read.
 
-    Invariant: ``_text`` shows ``_instances``, which are those wanted of ``_view``.
+    Invariant: ``_text`` shows ``_instances``, which are those wanted of the view
+    with ``_view_number`` and ``_index``.
     """
 
     __slots__ = (
-        "_at_s", "_catalog", "_ends", "_fields", "_head", "_instances", "_name",
-        "_text", "_view", "_wanted",
+        "_at_s", "_catalog", "_ends", "_fields", "_head", "_index", "_instances",
+        "_name", "_text", "_view_number", "_wanted",
     )  # fmt: skip
 
     def __init__(
@@ -51,7 +51,7 @@ class ShortList:
         self._wanted = wanted
         self._fields = fields
         self._head = render.service_head(name)
-        self._view: ServiceView | None = None
+        self._view_number = self._index = -1
         self._instances: tuple[Instance, ...] = ()
         self._text = b""
         self._ends: Sequence[int] = ()
@@ -60,39 +60,41 @@ class ShortList:
     def body_at(self, at_s: int) -> bytes | None:
         """Return the body in this second; None if the service is gone or too large.
 
-        It shows all changes, but only the renewals before the second's first read.
+        It shows all changes. A renewal may show only in the next second.
         """
-        view = self._catalog.service(self._name)
-        if view is None:
+        catalog, name = self._catalog, self._name
+        is_outdated = catalog.view_number(name) != self._view_number and (
+            at_s != self._at_s or catalog.service_index(name) != self._index
+        )
+        if is_outdated and not self._show():
             return None
-        if view is not (shown := self._view) and (
-            at_s != self._at_s or shown is None or view.index != shown.index
-        ):
-            if len(view.instances) > MAX_INSTANCES:
-                return None
-            self._show(view)
         self._at_s, text, ends = at_s, self._text, self._ends
-        if len(text) > JOINED_BYTES:
-            return None
         # Where the first instance of this second begins. For instance 0 it is the end.
         cut = ends[at_s % len(ends) - 1] if ends else 0
         return b"".join((self._head, text[cut:], text[: cut - 1], render.SERVICE_END))
 
-    def _show(self, view: ServiceView) -> None:
-        instances, text, fields = (
-            listed_in(view, self._wanted),
-            self._text,
-            self._fields,
-        )
+    def _show(self) -> bool:
+        """Return False, and keep what is shown, if the list is gone or too large."""
+        view = self._catalog.service(self._name)
+        if view is None or len(view.instances) > MAX_INSTANCES:
+            return False
+        instances = listed_in(view, self._wanted)
         # The former instances still live here, so no new one has their identity.
         former = map(id, self._instances)
         places = dict(zip(former, pairwise((0, *self._ends)), strict=True))
-        texts = [
-            text[place[0] : place[1]]
-            if (place := places.get(id(instance)))
-            else orjson.dumps(fields(instance)) + b","
-            for instance in instances
-        ]
-        self._view, self._instances = view, instances
-        self._text = b"".join(texts)
-        self._ends = array("I", accumulate(map(len, texts)))
+        texts, ends, end = [], array("I"), 0
+        for instance in instances:
+            if place := places.get(id(instance)):
+                text = self._text[place[0] : place[1]]
+            else:
+                text = orjson.dumps(self._fields(instance)) + b","
+            if (end := end + len(text)) > JOINED_BYTES:
+                return False
+            texts.append(text)
+            ends.append(end)
+        self._view_number, self._index = (
+            self._catalog.view_number(self._name),
+            view.index,
+        )
+        self._instances, self._text, self._ends = instances, b"".join(texts), ends
+        return True

@@ -348,3 +348,25 @@ async def test_a_large_answer_gets_new_outputs_once_a_minute() -> None:
         history.clock.advance(OUTPUTS_EACH_S)
         assert live.version() is not version
         assert b"all is well" in b"".join((await cache.answer(live)).pieces)
+
+
+@pytest.mark.parametrize("steps", range(8))
+async def test_a_change_during_the_look_for_outputs_loses_none(steps: int) -> None:
+    history = History(0)
+    driver, cache = history.driver, history.cache()
+    for port in range(5):
+        driver.register(f"web-{port}", port=port, checks=(REPORTED,))
+    finding = CheckFinding("ttl", CheckState.PASSING, "all is well")
+    with cache.using(WHOLE) as live:
+        await cache.answer(live)
+        driver.register("web-5", port=5)
+        driver.apply(ReportCheck(service_id="web-4", finding=finding, at_ms=0))
+        live.readers[asyncio.get_running_loop().create_future()] = None
+        live.step()
+        driver.register("web-6", port=6)
+        for _ in range(steps):
+            live.step()
+        driver.register("web-7", port=7)
+        await cache.answer(live)
+
+        assert b"all is well" in b"".join((await cache.answer(live)).pieces)
