@@ -174,6 +174,19 @@ def is_change(finding: CheckFinding, result: CheckResult) -> bool:
     return finding.state is not result.state or awaits_probe(result)
 
 
+def is_repeated(
+    registration: Registration, results: Results, finding: CheckFinding
+) -> bool:
+    """True if the report of a reported check is no change for readers."""
+    place = place_of(registration, finding.check_id)
+    if place is None or not registration.checks[place].is_reported:
+        return False
+    former = results[place]
+    is_same = finding.output == former.output and not awaits_report(former)
+    is_passing = finding.state is CheckState.PASSING
+    return finding.state is former.state and (is_same or is_passing)
+
+
 def shown_status(
     slot: Slot, registration: Registration, results: Results
 ) -> tuple[Status, str, int]:

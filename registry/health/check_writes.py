@@ -1,23 +1,25 @@
 """What the leader's health checks write into the log: renewals and changes of status.
 
-Each class is a queue that belongs to one leadership.
+Each object belongs to one leadership.
 """
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from registry.catalog import cause_texts
 from registry.catalog.cause_kinds import (
     FOUND_UNHEALTHY,
     kind_of,
 )
-from registry.catalog.commands import InstanceKey, Renew, SetStatus
+from registry.catalog.commands import InstanceKey, SetStatus
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.named_checks import failing_probes, is_change
 from registry.catalog.records import Slot
 from registry.catalog.state import Bodies
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
+from registry.health.leases.heartbeats import HeartbeatBatcher, Renewed
 from registry.health.running_check import (
     Failing,
     RunningCheck,
@@ -29,17 +31,13 @@ from registry.model import Registration, Status
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
 
-GATHER_S = 0.25
-# In one Renew.
-MAX_IDS = 200
 # Commands in flight.
-MAX_RENEWALS = 16
 MAX_STATUS_CHANGES = 256
 RETRY_S = 1.0
 
 
 class CheckRenewals:
-    """Renews the leases of instances that pass their checks, many with one command.
+    """Renews the leases of instances that pass their checks.
 
     Once per third of the lease, less one interval, is enough: a probe counts if the
     next one would be too late. So the proof in the log is never older than a third of
@@ -47,9 +45,9 @@ class CheckRenewals:
     which is in time: the lease of a checked instance outlasts a whole verdict.
     """
 
-    def __init__(self, context: ReplicaContext) -> None:
+    def __init__(self, context: ReplicaContext, renewer: HeartbeatBatcher) -> None:
         self._context = context
-        self._queue: WorkQueue[RunningCheck, RunningCheck] = WorkQueue()
+        self._renewer = renewer
 
     def passed(self, checked: RunningCheck) -> None:
         """Take a proof of life. It goes into the log if the last one there is old."""
@@ -67,28 +65,15 @@ class CheckRenewals:
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
 
-    async def run(self) -> None:
-        """Propose until cancelled."""
-        await self._queue.run_batches(
-            self._propose, size=MAX_IDS, in_flight=MAX_RENEWALS, gather_s=GATHER_S
-        )
-
     def _put(self, checked: RunningCheck) -> None:
         checked.has_passed_since = False
-        self._queue.put(checked, checked)
+        renewal = self._renewer.renew_checked(checked.service_id)
+        renewal.add_done_callback(partial(self._ended, checked))
 
-    async def _propose(self, batch: list[RunningCheck]) -> None:
-        command = Renew(
-            service_ids=tuple([checked.service_id for checked in batch]),
-            at_ms=self._context.clock.wall_ms(),
-            by_check=True,
-        )
-        try:
-            await self._context.propose(command)
-        except RegistryError:
-            for checked in batch:  # The next proof of life must go into the log.
-                checked.renew_after_s = 0.0
-                checked.has_passed_since = True
+    def _ended(self, checked: RunningCheck, renewal: "asyncio.Future[Renewed]") -> None:
+        if renewal.cancelled() or renewal.exception() is not None:
+            checked.renew_after_s = 0.0  # The next proof of life must go into the log.
+            checked.has_passed_since = True
 
 
 def failing_of(catalog: Catalog, registration: Registration) -> Failing:

@@ -48,6 +48,7 @@ from registry.health.check_writes import (
     StatusChanges,
     failing_of,
 )
+from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.lenient_checks import LenientChecks
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.health.running_check import (
@@ -93,8 +94,11 @@ class HealthMonitor(Listener):
         prober: Prober,
         settings: CheckSettings,
         max_probes: int = MAX_AT_ONCE,
+        renewer: HeartbeatBatcher | None = None,
     ) -> None:
+        """``renewer`` is that of the replica's heartbeats, if it takes any."""
         self._context = context
+        self.renewer = renewer or HeartbeatBatcher(context)
         self.prober = prober
         self.settings = settings
         self.max_probes = max_probes
@@ -195,7 +199,7 @@ class Leadership:
         )
         self.opinions = SecondOpinion(context, self)
         self._verdicts = StatusChanges(context, self._checks, failed=self.undecided)
-        self._renewals = CheckRenewals(context)
+        self._renewals = CheckRenewals(context, monitor.renewer)
         self._stale_verdicts = StaleVerdicts(context)
 
     def changed(self, keys: list[InstanceKey]) -> None:
@@ -220,7 +224,6 @@ class Leadership:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.scheduler.run())
             group.create_task(self._verdicts.run())
-            group.create_task(self._renewals.run())
             group.create_task(self._stale_verdicts.run())
             group.create_task(self.opinions.run())
             await self._enter_all()

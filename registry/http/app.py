@@ -19,7 +19,7 @@ from registry.http.context import ServerContext
 from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import MAX_BODY_BYTES, from_http, unexpected
-from registry.http.request import Client, Request
+from registry.http.request import SENDER, Client, Request
 from registry.http.warnings import add_warnings, warnings_of
 from registry.http.watchers import WAS_HELD
 
@@ -97,6 +97,8 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
         method, path = request.method, route_template(request)
         counters.observe_request(method, path, response.status)
         if not _waits_for_changes(request, response):
+            if SENDER in request:
+                began_s += request[SENDER].waited_s
             counters.observe_latency(method, path, perf_counter() - began_s)
         return response
 

@@ -2,13 +2,22 @@
 
 import re
 from collections.abc import Mapping
+from typing import Any
 
 from registry.addresses import is_loopback
+from registry.health.leases.patience import IN_A_ROW, Pace, Sender
 from registry.http.access.forwarded import named_address
 from registry.http.access.gate import LOCAL
 from registry.http.guard import is_forwarded, judged_grant
 from registry.http.problems import PAGE_HEADER
-from registry.http.request import ASKED, PlainRequest, Request, Services, seen_in
+from registry.http.request import (
+    ASKED,
+    SENDER,
+    PlainRequest,
+    Request,
+    Services,
+    seen_in,
+)
 from registry.services.callers.lookups import Lookups, said_name
 from registry.services.callers.naming import Client
 
@@ -58,6 +67,25 @@ def address_of(request: Request) -> str:
     """Return the caller's own address; empty if it is not known."""
     origin = origin_in(request.headers) if is_forwarded(request) else None
     return request.remote or "" if origin is None else origin
+
+
+def sender_of(request: Request, now_s: float) -> Sender:
+    """Return the client of a request that is a proof of life."""
+    connection: Any = request.protocol
+    if (pace := connection.pace) is not None and now_s < pace.busy_until_s:
+        return IN_A_ROW
+    if type(request) is PlainRequest:
+        head = request.sent.head
+        address = connection.remote if head.origin is None else head.origin
+        is_proxied = head.is_forwarded
+    else:
+        address, is_proxied = address_of(request), is_forwarded(request)
+    if is_proxied:  # A proxy's connection carries the requests of any client.
+        pace = Pace()
+    elif pace is None:
+        pace = connection.pace = Pace()
+    sender = request[SENDER] = Sender(address, pace)
+    return sender
 
 
 def note(

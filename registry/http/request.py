@@ -11,6 +11,7 @@ from aiohttp import web
 from multidict import CIMultiDictProxy, MultiDictProxy
 from yarl import URL
 
+from registry.health.leases.patience import Pace, Sender
 from registry.services.callers.lookups import Seen
 
 NO_QUERY = URL().query
@@ -22,6 +23,8 @@ Services = str | Callable[[tuple[str, str, str]], Iterable[str]]
 Asked = tuple[Services, str, str, str]
 # What the caller of a request asks for, and its address: see ``callers.note``.
 ASKED: "web.RequestKey[tuple[Asked, str]]" = web.RequestKey("asked")
+# The client of a proof of life: see ``callers.sender_of``.
+SENDER: "web.RequestKey[Sender]" = web.RequestKey("sender")
 
 
 def seen_in(asked: Asked, address: str) -> Iterator[Seen]:
@@ -83,6 +86,9 @@ class Caller:
 
 class Client(Protocol):
     """The connection of a request."""
+
+    # How it has sent its proofs of life; None before the first one.
+    pace: Pace | None
 
     @property
     def remote(self) -> str:

@@ -46,9 +46,11 @@ class Duties(Listener):
         self._lease_clock = lease_clock = LeaseClock()
         self._apply_times = ApplyTimes()
         self._clock_feed = LeaseClockFeed(lease_clock, context.clock, context.view)
-        self.heartbeats = HeartbeatBatcher(context)
         self._expiry = LeaseExpiry(context, lease_clock, self._apply_times, settings)
-        self.monitor = HealthMonitor(context, prober, settings, max_probes)
+        self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
+        self.monitor = HealthMonitor(
+            context, prober, settings, max_probes, self.heartbeats
+        )
         self._opinions = OpinionGiver(context, prober, settings)
         self._respelling = Respelling(context)
         self._separating = Separating(context, machine_of)
@@ -76,7 +78,11 @@ class Duties(Listener):
     async def _end_leases(self) -> None:
         # First the lease clock must have seen that the leader changed.
         await asyncio.sleep(2 * EACH_S)
-        await self._expiry.run()
+        try:
+            await self._expiry.run()
+        except asyncio.CancelledError:  # This replica no longer leads.
+            self.heartbeats.flush()
+            raise
 
     async def run(self) -> None:
         """Run what every replica does, until cancelled."""

@@ -292,6 +292,7 @@ class RegistryNode:
             drain_s = 0.0
         self.consensus.forget_view()
         self.api.begin_stop()  # In the same turn, /ready turns to 503.
+        self.duties.heartbeats.stop_waiting()
         await self.replication.replica.hand_over()
         await self.api.answer_last_requests(drain_s, hurry)
         await self._stop_listening()

@@ -4,6 +4,7 @@ This module says how commands are encoded, and their schema. If a caller is canc
 its command is dropped unless it was already proposed; then it may still take effect.
 """
 
+import asyncio
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
@@ -48,8 +49,9 @@ class Proposals:
         self._consensus = consensus
         self._clock = clock
         self._observer = observer
-        # Called before each command, so that waiting heartbeats join the same entry.
-        self.before_each: Callable[[], None] = lambda: None
+        # Called before each command, so that waiting proofs of life join the same
+        # entry. If it returns True, they need one turn of the loop to get ahead.
+        self.before_each: Callable[[], bool] = lambda: False
 
     def has_leader(self) -> bool:
         """True if this replica hears a leader."""
@@ -67,8 +69,8 @@ class Proposals:
 
         ``alone`` is False for the command that ``before_each`` itself proposes.
         """
-        if alone:
-            self.before_each()
+        if alone and self.before_each():
+            await asyncio.sleep(0)
         started_s = self._clock.now_s()
         command = with_schema(command)
         encoded = encode(command)
@@ -91,14 +93,16 @@ class Proposals:
         *,
         schema: int,
         deadline_s: float,
+        alone: bool = True,
     ) -> Applied[dict[int, Code | None]]:
         """Replicate commands in one entry; see ``Consensus.propose_all``.
 
         They come from ``encode``, and all of them need this schema. Returns the codes
         of those that did not take effect, by their places. None stands for one that was
-        withdrawn.
+        withdrawn. ``alone`` is as in ``propose``.
         """
-        self.before_each()
+        if alone and self.before_each():
+            await asyncio.sleep(0)
         started_s, observe = self._clock.now_s(), self._observer.observe_proposal
         try:
             applied = await self._consensus.propose_all(

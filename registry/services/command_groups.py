@@ -45,6 +45,11 @@ class CommandGroups:
         self._open: dict[int, _Group] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
+    @property
+    def is_gathering(self) -> bool:
+        """True while some commands are about to be proposed."""
+        return bool(self._open)
+
     def add(
         self, command: AnyCommand, is_abandoned: Callable[[], bool], deadline_s: float
     ) -> tuple[Outcomes, int]:

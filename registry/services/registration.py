@@ -5,11 +5,13 @@ by itself, and a second heartbeat or deregistration changes nothing more. So an 
 about an unknown outcome always names the id.
 """
 
+import asyncio
 import os
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import inf
 
 import msgspec
 import structlog
@@ -30,9 +32,9 @@ from registry.catalog.commands import (
     SetStatus,
 )
 from registry.catalog.name_claims import covers, rights_that_matter
-from registry.catalog.named_checks import failing_probes, status_by_results
+from registry.catalog.named_checks import failing_probes, is_repeated, status_by_results
 from registry.catalog.outcomes import Code
-from registry.catalog.records import Slot
+from registry.catalog.records import POSITION_BITS, Slot
 from registry.catalog.rules import SchemaRules
 from registry.catalog.views import Catalog
 from registry.errors import (
@@ -52,7 +54,8 @@ from registry.errors import (
     UnknownCheck,
     UnknownServiceId,
 )
-from registry.health.leases.heartbeats import HeartbeatBatcher
+from registry.health.leases.heartbeats import HeartbeatBatcher, Reported
+from registry.health.leases.patience import AT_ONCE, IN_A_ROW, SHORT_WAIT_S, Sender
 from registry.health.plan import CheckSettings
 from registry.model import (
     Check,
@@ -273,7 +276,8 @@ class Registrar:
         checks: CheckRules,
     ) -> None:
         self._proposals = context.proposals
-        self._renew = renewer.renew
+        self._renewer = renewer
+        self.is_holding = renewer.is_holding
         self.has_leader = context.proposals.has_leader
         self._catalog = context.catalog
         self._clock = context.clock
@@ -443,23 +447,49 @@ class Registrar:
         report: StatusReport | None = None,
         name: str = "",
         warn: Callable[[str], None] = lambda _: None,
+        sender: Sender | None = None,
+        is_routine: Callable[[], bool] | None = None,
     ) -> int:
         """Renew the lease, then set the reported status if it differs.
 
         With ``name``, a report counts only if the registration is of that service. The
-        lease is renewed first, since any heartbeat proves that the service lives.
-        Raises like ``deregister``.
+        lease is renewed first, since any heartbeat proves that the service lives. Only
+        a heartbeat with a ``sender`` waits for others, and for long only if it
+        ``is_routine``. Raises like ``deregister``.
         """
+        renewer, wait_s = self._renewer, AT_ONCE
         try:
-            index, codes = await self._renew(service_id, deadline_s=deadline_s)
-        except OutcomeUnknown as error:
-            raise _outcome_unknown(service_id) from error
+            if sender is IN_A_ROW and report is None:
+                wait_s = SHORT_WAIT_S
+            elif sender is not None:
+                wait_s = renewer.wait_s(service_id, sender, deadline_s)
+                if wait_s > SHORT_WAIT_S and is_routine and not is_routine():
+                    wait_s = AT_ONCE
+                if wait_s and report is not None:
+                    wait_s = min(wait_s, self._wait_for(service_id, report, name))
+                    if report.check and wait_s > SHORT_WAIT_S:
+                        # It renews the lease, too. If it fails, the usual way says why.
+                        command = self._check_report(service_id, report.finding, name)
+                        with suppress(UnknownCheck, UnknownServiceId):
+                            return await self._held(command, sender, wait_s, deadline_s)
+                        wait_s = AT_ONCE
+            try:
+                index, codes = await renewer.renew(
+                    service_id, deadline_s=deadline_s, wait_s=wait_s, sender=sender
+                )
+            except OutcomeUnknown as error:
+                raise _outcome_unknown(service_id) from error
+        finally:
+            if sender is not None and sender.at_address is not None:
+                sender.answered(self._clock.now_s())
         if (code := codes[service_id]) is not _OK and code not in TOOK_EFFECT:
             if code is Code.UNKNOWN_SERVICE_ID:
                 raise _unknown_id(service_id, ": register again")
             raise _refusal(code, service_id)
         if report is None:
             return index
+        if wait_s > SHORT_WAIT_S and code is _OK and self._is_newer(service_id, index):
+            return index  # The report was for the former registration (I5).
         if report.check:
             doubt = self._doubt_of(service_id, report.check)
             if not doubt:
@@ -478,6 +508,32 @@ class Registrar:
             warn(f"{doubt}; the status counts for the whole instance{undo}")
         return max(index, await self._report(service_id, report, deadline_s, name))
 
+    def _wait_for(
+        self, service_id: ServiceId, report: StatusReport, name: str
+    ) -> float:
+        """Return the longest wait for a heartbeat with this report."""
+        if report.check:
+            if self._doubt_of(service_id, report.check):
+                return SHORT_WAIT_S  # It may come with every heartbeat.
+            return inf if self._repeats(service_id, report.finding, name) else AT_ONCE
+        registration = self._catalog.registration(service_id)
+        if registration is None or name not in ("", registration.name):
+            return AT_ONCE
+        slot = self._catalog.slot_of(registration)
+        return AT_ONCE if self._is_news(report, slot) else inf
+
+    def _repeats(self, service_id: ServiceId, finding: CheckFinding, name: str) -> bool:
+        """True if the report of a check would be accepted, and change nothing."""
+        registration = self._catalog.registration(service_id)
+        if registration is None or name not in ("", registration.name):
+            return False
+        return is_repeated(registration, self._catalog.results(service_id), finding)
+
+    def _is_newer(self, service_id: ServiceId, index: int) -> bool:
+        """True if the id was registered again in the entry at ``index``, or later."""
+        found = self._catalog.registration(service_id)
+        return found is not None and found.generation >> POSITION_BITS >= index
+
     def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
         """Return why a heartbeat cannot report this check, or ''."""
         if not self.rules().native_named_checks:
@@ -494,19 +550,49 @@ class Registrar:
         *,
         deadline_s: float,
         name: str = "",
+        sender: Sender | None = None,
     ) -> int:
         """Store the result of a reported check; a long output is cut.
 
+        With a ``sender``, a report that changes nothing may wait for others.
         Raises like ``deregister``, or UnknownCheck.
         """
-        output = finding.output[: limits.MAX_OUTPUT_LENGTH]
-        command = ReportCheck(
+        command = self._check_report(service_id, finding, name)
+        if sender is None or sender is IN_A_ROW:
+            return await self._propose(command, service_id, deadline_s)
+        try:
+            wait_s = self._renewer.wait_s(service_id, sender, deadline_s)
+            if wait_s > SHORT_WAIT_S and self._repeats(
+                service_id, command.finding, name
+            ):
+                return await self._held(command, sender, wait_s, deadline_s)
+            return await self._propose(command, service_id, deadline_s)
+        finally:
+            if sender.at_address is not None:
+                sender.answered(self._clock.now_s())
+
+    def _check_report(
+        self, service_id: ServiceId, finding: CheckFinding, name: str
+    ) -> ReportCheck:
+        if len(finding.output) > limits.MAX_OUTPUT_LENGTH:
+            output = finding.output[: limits.MAX_OUTPUT_LENGTH]
+            finding = CheckFinding(finding.check_id, finding.state, output)
+        return ReportCheck(
             service_id=service_id,
             name=ServiceName(name),
-            finding=CheckFinding(finding.check_id, finding.state, output),
+            finding=finding,
             at_ms=self._clock.wall_ms(),
         )
-        return await self._propose(command, service_id, deadline_s)
+
+    def _held(
+        self, command: ReportCheck, sender: Sender, wait_s: float, deadline_s: float
+    ) -> Awaitable[int]:
+        if self._others.is_gathering:  # It must not get ahead of these.
+            return self._propose(command, command.service_id, deadline_s)
+        group, place = self._renewer.report(
+            command, deadline_s=deadline_s, wait_s=wait_s, sender=sender
+        )
+        return _index_of(group, place, command.service_id)
 
     async def set_maintenance(
         self,
@@ -542,10 +628,7 @@ class Registrar:
         if registration is None or slot is None:
             # The registration ended after its renewal.
             raise _unknown_id(service_id)
-        is_same = slot.status is report.status
-        if is_same and not _replaces_cause(report, slot.cause):
-            return 0
-        if report.status is Status.HEALTHY and self._must_pass_check(slot):
+        if not self._is_news(report, slot):
             return 0
         command = SetStatus(
             service_id=service_id,
@@ -553,7 +636,7 @@ class Registrar:
             status=report.status,
             cause=cause_texts.reported(report.status, report.note),
             at_ms=self._clock.wall_ms(),
-            by_service=is_same,
+            by_service=slot.status is report.status,
         )
         if report.status is Status.HEALTHY:
             command = self._verdict_of_checks(slot) or command
@@ -562,6 +645,12 @@ class Registrar:
         return await self._propose(
             command, service_id, deadline_s, accepted=(Code.STALE_GENERATION,)
         )
+
+    def _is_news(self, report: StatusReport, slot: Slot) -> bool:
+        """True if a report for the whole instance changes its status or its cause."""
+        if slot.status is report.status:
+            return _replaces_cause(report, slot.cause)
+        return report.status is not Status.HEALTHY or not self._must_pass_check(slot)
 
     def _verdict_of_checks(self, slot: Slot) -> SetStatus | None:
         """Return the status that a failing check gives once no report hides it."""
@@ -586,21 +675,31 @@ class Registrar:
             return False
         return self._catalog.newest_lease(slot).registration.is_probed
 
-    async def _propose(
+    def _propose(
         self,
         command: AnyCommand,
         service_id: ServiceId,
         deadline_s: float,
         accepted: tuple[Code, ...] = (),
-    ) -> int:
+    ) -> Awaitable[int]:
         group, place = self._others.add(with_schema(command), lambda: False, deadline_s)
-        try:
-            index, failed = await group
-        except OutcomeUnknown as error:
-            raise _outcome_unknown(service_id) from error
-        if place in failed and failed[place] not in accepted:
-            raise _refusal(failed[place], service_id)
-        return index
+        return _index_of(group, place, service_id, accepted)
+
+
+async def _index_of(
+    group: "asyncio.Future[Reported]",
+    place: int,
+    service_id: ServiceId,
+    accepted: tuple[Code, ...] = (),
+) -> int:
+    """Wait for one command of a group, and raise its refusal."""
+    try:
+        index, failed = await group
+    except OutcomeUnknown as error:
+        raise _outcome_unknown(service_id) from error
+    if place in failed and failed[place] not in accepted:
+        raise _refusal(failed[place], service_id)
+    return index
 
 
 def _no_such_check(sent: str, valid: Sequence[str]) -> str:

@@ -12,6 +12,7 @@ DEADLINE_S = 300
 # Mistakes that need a rare seed begin with one that shows them today.
 FIRST = {
     "bars-nobody": 14,
+    "holds-late-heartbeats": 4,
     "merges-nothing": 3,
     "pulses-for-the-silent": 1,
     "trusts-late-appends": 35,
@@ -25,6 +26,7 @@ FIRST = {
 }
 
 EXPECTED = {
+    "holds-late-heartbeats": "but its lease ends",
     "forgets-renewals": "FALSE EVICTION",
     "forgets-reports": "ends CheckExpiry",
     "hurries-strict-checks": "PROBED TOO SOON",

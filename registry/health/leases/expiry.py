@@ -14,6 +14,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from math import inf
 from typing import Any
 
 import structlog
@@ -33,15 +34,15 @@ from registry.catalog.commands import (
 from registry.catalog.limits import GONE_FOR_S
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
-from registry.catalog.records import POSITION_BITS
+from registry.catalog.records import POSITION_BITS, Lease
 from registry.errors import RegistryError
 from registry.health.leases.apply_times import ApplyTimes
-from registry.health.leases.clock import LeaseClock
+from registry.health.leases.clock import MAX_OWED_S, LeaseClock
 from registry.health.leases.deadlines import Deadlines
 from registry.health.leases.expiry_queue import ExpiryQueue
 from registry.health.plan import CheckSettings
 from registry.health.supervise import supervise
-from registry.model import CheckState, Drain, ServiceId
+from registry.model import CheckState, Drain, ServiceId, Status
 from registry.pacer import Lane
 from registry.ports import DutyObserver
 from registry.replication.context import ReplicaContext
@@ -61,6 +62,12 @@ MAX_IN_FLIGHT = 16
 
 # How often the leader looks for a mass expiry, and at the leases of syncs.
 CHECK_EACH_S = 1.0
+
+# A proof of life waits for at most this share of its lease's time, and only in the
+# first part of that time.
+WAIT_SHARE, WAITS_UNTIL_SHARE = 0.05, 0.75
+# By so much the wall clocks of two replicas may differ.
+MAX_SKEW_S = 0.5
 
 log = structlog.get_logger()
 
@@ -178,6 +185,32 @@ class LeaseExpiry(Listener):
             "registry_leases": float(len(self._leases)),
             "registry_evictions_held": float(self._leases.is_holding),
         }
+
+    def spare_s(self, lease: Lease) -> float:
+        """Return how long a proof of life can safely wait; on any replica."""
+        registration, now_s = lease.registration, self._clock.now_s()
+        steady_s = self._lease_clock.steady_s(now_s)
+        if not steady_s:  # The proof may be refused.
+            return 0.0
+        if (
+            registration.has_lenient_check
+            and self._catalog.slot_of(registration).status is not Status.HEALTHY
+        ):
+            return 0.0  # A heartbeat overrules that check.
+        if (term := self._leases.term(lease)) is None:
+            return inf
+        applied_s = self._apply_times.at(term.position >> POSITION_BITS)
+        age_s = self._lease_clock.read(now_s) - applied_s
+        wall_age_s = (self._clock.wall_ms() - lease.heartbeat_ms) / 1000
+        if age_s + MAX_OWED_S >= steady_s:
+            # A restart or a break came in between, so the leader may have counted more.
+            # Only the wall clock can tell, unless it is plainly wrong.
+            is_wrong = wall_age_s < age_s - MAX_SKEW_S
+            if is_wrong or term.position != lease.renewed_at:
+                return 0.0
+        age_s = max(age_s, wall_age_s)
+        is_early = age_s < term.lasts_s * WAITS_UNTIL_SHARE
+        return term.lasts_s * WAIT_SHARE if is_early else 0.0
 
     async def run(self) -> None:
         """End leases and drains until cancelled."""

@@ -19,6 +19,7 @@ from aiohttp.abc import AbstractAccessLogger
 from aiohttp.http_exceptions import LineTooLong
 
 from registry.errors import HeadTooLarge, RegistryError
+from registry.health.leases.patience import Pace
 from registry.http.answers import NODE_HEADER, UNMATCHED
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
@@ -125,6 +126,7 @@ class ApiProtocol(web.RequestHandler):
         "_settings",
         "has_input_ended",
         "listener",
+        "pace",
     )
 
     def __init__(
@@ -154,6 +156,7 @@ class ApiProtocol(web.RequestHandler):
         # Whether the present request is a stream or a blocking query.
         self._is_watching = False
         self.has_input_ended = False
+        self.pace: Pace | None = None
         # When the input ended, if the cluster had no leader then.
         self._left_without_leader_s = -inf
 

@@ -34,7 +34,15 @@ from registry.http.fast.routes import FastRoute, Router
 from registry.http.guard import TOKEN_HEADER, Guard, judged_grant
 from registry.http.mounts import Mount, Route
 from registry.http.problems import unexpected
-from registry.http.request import ASKED, NO_QUERY, Client, PlainRequest, Sent, url_of
+from registry.http.request import (
+    ASKED,
+    NO_QUERY,
+    SENDER,
+    Client,
+    PlainRequest,
+    Sent,
+    url_of,
+)
 from registry.http.warnings import NOTED
 
 # Cached answers in a turn: about 10 ms. The following costs are counted in those.
@@ -143,6 +151,8 @@ class FastPath:
                 answer = Reply.of(completed(context, request, answer))
             is_timed = sent.query is NO_QUERY or "index" not in sent.query
             if is_timed:
+                if SENDER in request:
+                    began_s += request[SENDER].waited_s
                 fast.latencies.observe(perf_counter() - began_s)
             if answer.source is not None and tokens is self.gate.tokens:
                 grant, identity = judged_grant(request), connection.identity

@@ -18,6 +18,7 @@ from functools import cached_property
 from math import inf
 from typing import cast
 
+from registry.health.leases.patience import Pace
 from registry.http.access.certificates import caller_at
 from registry.http.connections import sockets
 from registry.http.connections.connection import (
@@ -70,6 +71,7 @@ class FastProtocol(Connection):
         self.abandon: Callable[[], None] | None = None
         self.is_watching = False
         self.has_input_ended = False
+        self.pace: Pace | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -233,6 +235,7 @@ class FastProtocol(Connection):
         if self._aiohttp is None or self._borders is None:
             self._aiohttp = ApiProtocol(self._settings, self._forget)
             self._aiohttp.connection_made(self.transport)
+            self._aiohttp.pace = self.pace
             self._borders = Borders()
             if self._is_ending:
                 self._aiohttp.end_soon()
@@ -257,7 +260,7 @@ class FastProtocol(Connection):
         sent = self._fast.parser.parse(data) if is_free else None
         if sent is not None and self._fast.takes(sent):
             if aiohttp.is_idle:
-                self._answered_s = aiohttp.leave()
+                self._answered_s, self.pace = aiohttp.leave(), aiohttp.pace
                 self._aiohttp = self._borders = None
                 return True
             if aiohttp.is_finishing and self._turns_left:

@@ -15,6 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.catalog.commands import Deregister
+from registry.health.leases.patience import BUSY_PROOFS
 from registry.http.fast.cached_answers import CHECK_EVERY_S
 from registry.http.fast.fast_path import SHARE
 from registry.model import MetadataValue, ServiceId, Status
@@ -371,11 +372,11 @@ def test_a_cancelled_write_closes_its_connection(sent: bytes) -> None:
 
 
 def test_gathered_heartbeats_are_answered_in_time() -> None:
-    seen, _ = agree(
-        [(0, heartbeat() + heartbeat("web-2") + get()), (1, get())], GATHERING
-    )
+    # The replica is nearly idle at first, and answers at once.
+    sent = heartbeat() * BUSY_PROOFS + heartbeat("web-2") + get()
+    seen, _ = agree([(0, sent), (1, get())], GATHERING)
 
-    assert [time_s for time_s, _ in seen] == [0.02, 0.04, 1]
+    assert [time_s for time_s, _ in seen] == [0, 0.02, 0.04, 1]
 
 
 @hypothesis.settings(max_examples=examples(40))

@@ -100,6 +100,11 @@ def _count_from_the_registration(*, of_checks: bool) -> None:
     _replace(ExpiryQueue, "_ends_s", ends_s)
 
 
+def _holds_late_heartbeats() -> None:
+    """A heartbeat waits for others, however near the end of its lease is."""
+    _replace(LeaseExpiry, "spare_s", lambda _self, _lease: 1.0)
+
+
 def _counts_stalls() -> None:
     """Lease time runs even while no proof of life could be taken."""
 
@@ -355,6 +360,7 @@ def _pulses_for_the_silent() -> None:
 
 
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
+    "holds-late-heartbeats": (_holds_late_heartbeats, "leases"),
     "forgets-renewals": (_forgets_renewals, "leases"),
     "forgets-reports": (_forgets_reports, "checks"),
     "hurries-strict-checks": (_hurries_strict_checks, "instances"),

@@ -12,7 +12,6 @@ from registry.catalog.commands import (
     AnyCommand,
     Deregister,
     Register,
-    ReportCheck,
     SetMaintenance,
 )
 from registry.catalog.outcomes import Code
@@ -106,9 +105,7 @@ class Reporter:
             pause_s = check.ttl_seconds / 3 * self._random.uniform(0.8, 1.0)
             if (mood := self.moods[check.id]) is not None:
                 finding = CheckFinding(check.id, mood, self._random.choice(NOTES))
-                code = await self._workload.write(
-                    ReportCheck(service_id=self.service_id, finding=finding, at_ms=0)
-                )
+                code = await self._workload.report(self.service_id, finding)
                 if code is Code.UNKNOWN_SERVICE_ID and self.is_well:
                     await self._workload.write(self._register)
                 if code is not Code.OK:
@@ -142,6 +139,13 @@ class CheckWorkload(LeaseWorkload):
     async def write(self, command: AnyCommand) -> Code | None:
         """Propose at any replica; None if there is no outcome."""
         return await self._write(self.caller.some_node(), command)
+
+    async def report(self, service_id: ServiceId, finding: CheckFinding) -> Code | None:
+        """Report a check at any replica; None if there is no outcome."""
+        return await self._ask(
+            self.caller.some_node(),
+            lambda at, by_s: at.report(service_id, finding, deadline_s=by_s),
+        )
 
     async def live(self, *, ends_s: float) -> None:
         for reporter in self._reporters:

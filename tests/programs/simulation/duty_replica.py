@@ -15,14 +15,16 @@ from cluster.replica import Replica
 from cluster.state_machine import Applied, StateMachine, Withdrawn
 from registry.catalog.outcomes import Code
 from registry.catalog.views import Catalog
-from registry.errors import NotReplicated
+from registry.errors import NotReplicated, UnknownServiceId
+from registry.health.leases.patience import BUSY_PROOFS, SHORT_WAIT_S, Pace, Sender
 from registry.health.plan import CheckSettings
-from registry.model import ServiceId
+from registry.model import CheckFinding, ServiceId
 from registry.node.leader_duties import Duties
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.protocols.native.stream.catch_up import Feed
 from registry.replication.consensus import ReplicaConsensus
 from registry.services.discovery import Discovery
+from registry.services.registration import CheckRules, Registrar, Settings
 from registry.services.watch import Watch
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import LeaseJudge
@@ -250,6 +252,14 @@ class DutyReplica(Replica):
             self.catalog,
         )
         self.duties = make_duties(self.context, prober, SETTINGS)
+        self._registrar = Registrar(
+            self.context,
+            renewer=self.duties.heartbeats,
+            new_id=str,
+            settings=Settings(ttl_seconds=0.0),
+            checks=CheckRules({}, str),
+        )
+        self._scene = scene
         events = scene.told.event_logger(catalog, self.context, random)
         self.add_duty("catalog events", events.run)
         catalog.listen(TruthEar(scene.truth, catalog.catalog))
@@ -268,6 +278,7 @@ class DutyReplica(Replica):
 
     async def stop(self) -> None:
         """End both, and the streams before."""
+        self.duties.heartbeats.stop_waiting()
         self.feed.stop()
         self.watch.close()
         await super().stop()
@@ -289,7 +300,38 @@ class DutyReplica(Replica):
 
     async def heartbeat(self, service_id: ServiceId, *, deadline_s: float) -> Code:
         """Take one heartbeat, as the registrar does; return the item's code."""
-        renewal = self.duties.heartbeats.renew(service_id, deadline_s=deadline_s)
+        heartbeats, sender = self.duties.heartbeats, self._sender(service_id)
+        wait_s = heartbeats.wait_s(service_id, sender, deadline_s)
+        if wait_s > SHORT_WAIT_S:
+            self._scene.lease_judge.held(service_id, wait_s)
+        renewal = heartbeats.renew(
+            service_id, deadline_s=deadline_s, wait_s=wait_s, sender=sender
+        )
         await asyncio.wait((renewal,))
+        sender.answered(self.context.clock.now_s())
         _, codes = renewal.result()
         return codes[service_id]
+
+    async def report(
+        self, service_id: ServiceId, finding: CheckFinding, *, deadline_s: float
+    ) -> Code:
+        """Take the report of a check with the real registrar; return its code."""
+        sender = self._sender(f"{service_id} {finding.check_id}")
+        try:
+            await self._registrar.report_check(
+                service_id, finding, deadline_s=deadline_s, sender=sender
+            )
+        except UnknownServiceId:
+            return Code.UNKNOWN_SERVICE_ID
+        finally:
+            self._scene.judge.counts["reports held"] += sender.waited_s > 0
+        return Code.OK
+
+    def _sender(self, address: str) -> Sender:
+        """Return a client of a busy replica. The other clients are not simulated."""
+        now_s = self.context.clock.now_s()
+        for _ in range(BUSY_PROOFS):
+            other = Sender("the others", Pace())
+            self.duties.heartbeats.wait_s(ServiceId(""), other, now_s)
+            other.answered(now_s)
+        return Sender(address, Pace())

@@ -146,6 +146,19 @@ class LeaseJudge:
         elif leads_term is not None:
             sight.passed_leading.append((leads_term, self._now_s()))
 
+    def held(self, service_id: ServiceId, wait_s: float) -> None:
+        """A replica lets a heartbeat wait. The lease must outlast that."""
+        self._judge.counts["heartbeats held"] += 1
+        claim = self._claims.get(service_id)
+        if claim is None or (service := self.services.get(claim.key)) is None:
+            return
+        left_s = service.traits.lease_s - (self._now_s() - claim.proof_s)
+        if 0 < left_s < wait_s:
+            self._judge.violated(
+                f"a heartbeat of {service_id} waits {wait_s:.3f} s, but its lease ends "
+                f"in {left_s:.3f} s"
+            )
+
     def applied(
         self, machine: CatalogMachine, position: int, signed: bytes, encoded: bytes
     ) -> None:

@@ -28,6 +28,8 @@ TIMEOUT_S = 0.5
 # Of how long a service is well, before something comes.
 MEAN_SPELL_S = 7.0
 RETRY_S = 0.2
+# A late heartbeat comes after this share of its TTL.
+LATE_SHARE = 0.95
 
 
 class Mood(Enum):
@@ -248,7 +250,9 @@ class SimService:
         """Send heartbeats for ever, while it is up and can reach the registry."""
         gap_s = (self.traits.ttl_s or 3.0) / 3
         while True:
-            await asyncio.sleep(gap_s * self._random.uniform(0.8, 1.0))
+            share = self._random.uniform(0.8, 1.0)
+            is_late = share < 0.82 and not self._calm.is_set()  # One in ten.
+            await asyncio.sleep(gap_s * (3 * LATE_SHARE if is_late else share))
             while self._beats():
                 service_id = self.service_id
                 taken = await self._registry.heartbeat(service_id)

@@ -52,7 +52,15 @@ class DirectRenewer:
         self._proposals = proposals
         self._clock = clock
 
-    def renew(self, service_id: ServiceId, *, deadline_s: float) -> asyncio.Future:
+    def is_holding(self) -> bool:
+        return False
+
+    def wait_s(self, *_: object) -> float:
+        return 0.0
+
+    def renew(
+        self, service_id: ServiceId, *, deadline_s: float, **_: object
+    ) -> asyncio.Future:
         """Propose one renewal."""
         return asyncio.ensure_future(self._renew(service_id, deadline_s))
 

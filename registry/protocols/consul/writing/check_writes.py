@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from registry.catalog.named_checks import awaits_report, place_of
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.fields import invalid
+from registry.health.leases.patience import Sender
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
 from registry.protocols.consul import nodes
 from registry.protocols.consul.writing import changes, ids, look_ups
@@ -121,7 +122,7 @@ async def take_from_services(writer: Writer, checks: Sequence[NamedCheck]) -> No
         await repeated(attempt)
 
 
-async def report(writer: Writer, finding: CheckFinding) -> None:
+async def report(writer: Writer, finding: CheckFinding, sender: Sender) -> None:
     """Store the result of a TTL check."""
     check_id = finding.check_id
     # After a 404 to its heartbeat, a replaced client would take the id back.
@@ -131,7 +132,7 @@ async def report(writer: Writer, finding: CheckFinding) -> None:
     )
     if _is_probed(owner, check_id):
         raise invalid("CheckID", f"{shown(check_id)} does not have associated TTL")
-    await _report(writer, owner, finding)
+    await _report(writer, owner, finding, sender)
 
 
 async def set_status(
@@ -161,10 +162,19 @@ def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> boo
     return False
 
 
-async def _report(writer: Writer, owner: Registration, finding: CheckFinding) -> None:
+async def _report(
+    writer: Writer,
+    owner: Registration,
+    finding: CheckFinding,
+    sender: Sender | None = None,
+) -> None:
     try:
         await writer.registrar.report_check(
-            owner.service_id, finding, name=owner.name, deadline_s=writer.deadline_s
+            owner.service_id,
+            finding,
+            name=owner.name,
+            deadline_s=writer.deadline_s,
+            sender=sender,
         )
     except (UnknownServiceId, UnknownCheck) as error:
         raise look_ups.unknown_check(finding.check_id) from error

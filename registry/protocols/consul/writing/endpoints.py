@@ -10,6 +10,7 @@ from registry.fields import FLAG
 from registry.http.access.grants import Right
 from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Reply
+from registry.http.callers import sender_of
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import may
 from registry.http.mounts import Route, RouteHandler
@@ -189,7 +190,11 @@ class Writes:
 
     async def _report(self, request: Request, finding: CheckFinding) -> Reply:
         try:
-            await check_writes.report(self._writer(request), finding)
+            await check_writes.report(
+                self._writer(request),
+                finding,
+                sender_of(request, self._context.clock.now_s()),
+            )
         except UnknownCheck:
             self._context.new_cluster.note_heartbeat(request.remote, finding.check_id)
             raise

@@ -7,6 +7,7 @@ from aiohttp import web
 
 from registry.errors import EncodedBody, UnknownServiceId
 from registry.http.answers import Reply
+from registry.http.callers import sender_of
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.reading import parse
@@ -75,8 +76,9 @@ class Writes:
             query.get("lastDirtyTimestamp"), partial(warn, request)
         )
         says_down = query.get("status", "").upper() == EurekaStatus.DOWN
+        sender = sender_of(request, self._context.clock.now_s())
         return await self._write(
-            request, lambda writer: writer.renew(dirty_ms, says_down=says_down)
+            request, lambda writer: writer.renew(dirty_ms, sender, says_down=says_down)
         )
 
     async def _cancel(self, request: Request) -> Reply:
@@ -123,16 +125,16 @@ class Writes:
 
     def _writer(self, request: Request, instance_id: str) -> Writer:
         """Call this after the body has arrived, because the deadline begins now."""
-        app = request.match_info["app"]
-        subject = request.setdefault(parse.SUBJECT, {})
-        subject["service_id"] = stored.service_id_of(app, instance_id)
+        app, context = request.match_info["app"], self._context
+        noted = partial(warn, request)
+        writer = Writer(context, app, instance_id, Rights(request), noted)
+        request.setdefault(parse.SUBJECT, {})["service_id"] = writer.wanted
         # Refuse at once: Spring abandons a heartbeat that outlasts its interval, and
         # then keeps using this replica.
-        context = self._context
-        refuse_if_cut_off(context.discovery, context.config.request_deadline_seconds)
-        return Writer(
-            context, app, instance_id, Rights(request), partial(warn, request)
-        )
+        if not context.registrar.is_holding():  # This spares a costly look at the view.
+            longest_s = context.config.request_deadline_seconds
+            refuse_if_cut_off(context.discovery, longest_s)
+        return writer
 
     async def _body(self, request: Request) -> bytes:
         try:

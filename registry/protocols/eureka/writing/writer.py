@@ -24,6 +24,7 @@ from registry.catalog.named_checks import awaits_report
 from registry.catalog.records import key_of
 from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
 from registry.fields import invalid
+from registry.health.leases.patience import Sender
 from registry.http.warnings import Warn
 from registry.model import (
     COPY_MARK,
@@ -63,7 +64,7 @@ class Writer(BaseWriter):
     ) -> None:
         super().__init__(context, rights, warn)
         self._identity = app.upper(), instance_id
-        self._wanted = stored.service_id_of(app, instance_id)
+        self.wanted = stored.service_id_of(app, instance_id)
         # Chosen again whenever this replica has caught up, and for each attempt.
         self._service_id = self._our_id()
 
@@ -101,7 +102,7 @@ class Writer(BaseWriter):
     async def _try_to_register(
         self, sent: SentInstance, request: RegistrationRequest
     ) -> None:
-        holder = self.catalog.holder(self._wanted)
+        holder = self.catalog.holder(self.wanted)
         if holder is not None and holder.name != request.name:
             await self.catch_up()
         self._service_id = self._our_id()
@@ -142,12 +143,21 @@ class Writer(BaseWriter):
         except UnknownServiceId as error:
             raise RegistrationChanged("another request ended the instance") from error
 
-    async def renew(self, last_dirty_ms: int, *, says_down: bool) -> None:
+    async def renew(
+        self, last_dirty_ms: int, sender: Sender, *, says_down: bool
+    ) -> None:
         """Renew the lease. Raises UnknownServiceId if the client must register.
 
         It revives an instance that lost its address to another service. If the client
         registered again instead, it would end that service in turn.
         """
+
+        def is_current() -> bool:
+            living = self._living()
+            return living is not None and self._is_current(
+                living, last_dirty_ms, says_down
+            )
+
         replaced = None
         if self._living() is None:
             await self.catch_up()
@@ -156,14 +166,18 @@ class Writer(BaseWriter):
                 self._refuse_if_foreign()
                 raise self._unknown()
         try:
-            await self._renew()
+            await self.registrar.heartbeat(
+                self._service_id,
+                deadline_s=self.deadline_s,
+                sender=sender,
+                is_routine=is_current,
+            )
         except UnknownServiceId as error:
             raise self._unknown() from error
         if replaced is not None and (original := stored.original_of(replaced)):
             await self._report(original.status, replaced.name)
         # This replica has applied the renewal, and so everything before it.
-        living = self._living()
-        if living is None or not self._is_current(living, last_dirty_ms, says_down):
+        if not is_current():
             raise UnknownServiceId(
                 "the registry has another version of this instance: register again"
             )
@@ -285,10 +299,10 @@ class Writer(BaseWriter):
 
     def _our_id(self) -> ServiceId:
         """Return the id that the instance has in the catalog, or would get."""
-        holders = self.scope.holders(self._wanted)
+        holders = self.scope.holders(self.wanted)
         if len(holders) > 1 and (meant := next(filter(self._is_meant, holders), None)):
             return meant.service_id
-        return holders[0].service_id if holders else self.scope.id_for(self._wanted)
+        return holders[0].service_id if holders else self.scope.id_for(self.wanted)
 
     def _is_meant(self, registration: Registration) -> bool:
         return stored.identity_of(registration) == self._identity
@@ -299,7 +313,7 @@ class Writer(BaseWriter):
         A client with the right for the application must get 404, and register again.
         """
         app, instance_id = self._identity
-        holders = map(self.catalog.holder, (self._wanted, instance_id))
+        holders = map(self.catalog.holder, (self.wanted, instance_id))
         if any(map(self._is_meant, filter(None, holders))):
             self.rights.permit(stored.service_name_of(app))
 
@@ -353,7 +367,7 @@ class Writer(BaseWriter):
         is_change: bool = False,
     ) -> None:
         service_id = self._service_id
-        pairs = request.annotations + annotations_for(self._wanted, service_id)
+        pairs = request.annotations + annotations_for(self.wanted, service_id)
         await self.store(
             structs.replace(
                 request, service_id=service_id, annotations=pairs, expected=expected

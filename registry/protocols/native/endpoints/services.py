@@ -22,7 +22,7 @@ from registry.http.answers import (
     json_response,
     read_headers,
 )
-from registry.http.callers import note
+from registry.http.callers import note, sender_of
 from registry.http.guard import (
     judged_grant,
     judged_service,
@@ -124,7 +124,9 @@ class ServicesApi(Endpoints):
             if context.short_ids.may_be_short(sent):
                 sent = await self._service_id(request)
             index = await context.registrar.heartbeat(
-                sent, deadline_s=context.deadline_s()
+                sent,
+                deadline_s=context.deadline_s(),
+                sender=sender_of(request, context.clock.now_s()),
             )
             return written(sent, "ok", index)
         service_id = await self._service_id(request)
@@ -135,6 +137,7 @@ class ServicesApi(Endpoints):
             report=report,
             warn=partial(warn, request),
             name=judged_service(request),
+            sender=sender_of(request, context.clock.now_s()),
         )
         return written(service_id, "ok", index)
 

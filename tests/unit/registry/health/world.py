@@ -86,7 +86,7 @@ class Observer:
         """Count it."""
         self.task_failures[task] += 1
 
-    def observe_proposal(self, result: str, latency_s: float) -> None:
+    def observe_proposal(self, result: str, latency_s: float, count: int = 1) -> None:
         """Count it."""
         self.proposals[result] += 1
 

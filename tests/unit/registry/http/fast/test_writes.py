@@ -25,7 +25,7 @@ class Client:
     """Stands for a connection with one write."""
 
     def __init__(self, writes, target=b"/register", peer="10.0.0.7", **body):
-        self.transport, self.remote = self, peer
+        self.transport, self.remote, self.pace = self, peer, None
         self.received = asyncio.get_running_loop().create_future()
         sent = {"name": "web", "host": "10.0.0.1", "port": 80} | body
         data = orjson.dumps(body if b"/v1/" in target else sent)

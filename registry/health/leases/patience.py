@@ -1,0 +1,126 @@
+"""How long a proof of life may wait for others. Pure: the caller gives the time.
+
+A client that sends the proofs of many instances one after another would pay every wait,
+so a proof waits only after a long pause of its client, and for a small share of it.
+
+1. The client is its address. If proofs from an address overlap, several clients share
+   it, and a connection that was answered before is a client of its own.
+2. The pause is the shorter of the client's last two, so the first proof of a round does
+   not wait either. A new client, and one with an unanswered proof, has not paused.
+3. A few proofs in a row, each right after the last answer, come from one sender. For
+   some minutes that client has no pause, and its address is not shared.
+4. On a replica that is nearly idle no proof waits, as that would save little.
+"""
+
+from collections import OrderedDict, deque
+from math import inf
+
+import msgspec
+
+AT_ONCE = 0.0
+# For a client without a long pause, and the most for any other.
+SHORT_WAIT_S, LONG_WAIT_S = 0.02, 0.25
+# A pause is long from this time for each replica: a client that asks the replicas in
+# turn seems to pause that many times as long.
+LONG_PAUSE_S = 0.8
+# The wait, as a share of a long pause.
+PAUSE_SHARE = 1 / 12
+# So many pauses below QUICK_S, one after another, are a row.
+ROW, QUICK_S = 3, 0.1
+# How long a row and an overlap are remembered.
+REMEMBERED_S = 300.0
+# A replica is nearly idle with fewer proofs than this in the last second.
+BUSY_PROOFS = 8
+# Beyond it the oldest address is forgotten, and counts as new.
+MAX_ADDRESSES = 65_536
+
+
+class Pace(msgspec.Struct, gc=False):
+    """How one address or one connection has sent its proofs."""
+
+    unanswered: int = 0
+    answered_s: float | None = None
+    last_pause_s: float = inf
+    quick_pauses: int = 0
+    in_row_until_s: float = -inf
+    shared_until_s: float = -inf
+    # Until then a connection's proofs come from IN_A_ROW.
+    busy_until_s: float = -inf
+
+    def arrived(self, now_s: float) -> float:
+        """Note a proof, and return the pause that counts for it."""
+        self.unanswered += 1
+        if self.unanswered > 1:
+            self.shared_until_s = now_s + REMEMBERED_S
+            self.last_pause_s, self.quick_pauses = 0.0, 0
+            return 0.0
+        if self.answered_s is None:
+            return 0.0
+        before_s = self.last_pause_s
+        self.last_pause_s = pause_s = now_s - self.answered_s
+        if pause_s >= QUICK_S:
+            self.quick_pauses = 0
+            return 0.0 if now_s < self.in_row_until_s else min(pause_s, before_s)
+        self.quick_pauses += 1
+        if self.quick_pauses >= ROW:
+            self.in_row_until_s, self.shared_until_s = now_s + REMEMBERED_S, -inf
+        return 0.0
+
+
+class Sender(msgspec.Struct, gc=False):
+    """The client of one proof."""
+
+    address: str
+    # Its connection's pace; a new one if the connection says nothing of the client.
+    connection: Pace
+    # Set when the proof arrives, unless its answer need not be noted.
+    at_address: Pace | None = None
+    # How long the proof was held, if it had more than the short wait.
+    waited_s: float = 0.0
+
+    def answered(self, now_s: float) -> None:
+        """Note the answer, or the failure, of a proof that has ``arrived``."""
+        if (at_address := self.at_address) is not None:
+            connection = self.connection
+            at_address.unanswered -= 1
+            connection.unanswered -= 1
+            at_address.answered_s = connection.answered_s = now_s
+
+
+# Stands for a connection that sends in a row right now. Its proofs get the short wait
+# without a closer look, as a saturated replica would lose some per cent by that.
+IN_A_ROW = Sender("", Pace(in_row_until_s=inf))
+
+
+class Patience:
+    """Knows the clients of one replica."""
+
+    def __init__(self) -> None:
+        self.replicas = 3
+        self._addresses: OrderedDict[str, Pace] = OrderedDict()
+        self._arrivals_s = deque([-inf], maxlen=BUSY_PROOFS)
+
+    def arrived(self, sender: Sender, now_s: float) -> float:
+        """Note a proof. Return AT_ONCE, or a wait from SHORT_WAIT_S to LONG_WAIT_S."""
+        is_in_row = now_s < sender.connection.in_row_until_s
+        pause_s = 0.0 if is_in_row else self._pause_s(sender, now_s)
+        arrivals_s = self._arrivals_s
+        arrivals_s.append(now_s)
+        if now_s - arrivals_s[0] > 1.0:
+            return AT_ONCE
+        if is_in_row:
+            sender.connection.busy_until_s = now_s + QUICK_S
+        if pause_s < self.replicas * LONG_PAUSE_S:
+            return SHORT_WAIT_S
+        return min(pause_s * PAUSE_SHARE, LONG_WAIT_S)
+
+    def _pause_s(self, sender: Sender, now_s: float) -> float:
+        addresses, connection = self._addresses, sender.connection
+        if (at_address := addresses.get(sender.address)) is None:
+            at_address = addresses[sender.address] = Pace()
+            if len(addresses) > MAX_ADDRESSES:
+                addresses.popitem(last=False)
+        sender.at_address = at_address
+        pause_s, own_pause_s = at_address.arrived(now_s), connection.arrived(now_s)
+        is_own = now_s < at_address.shared_until_s and connection.answered_s is not None
+        return own_pause_s if is_own else pause_s
