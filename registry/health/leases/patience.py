@@ -3,12 +3,14 @@
 A client that sends the proofs of many instances one after another would pay every wait,
 so a proof waits only after a long pause of its client, and for a small share of it.
 
-1. The client is its address. If proofs from an address overlap, several clients share
-   it, and a connection that was answered before is a client of its own.
+1. The client is its connection, if that was answered before, and else its address. But
+   a script may keep a connection for each instance. So an address that has sent a
+   series of proofs is one client, unless its proofs overlap: then several share it.
 2. The pause is the shorter of the client's last two, so the first proof of a round does
    not wait either. A new client, and one with an unanswered proof, has not paused.
 3. A few proofs in a row, each right after the last answer, come from one sender. For
-   some minutes that client has no pause, and its address is not shared.
+   some minutes that client has no pause, and its address is not shared. A row is a
+   series, and so is a longer run of proofs without a long pause.
 4. On a replica that is nearly idle no proof waits, as that would save little.
 """
 
@@ -27,7 +29,10 @@ LONG_PAUSE_S = 0.8
 PAUSE_SHARE = 1 / 12
 # So many pauses below QUICK_S, one after another, are a row.
 ROW, QUICK_S = 3, 0.1
-# How long a row and an overlap are remembered.
+# So many pauses that are not long, one after another, are a series. Independent
+# instances on a host seldom make one, unless there are dozens.
+SERIES = 6
+# How long a row, a series and an overlap are remembered.
 REMEMBERED_S = 300.0
 # A replica is nearly idle with fewer proofs than this in the last second.
 BUSY_PROOFS = 8
@@ -42,28 +47,34 @@ class Pace(msgspec.Struct, gc=False):
     answered_s: float | None = None
     last_pause_s: float = inf
     quick_pauses: int = 0
+    short_pauses: int = 0
     in_row_until_s: float = -inf
+    in_series_until_s: float = -inf
     shared_until_s: float = -inf
     # Until then a connection's proofs come from IN_A_ROW.
     busy_until_s: float = -inf
 
-    def arrived(self, now_s: float) -> float:
+    def arrived(self, now_s: float, long_pause_s: float) -> float:
         """Note a proof, and return the pause that counts for it."""
         self.unanswered += 1
         if self.unanswered > 1:
             self.shared_until_s = now_s + REMEMBERED_S
-            self.last_pause_s, self.quick_pauses = 0.0, 0
+            self.last_pause_s, self.quick_pauses, self.short_pauses = 0.0, 0, 0
             return 0.0
         if self.answered_s is None:
             return 0.0
         before_s = self.last_pause_s
         self.last_pause_s = pause_s = now_s - self.answered_s
+        self.short_pauses = self.short_pauses + 1 if pause_s < long_pause_s else 0
+        if self.short_pauses >= SERIES:
+            self.in_series_until_s = now_s + REMEMBERED_S
         if pause_s >= QUICK_S:
             self.quick_pauses = 0
             return 0.0 if now_s < self.in_row_until_s else min(pause_s, before_s)
         self.quick_pauses += 1
         if self.quick_pauses >= ROW:
-            self.in_row_until_s, self.shared_until_s = now_s + REMEMBERED_S, -inf
+            self.in_row_until_s = self.in_series_until_s = now_s + REMEMBERED_S
+            self.shared_until_s = -inf
         return 0.0
 
 
@@ -121,6 +132,8 @@ class Patience:
             if len(addresses) > MAX_ADDRESSES:
                 addresses.popitem(last=False)
         sender.at_address = at_address
-        pause_s, own_pause_s = at_address.arrived(now_s), connection.arrived(now_s)
-        is_own = now_s < at_address.shared_until_s and connection.answered_s is not None
-        return own_pause_s if is_own else pause_s
+        long_pause_s = self.replicas * LONG_PAUSE_S
+        pause_s = at_address.arrived(now_s, long_pause_s)
+        own_pause_s = connection.arrived(now_s, long_pause_s)
+        is_script = at_address.shared_until_s <= now_s < at_address.in_series_until_s
+        return pause_s if is_script or connection.answered_s is None else own_pause_s

@@ -110,6 +110,20 @@ def test_script_with_a_connection_for_each_instance_is_one_client() -> None:
         assert {replica.ask(0.001, each) for each in connections} == {SHORT_WAIT_S}
 
 
+def test_script_with_pauses_and_a_connection_for_each_instance_is_one_client() -> None:
+    replica, connections = Replica(), [Pace() for _ in range(patience.SERIES + 1)]
+    for _ in range(20):
+        replica.now_s += 30.0
+        assert {replica.ask(0.5, each) for each in connections} == {SHORT_WAIT_S}
+
+
+def test_instances_of_one_host_wait_on_their_kept_connections() -> None:
+    replica = Replica()
+    instances = [(gap_s, Pace()) for gap_s in (0.05, 1.0, 9.0, 0.3, 2.0, 0.5, 17.0)]
+    rounds = [{replica.ask(*each) for each in instances} for _ in range(3)]
+    assert rounds[1:] == [{LONG_WAIT_S}] * 2
+
+
 def test_nothing_waits_on_a_nearly_idle_replica() -> None:
     quiet, waits_s = Patience(), set()
     for number in range(50):
