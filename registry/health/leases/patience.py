@@ -9,8 +9,8 @@ so a proof waits only after a long pause of its client, and for a small share of
 2. The pause is the shorter of the client's last two, so the first proof of a round does
    not wait either. A new client, and one with an unanswered proof, has not paused.
 3. A few proofs in a row, each right after the last answer, come from one sender. For
-   some minutes that client has no pause, and its address is not shared. A row is a
-   series, and so is a longer run of proofs without a long pause.
+   some minutes that client has no pause, and each further proof of the row outweighs
+   one overlap. A row is a series, and so is a longer run without a long pause.
 4. On a replica that is nearly idle no proof waits, as that would save little.
 """
 
@@ -32,6 +32,8 @@ ROW, QUICK_S = 3, 0.1
 # So many pauses that are not long, one after another, are a series. Independent
 # instances on a host seldom make one, unless there are dozens.
 SERIES = 6
+# So many overlaps are counted, since a busy shared address has rows by chance.
+MAX_OVERLAPS = 8
 # How long a row, a series and an overlap are remembered.
 REMEMBERED_S = 300.0
 # A replica is nearly idle with fewer proofs than this in the last second.
@@ -48,6 +50,7 @@ class Pace(msgspec.Struct, gc=False):
     last_pause_s: float = inf
     quick_pauses: int = 0
     short_pauses: int = 0
+    overlaps: int = 0
     in_row_until_s: float = -inf
     in_series_until_s: float = -inf
     shared_until_s: float = -inf
@@ -59,6 +62,7 @@ class Pace(msgspec.Struct, gc=False):
         self.unanswered += 1
         if self.unanswered > 1:
             self.shared_until_s = now_s + REMEMBERED_S
+            self.overlaps = min(self.overlaps + 1, MAX_OVERLAPS)
             self.last_pause_s, self.quick_pauses, self.short_pauses = 0.0, 0, 0
             return 0.0
         if self.answered_s is None:
@@ -74,7 +78,9 @@ class Pace(msgspec.Struct, gc=False):
         self.quick_pauses += 1
         if self.quick_pauses >= ROW:
             self.in_row_until_s = self.in_series_until_s = now_s + REMEMBERED_S
-            self.shared_until_s = -inf
+            self.overlaps = max(self.overlaps - 1, 0)
+            if not self.overlaps:
+                self.shared_until_s = -inf
         return 0.0
 
 

@@ -124,6 +124,16 @@ def test_instances_of_one_host_wait_on_their_kept_connections() -> None:
     assert rounds[1:] == [{LONG_WAIT_S}] * 2
 
 
+def test_a_row_by_chance_leaves_a_busy_address_shared() -> None:
+    replica, kept = Replica(), Pace()
+    replica.ask(0.0, kept)
+    replica.now_s += 30.0
+    replica.overlap(count=5)
+    for _ in range(patience.ROW + 1):
+        replica.ask(0.001)
+    assert replica.ask(0.001, kept) == LONG_WAIT_S
+
+
 def test_nothing_waits_on_a_nearly_idle_replica() -> None:
     quiet, waits_s = Patience(), set()
     for number in range(50):
