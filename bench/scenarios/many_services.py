@@ -75,7 +75,7 @@ def _measure(
     """Return the turns, and how many heartbeats failed meanwhile."""
     services = QUICK_SERVICES if stage.quick else SERVICES
     stage.tell(f"{protocol}: registering {services * PER_SERVICE:,} instances")
-    beats = population.register(mine, client, range(services * PER_SERVICE))
+    beats = population.register(mine, client, range(services * PER_SERVICE), services)
     names = [population.service(mine, number) for number in range(services)]
     random.Random(population.SEED).shuffle(names)
     sides = _sides(mine, protocol, [client.read(name) for name in names])

@@ -13,9 +13,9 @@ from bench.load.cores import ALL
 from bench.load.fleet import SPARE_FILES, Fleet, Group, allow_all_files, group
 from bench.load.meter import CpuMeter, machine_idle_s
 from bench.load.run import as_sample
-from bench.load.sockets import ask_all
+from bench.load.sockets import FIRST_CLIENT, ask_all
 from bench.load.spec import Result
-from bench.peers.clients import Client
+from bench.peers.clients import Client, ConsulClient
 from bench.peers.peer import TEAM, Peer
 from bench.peers.table import opened
 from bench.peers.versions import LAST
@@ -50,19 +50,27 @@ def service(peer: Peer, number: int) -> str:
     return f"{peer.prefix}{TEAM}{number}"
 
 
-def register(peer: Peer, client: Client, numbers: range) -> list[bytes]:
+def register(
+    peer: Peer, client: Client, numbers: range, most_clients: int | None = None
+) -> list[bytes]:
     """Register the instances with these numbers; return their heartbeats, shuffled.
 
     Heartbeat n was registered at server n modulo the servers. A fleet sends it there,
-    too, which an agent of Consul needs.
+    too, which an agent of Consul needs. ``most_clients`` is as in ``beating``.
     """
     instances = [(service(peer, n // PER_SERVICE), host(n)) for n in numbers]
     random.Random(SEED).shuffle(instances)
     beats = [b""] * len(instances)
-    step = len(peer.urls)
+    step, clients = len(peer.urls), beating(beats, most_clients).clients
+    requests = [client.register(*one) for one in instances]
+    if isinstance(client, ConsulClient):
+        # A check belongs to the address that has registered it, so name the fleet's.
+        for number, request in enumerate(requests):
+            line = f"\r\nX-Forwarded-For: {FIRST_CLIENT + number % clients}\r\n"
+            requests[number] = request.replace(b"\r\n", line.encode(), 1)
     for first, url in enumerate(peer.urls):
         own = instances[first::step]
-        answers = ask_all(url, [client.register(*one) for one in own], AT_ONCE)
+        answers = ask_all(url, requests[first::step], AT_ONCE)
         peer.answers.extend(map(body_of, answers))
         beats[first::step] = [
             client.heartbeat(*one, answer)
