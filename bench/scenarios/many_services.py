@@ -35,6 +35,8 @@ WORKLOAD = (
 )
 SERVICES, QUICK_SERVICES = 10_000, 20
 FLOOR = 0.6
+# A replica notes each caller once in this time. A shorter turn would pay for all of it.
+TURNS, TURN_S = 3, 10.0
 NATIVE, TAG = "our API", "primary"
 TAGGED = f"{NATIVE} with a tag"
 MANY, ONE = "many services", "one service"
@@ -89,7 +91,10 @@ def _measure(
             ask_all(side.urls[0], side.requests)
         pin(mine.pids, [SERVER])
         clients.start(len(beats) / population.HEARTBEAT_S)
-        turns = interleaved(stage, sides, pace(stage))
+        wanted = pace(stage, seconds=TURN_S)
+        if not (stage.quick or stage.turns):
+            wanted = msgspec.structs.replace(wanted, turns=TURNS)
+        turns = interleaved(stage, sides, wanted)
         (beaten,) = clients.stop()
     return turns, beaten.errors
 

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 
 import msgspec
 
-from bench.load.cores import ALL, LOAD, SERVER, pin
+from bench.load.cores import ALL, LOAD, SERVER, give_way, pin
 from bench.load.fleet import Fleet, fleet
 from bench.peers.clients import NativeClient
 from bench.peers.peer import Peer
@@ -92,6 +92,8 @@ def run(stage: Stage) -> Outcome:
 def _take_calm_turns(mine: _Side, last: _Side, *, turns: int) -> None:
     reads_per_beat = _calmer(READS_PER_BEAT, last.full[-1])
     repeats = REPEATED_TURNS
+    # Else the bursts of the waiting version would delay the load, and count as latency.
+    give_way([*mine.peer.pids, *last.peer.pids])
     while len(mine.calm) < turns:
         taken = []
         for side, waiting in ((mine, last), (last, mine)):

@@ -141,7 +141,16 @@ def _figures(proof: str, sides: Sequence[_Side]) -> Iterator[Figure]:
     used_us = {one.peer.name: [turn.cpu_us for turn in one.turns] for one in sides}
     if others and all(used_us[OURS]):
         name = f"CPU per {proof} / {LAST}"
-        yield ratio(name, used_us[OURS], used_us[LAST], floor=CPU_LIMIT, better="lower")
+        own_us = [
+            [
+                used - idle
+                for used, idle in zip(used_us[s.peer.name], s.idle_us, strict=True)
+            ]
+            for s in sides
+        ]
+        yield ratio(name, *own_us, floor=CPU_LIMIT, better="lower")
+        name += ", with idle use"
+        yield ratio(name, used_us[OURS], used_us[LAST], better="lower")
     for side in sides:
         name = side.peer.name
         if all(used_us[name]):

@@ -8,7 +8,8 @@ rendered again. The JSON of the instances is kept in one text:
     ends            9        20       31
 
 The list of any second is made of two slices of it. A renewal or a change replaces its
-instance in the catalog, so only instances with a new identity are rendered again.
+instance in the catalog, so only instances with a new identity are looked at. After a
+renewal their time is overwritten, and after a change they are rendered again.
 """
 
 from array import array
@@ -25,6 +26,9 @@ from registry.services.discovery import InstanceFilter, listed_in
 
 # The instances of a service that is rendered at once: about a millisecond.
 MAX_INSTANCES = 250
+
+# Only the id and the host come before it, and JSON escapes any quote in those.
+_HEARTBEAT = b'"last_heartbeat":"'
 
 
 class ShortList:
@@ -79,6 +83,31 @@ class ShortList:
         if view is None or len(view.instances) > MAX_INSTANCES:
             return False
         instances = listed_in(view, self._wanted)
+        is_renewed = view.index == self._index and len(instances) == len(self._ends)
+        if not (is_renewed and self._patch(instances)) and not self._render(instances):
+            return False
+        self._instances, self._index = instances, view.index
+        self._view_number = self._catalog.view_number(self._name)
+        return True
+
+    def _patch(self, instances: tuple[Instance, ...]) -> bool:
+        """Overwrite the times of heartbeats; False if renewals have changed more."""
+        text, start = bytearray(self._text), 0
+        for former, new, end in zip(
+            self._instances, instances, self._ends, strict=True
+        ):
+            if new is not former:
+                is_same = new.registration is former.registration
+                if not is_same or new.results != former.results:
+                    return False
+                at = text.index(_HEARTBEAT, start) + len(_HEARTBEAT)
+                time = render.timestamp(new.last_heartbeat_ms).encode()
+                text[at : at + len(time)] = time
+            start = end
+        self._text = bytes(text)
+        return True
+
+    def _render(self, instances: tuple[Instance, ...]) -> bool:
         # The former instances still live here, so no new one has their identity.
         former = map(id, self._instances)
         places = dict(zip(former, pairwise((0, *self._ends)), strict=True))
@@ -92,9 +121,5 @@ class ShortList:
                 return False
             texts.append(text)
             ends.append(end)
-        self._view_number, self._index = (
-            self._catalog.view_number(self._name),
-            view.index,
-        )
-        self._instances, self._text, self._ends = instances, b"".join(texts), ends
+        self._text, self._ends = b"".join(texts), ends
         return True

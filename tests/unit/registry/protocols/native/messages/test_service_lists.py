@@ -139,7 +139,7 @@ async def test_a_list_in_slices_is_the_same(wanted: InstanceFilter, count: int) 
         cases.fake_clock.advance(1.0)
 
 
-async def test_a_small_list_renders_only_renewed_instances_again() -> None:
+async def test_a_small_list_renders_nothing_again_after_a_renewal() -> None:
     cases = await _large(3)
     with patch.object(
         render, "instance_fields", wraps=render.instance_fields
@@ -154,8 +154,10 @@ async def test_a_small_list_renders_only_renewed_instances_again() -> None:
         await cases.registrar.heartbeat(ServiceId("id-2"), deadline_s=cases.now_s)
         assert (await _read(built)).pieces == after.pieces
         cases.fake_clock.advance(3.0)
-        assert (await _read(built)).pieces != after.pieces
-        assert fields.call_count == 4
+        renewed = await _read(built)
+        assert (renewed.pieces != after.pieces, fields.call_count) == (True, 3)
+
+    assert renewed.pieces == (await _bodies(cases).build("web", HEALTHY)).pieces
 
 
 async def test_a_small_list_renders_changed_instances_again() -> None:
