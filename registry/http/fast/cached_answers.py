@@ -27,11 +27,13 @@ from registry.http.fast.encoding import Encoder, lines_of
 from registry.http.fast.routes import FastRoute
 from registry.http.request import Asked, Head, Sent, seen_in
 
-# How often to check whether the period has ended. Only these answers are timed.
-CHECK_EVERY_S = 0.005
+# How often to check whether the period has ended, and also when that can be foreseen.
+# The view of the cluster is costly. Only the answers that check are timed.
+CHECK_EVERY_S = 0.05
 # Rendering uses the room of one answer in a turn for each such time that it takes.
 ANSWER_S = 0.000_02
 # A header that tells the time since the leader's last contact is off by less than this.
+# The age from which answers need a warning is a multiple of it.
 CONTACT_STEP_MS = 200
 # The oldest entries are dropped first. Then their handler answers once more. An answer
 # shares its body with the protocol's own cache, but counts it, as it may outlive that.
@@ -286,7 +288,6 @@ class CachedAnswers:
         self._answers.resize(source.key, answer.source_bytes + body_bytes)
 
     def _check(self, now_s: float) -> None:
-        self._check_at_s = now_s + CHECK_EVERY_S
         context, view = self._context, self._context.view()
         schema = context.catalog.rules.schema
         if view.cluster_id != self._cluster_id or schema != self._schema:
@@ -295,13 +296,15 @@ class CachedAnswers:
             for answer in self._answers.values():
                 answer.version, answer.whole = None, b""
             self._cluster_id, self._schema = view.cluster_id, schema
-        seconds = (context.clock.wall_ms() // 1000, int(time()))
-        contact = context.discovery.silent_ms() // CONTACT_STEP_MS
-        period = (seconds, view.leader, contact)
+        second, past_ms = divmod(context.clock.wall_ms(), 1000)
+        contact, silent_ms = divmod(context.discovery.silent_ms(), CONTACT_STEP_MS)
+        left_s = min(1000 - past_ms, CONTACT_STEP_MS - silent_ms) / 1000
+        self._check_at_s = now_s + min(CHECK_EVERY_S, left_s)
+        period = (second, int(time()), view.leader, contact)
         if not context.discovery.is_fresh():
             self._period = None
         elif period != self._period:
-            self._period, self._second = period, seconds[0]
+            self._period, self._second = period, second
             self._ending, self._contacts = self._encoder.ending(), {}
             for answer in self._kept_whole:
                 answer.whole = b""

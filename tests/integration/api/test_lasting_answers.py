@@ -10,7 +10,7 @@ import orjson
 import pytest
 
 from registry.http.fast import cached_answers
-from registry.http.fast.cached_answers import CHECK_EVERY_S, CachedAnswers
+from registry.http.fast.cached_answers import CachedAnswers
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.native.messages import render
@@ -33,6 +33,11 @@ READS = [
 ]
 
 
+@pytest.fixture(autouse=True)
+def _short_periods(monkeypatch):
+    monkeypatch.setattr(cached_answers, "CHECK_EVERY_S", 0.002)
+
+
 def with_check(name, **fields):
     body = {"Name": name, "ID": f"{name}-c", "Port": 7, "Address": "10.0.0.7"}
     body |= {"Check": {"TTL": "90s", "Status": "passing"}} | fields
@@ -47,7 +52,7 @@ async def later(sides, seconds=1):
     for side in (sides.plain, sides.fast):
         side.clock.passed_ms += 1_000 * seconds
     due = asyncio.Event()
-    asyncio.get_running_loop().call_later(2 * CHECK_EVERY_S, due.set)
+    asyncio.get_running_loop().call_later(2 * cached_answers.CHECK_EVERY_S, due.set)
     await due.wait()
 
 

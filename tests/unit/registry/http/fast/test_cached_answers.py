@@ -72,6 +72,16 @@ async def test_a_lasting_answer_has_the_present_date(monkeypatch):
     assert reader.rendered == 1
 
 
+async def test_no_answer_lasts_into_the_time_that_needs_a_warning():
+    reader, sent = Reader(), Parser(()).parse(get("/a"))
+    reader.learn()
+    reader.cases.consensus.silent_leader(0.99)
+    assert reader.cached.answer(sent, "", "", 1.0)
+
+    reader.cases.consensus.silent_leader(1.01)
+    assert reader.cached.answer(sent, "", "", 1.02) is None
+
+
 async def test_a_read_that_is_left_to_its_handler_is_not_counted_twice():
     reader = Reader()
     reader.learn(grant=Grant("", {}, rate_limit=RateLimit(2)))
