@@ -24,6 +24,8 @@ MAX_HEADERS, MAX_TRACING = 46, 16
 MAX_KNOWN_BYTES = 32 * 1024 * 1024
 # What a header or an option costs in addition to its text, and a request, about.
 PAIR_BYTES, REQUEST_BYTES = 200, 500
+# Longer bodies seldom have the same length twice.
+MAX_KEPT_BODY_BYTES = 1_024
 
 _DECISIVE = frozenset(
     (
@@ -60,7 +62,8 @@ _END_OF_HEAD = b"\r\n\r\n"
 
 class Parser:
     """Parses for all connections. It keeps what clients repeat: headers, and whole
-    requests without a body, such as heartbeats and reads.
+    requests without a body, such as heartbeats and reads. Of a request with a short
+    body it reuses all else, also its route.
     """
 
     def __init__(self, varying: Iterable[str]) -> None:
@@ -68,6 +71,8 @@ class Parser:
         self._varying = sorted(set(varying))
         self._known: dict[str, Head] = {}
         self._requests: dict[bytes, Sent] = {}
+        # The first request with a body, by all that stands before the body.
+        self._with_body: dict[bytes, Sent] = {}
         self._known_bytes = 0
         # Returns what ``parse`` would for a chunk that came before, or None.
         self.repeated = self._requests.get
@@ -77,6 +82,10 @@ class Parser:
         top, end, body = data.partition(_END_OF_HEAD)
         if not end or len(top) > MAX_HEAD_BYTES:
             return None
+        if body and (like := self._with_body.get(top)) is not None:
+            return Sent(
+                like.method, like.target, like.head, body, like.route, like.match_info
+            )
         text = top.decode("latin-1")
         line = _LINE(text)
         if line is None:
@@ -90,6 +99,12 @@ class Parser:
         elif not body and not head.has_body:
             self._count(2 * len(data) + PAIR_BYTES * data.count(b"&") + REQUEST_BYTES)
             return self._requests.setdefault(data, Sent(line[1], line[2], head, body))
+        elif (
+            0 < len(body) == head.body_bytes <= MAX_KEPT_BODY_BYTES
+            and "?" not in line[2]
+        ):
+            self._count(2 * len(data) + REQUEST_BYTES)
+            return self._with_body.setdefault(top, Sent(line[1], line[2], head, body))
         return Sent(line[1], line[2], head, body)
 
     def split(self, data: bytes) -> list[bytes]:
@@ -149,6 +164,7 @@ class Parser:
         if self._known_bytes > MAX_KNOWN_BYTES:
             self._known.clear()
             self._requests.clear()
+            self._with_body.clear()
             self._known_bytes = size_bytes
 
 

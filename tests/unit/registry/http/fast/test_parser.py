@@ -116,3 +116,12 @@ async def test_aiohttp_reads_a_plain_request_in_the_same_way(seed: int) -> None:
         assert (body.is_eof(), body.read_nowait()) == (True, ours.body)
 
     assert plain > 200
+
+
+def test_a_request_like_a_former_one_has_its_route_and_its_own_body() -> None:
+    parser = Parser(())
+    for _ in range(2):
+        parser.parse(POST).route = "register"
+    sent = parser.parse(POST.replace(b"{\n}\n", b"[1]\n"))
+
+    assert (sent.route, sent.body) == ("register", b"[1]\n")
