@@ -460,7 +460,8 @@ class Registrar:
         renewer, wait_s = self._renewer, AT_ONCE
         try:
             if sender is IN_A_ROW and report is None:
-                wait_s = SHORT_WAIT_S
+                lease = self._catalog.lease(service_id)
+                wait_s = AT_ONCE if lease is None or lease.expired else SHORT_WAIT_S
             elif sender is not None:
                 wait_s = renewer.wait_s(service_id, sender, deadline_s)
                 if wait_s > SHORT_WAIT_S and is_routine and not is_routine():
@@ -488,8 +489,8 @@ class Registrar:
             raise _refusal(code, service_id)
         if report is None:
             return index
-        if wait_s > SHORT_WAIT_S and code is _OK and self._is_newer(service_id, index):
-            return index  # The report was for the former registration (I5).
+        if wait_s > SHORT_WAIT_S and code is _OK and self._is_past(service_id, index):
+            return index  # The report was no news when it came, and is outdated (I5).
         if report.check:
             doubt = self._doubt_of(service_id, report.check)
             if not doubt:
@@ -529,10 +530,13 @@ class Registrar:
             return False
         return is_repeated(registration, self._catalog.results(service_id), finding)
 
-    def _is_newer(self, service_id: ServiceId, index: int) -> bool:
-        """True if the id was registered again in the entry at ``index``, or later."""
-        found = self._catalog.registration(service_id)
-        return found is not None and found.generation >> POSITION_BITS >= index
+    def _is_past(self, service_id: ServiceId, index: int) -> bool:
+        """True if the id has ended, or its instance has a registration from then on."""
+        catalog = self._catalog
+        if (found := catalog.registration(service_id)) is None:
+            return True
+        newest = catalog.newest_lease(catalog.slot_of(found)).registration
+        return newest.generation >> POSITION_BITS >= index
 
     def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
         """Return why a heartbeat cannot report this check, or ''."""

@@ -197,20 +197,21 @@ class LeaseExpiry(Listener):
             and self._catalog.slot_of(registration).status is not Status.HEALTHY
         ):
             return 0.0  # A heartbeat overrules that check.
-        if (term := self._leases.term(lease)) is None:
-            return inf
-        applied_s = self._apply_times.at(term.position >> POSITION_BITS)
-        age_s = self._lease_clock.read(now_s) - applied_s
+        lease_now_s, spare_s = self._lease_clock.read(now_s), inf
         wall_age_s = (self._clock.wall_ms() - lease.heartbeat_ms) / 1000
-        if age_s + MAX_OWED_S >= steady_s:
-            # A restart or a break came in between, so the leader may have counted more.
-            # Only the wall clock can tell, unless it is plainly wrong.
-            is_wrong = wall_age_s < age_s - MAX_SKEW_S
-            if is_wrong or term.position != lease.renewed_at:
+        # Each of its times, as after a restart another one may only seem to end later.
+        for term in self._leases.terms(lease):
+            age_s = lease_now_s - self._apply_times.at(term.position >> POSITION_BITS)
+            if age_s + MAX_OWED_S >= steady_s:
+                # A restart or a break came in between, so the leader may have counted
+                # more. Only the wall clock can tell, unless it is plainly wrong.
+                is_wrong = wall_age_s < age_s - MAX_SKEW_S
+                if is_wrong or term.position != lease.renewed_at:
+                    return 0.0
+            if max(age_s, wall_age_s) >= term.lasts_s * WAITS_UNTIL_SHARE:
                 return 0.0
-        age_s = max(age_s, wall_age_s)
-        is_early = age_s < term.lasts_s * WAITS_UNTIL_SHARE
-        return term.lasts_s * WAIT_SHARE if is_early else 0.0
+            spare_s = min(spare_s, term.lasts_s * WAIT_SHARE)
+        return spare_s
 
     async def run(self) -> None:
         """End leases and drains until cancelled."""

@@ -11,7 +11,7 @@ The times of named checks are kept here, too: the TTL of a report counts as a le
 depends on heartbeats. Of all times of a registration only the next one is in the queue.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from registry.catalog.records import POSITION_BITS, Lease
@@ -106,6 +106,16 @@ class ExpiryQueue:
 
     def term(self, lease: Lease) -> Term | None:
         """Return the registration's time that ends first; None if none ever does."""
+        if not lease.registration.checks:
+            return self._own_term(lease)
+        return min(self.terms(lease), key=self._ends_s, default=None)
+
+    def terms(self, lease: Lease) -> Iterable[Term]:
+        """Return all times of a registration that can end."""
+        others = self._terms_of_checks(lease) if lease.registration.checks else ()
+        return filter(None, (self._own_term(lease), *others))
+
+    def _own_term(self, lease: Lease) -> Term | None:
         registration = lease.registration
         has_check = lease.expired or registration.is_probed
         lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
@@ -113,11 +123,7 @@ class ExpiryQueue:
         may_be_held = not lease.expired and (
             not has_check or registration.has_lenient_check
         )
-        own = Term(lease.renewed_at, lasts_s, may_be_held) if lasts_s else None
-        if not registration.checks:
-            return own
-        terms = filter(None, (own, *self._terms_of_checks(lease)))
-        return min(terms, key=self._ends_s, default=None)
+        return Term(lease.renewed_at, lasts_s, may_be_held) if lasts_s else None
 
     def _terms_of_checks(self, lease: Lease) -> Iterator[Term]:
         registration = lease.registration

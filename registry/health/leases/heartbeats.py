@@ -53,6 +53,7 @@ DEADLINE_SHARE = 0.1
 GRACE_S = 0.08
 # Heartbeats without an answer. More are refused as overloaded.
 MAX_WAITING = 16_384
+COUNT_REPLICAS_EACH_S = 1.0
 
 # The log index, and the outcome of each id of a Renew.
 Renewed = tuple[int, Mapping[ServiceId, Code]]
@@ -106,6 +107,7 @@ class HeartbeatBatcher(Listener):
         self._lease = context.catalog.lease
         self._spare_s = spare_s
         self._patience = Patience()
+        self._count_replicas_s = -inf
         self._is_stopping = False
         self._gathering = _Gathering(self._loop)
         # With so many ids they are sent at once, if no other Renew is in flight.
@@ -126,7 +128,10 @@ class HeartbeatBatcher(Listener):
     def wait_s(self, service_id: ServiceId, sender: Sender, deadline_s: float) -> float:
         """Return how long a proof may wait. Call ``sender.answered`` at its end."""
         now_s = self._now_s()
-        wait_s = self._patience.arrived(sender, now_s)
+        if now_s >= self._count_replicas_s:  # Not for each proof: the view is costly.
+            self._count_replicas_s = now_s + COUNT_REPLICAS_EACH_S
+            self._patience.replicas = max(1, len(self._context.view().voters))
+        wait_s = self._patience.arrived(sender, service_id, now_s)
         lease = self._lease(service_id)
         if lease is None or lease.expired or self._is_stopping:
             return AT_ONCE
@@ -224,8 +229,6 @@ class HeartbeatBatcher(Listener):
         self, service_id: ServiceId, sender: Sender, wait_s: float, deadline_s: float
     ) -> None:
         gathering, now_s = self._gathering, self._now_s()
-        if not gathering.held:  # Not for each proof: the view is costly.
-            self._patience.replicas = len(self._context.view().voters)
         gathering.held.append((sender, now_s))
         if (lease := self._lease(service_id)) is not None:
             gathering.held_keys.add(instance_key(lease.registration))

@@ -11,7 +11,11 @@ so a proof waits only after a long pause of its client, and for a small share of
 3. A few proofs in a row, each right after the last answer, come from one sender. For
    some minutes that client has no pause, and each further proof of the row outweighs
    one overlap. A row is a series, and so is a longer run without a long pause.
-4. On a replica that is nearly idle no proof waits, as that would save little.
+4. A client with several instances may ask the replicas in turn, and then seems to pause
+   that many times as long as it does.
+5. A connection whose proofs follow an answer to its address at once, twice running, has
+   not paused either. It belongs to a script, even if others share the address.
+6. On a replica that is nearly idle no proof waits, as that would save little.
 """
 
 from collections import OrderedDict, deque
@@ -32,6 +36,8 @@ ROW, QUICK_S = 3, 0.1
 # So many pauses that are not long, one after another, are a series. Independent
 # instances on a host seldom make one, unless there are dozens.
 SERIES = 6
+# A proof follows an answer at once within this time.
+FOLLOWS_S = 0.005
 # So many overlaps are counted, since a busy shared address has rows by chance.
 MAX_OVERLAPS = 8
 # How long a row, a series and an overlap are remembered.
@@ -51,6 +57,9 @@ class Pace(msgspec.Struct, gc=False):
     quick_pauses: int = 0
     short_pauses: int = 0
     overlaps: int = 0
+    # Of its last proof: the id, and whether it followed an answer at once.
+    service_id: str = ""
+    has_followed: bool = False
     in_row_until_s: float = -inf
     in_series_until_s: float = -inf
     shared_until_s: float = -inf
@@ -117,29 +126,39 @@ class Patience:
         self._addresses: OrderedDict[str, Pace] = OrderedDict()
         self._arrivals_s = deque([-inf], maxlen=BUSY_PROOFS)
 
-    def arrived(self, sender: Sender, now_s: float) -> float:
+    def arrived(self, sender: Sender, service_id: str, now_s: float) -> float:
         """Note a proof. Return AT_ONCE, or a wait from SHORT_WAIT_S to LONG_WAIT_S."""
         is_in_row = now_s < sender.connection.in_row_until_s
-        pause_s = 0.0 if is_in_row else self._pause_s(sender, now_s)
+        pause_s = 0.0 if is_in_row else self._pause_s(sender, service_id, now_s)
         arrivals_s = self._arrivals_s
         arrivals_s.append(now_s)
         if now_s - arrivals_s[0] > 1.0:
             return AT_ONCE
         if is_in_row:
             sender.connection.busy_until_s = now_s + QUICK_S
-        if pause_s < self.replicas * LONG_PAUSE_S:
-            return SHORT_WAIT_S
-        return min(pause_s * PAUSE_SHARE, LONG_WAIT_S)
+        return max(SHORT_WAIT_S, min(pause_s * PAUSE_SHARE, LONG_WAIT_S))
 
-    def _pause_s(self, sender: Sender, now_s: float) -> float:
+    def _pause_s(self, sender: Sender, service_id: str, now_s: float) -> float:
+        """Return the client's pause; 0 unless it is long."""
         addresses, connection = self._addresses, sender.connection
         if (at_address := addresses.get(sender.address)) is None:
             at_address = addresses[sender.address] = Pace()
             if len(addresses) > MAX_ADDRESSES:
                 addresses.popitem(last=False)
         sender.at_address = at_address
-        long_pause_s = self.replicas * LONG_PAUSE_S
+        long_pause_s, answered_s = self.replicas * LONG_PAUSE_S, at_address.answered_s
         pause_s = at_address.arrived(now_s, long_pause_s)
         own_pause_s = connection.arrived(now_s, long_pause_s)
         is_script = at_address.shared_until_s <= now_s < at_address.in_series_until_s
-        return pause_s if is_script or connection.answered_s is None else own_pause_s
+        client = at_address
+        if not is_script and connection.answered_s is not None:
+            client, pause_s = connection, own_pause_s
+        has_one_instance = client.service_id == service_id
+        at_address.service_id = connection.service_id = service_id
+        had_followed = connection.has_followed
+        connection.has_followed = (
+            answered_s is not None and now_s - answered_s < FOLLOWS_S
+        )
+        if pause_s < long_pause_s or (had_followed and connection.has_followed):
+            return 0.0
+        return pause_s if has_one_instance else pause_s / self.replicas

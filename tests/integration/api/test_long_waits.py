@@ -1,11 +1,14 @@
 """Each protocol lets routine proofs of life wait, and knows their clients."""
 
+import asyncio
+
 import pytest
 
 from registry.health.leases import patience
 from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.protocols import ConsulFrontend, EurekaFrontend
 from tests.support.api.harness import running
+from tests.support.until import until
 
 INSTANCE = {
     "instanceId": "a",
@@ -88,3 +91,23 @@ async def test_long_wait_is_no_part_of_the_latency(plain, monkeypatch):
 
     (latencies,) = by_route.values()
     assert latencies.sum_s > 60.0
+
+
+async def test_eurekas_held_renewal_succeeds_although_a_cancel_follows(senders):
+    (method, path, body), renewal = WAYS["eureka"]
+    async with running(protocols=[EurekaFrontend]) as api:
+        headers = {"Content-Type": "application/json"}
+        await api.request(method, path, body=body, headers=headers)
+        consensus = api.cases.consensus
+        consensus.hold()
+        count = len(consensus.proposed)
+        held = asyncio.ensure_future(api.request(*renewal))
+        await until(lambda: bool(senders))
+        cancel = asyncio.ensure_future(api.request("DELETE", renewal[1]))
+        await until(lambda: len(consensus.proposed) == count + 2)
+        consensus.release()
+
+        assert [each.status for each in await asyncio.gather(held, cancel)] == [
+            200,
+            200,
+        ]

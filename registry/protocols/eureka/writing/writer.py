@@ -178,6 +178,8 @@ class Writer(BaseWriter):
             await self._report(original.status, replaced.name)
         # This replica has applied the renewal, and so everything before it.
         if not is_current():
+            if sender.waited_s and self._living() is None:
+                return  # It was cancelled during the wait. A 404 would bring it back.
             raise UnknownServiceId(
                 "the registry has another version of this instance: register again"
             )

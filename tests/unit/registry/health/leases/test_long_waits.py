@@ -8,8 +8,12 @@ import pytest
 
 from registry.catalog.commands import Renew, ReportCheck
 from registry.errors import RegistryError
+from registry.health.leases.apply_times import ApplyTimes
+from registry.health.leases.clock import LeaseClock
+from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.heartbeats import HeartbeatBatcher
-from registry.health.leases.patience import BUSY_PROOFS, Pace, Sender
+from registry.health.leases.patience import BUSY_PROOFS, IN_A_ROW, Pace, Sender
+from registry.health.plan import CheckSettings
 from registry.model import (
     REPORTED_KIND,
     Check,
@@ -21,8 +25,9 @@ from registry.model import (
 )
 from registry.replication.proposals import encode
 from registry.services.registration import CheckRules, Registrar, Settings, StatusReport
+from tests.support.registrations import register_command
 from tests.support.simulation.virtual import virtually
-from tests.unit.registry.health.leases.world import World
+from tests.unit.registry.health.leases.world import HOST, KEY_80, World
 
 ID = ServiceId("id-80")
 PASS = CheckFinding("ttl", CheckState.PASSING)
@@ -96,6 +101,9 @@ ROUTINE: dict[str, Proof] = {
 }
 URGENT: dict[str, Proof] = {
     "unknown id": lambda w: w.beat(81),
+    "unknown id in a row": lambda w: w.registrar.heartbeat(
+        "id-81", deadline_s=99.0, sender=IN_A_ROW
+    ),
     "not routine": lambda w: w.beat(is_routine=lambda: False),
     "new status": lambda w: w.beat(report=StatusReport(Status.UNHEALTHY)),
     "new state": lambda w: w.beat(report=StatusReport(Status.UNHEALTHY, check="ttl")),
@@ -258,3 +266,47 @@ async def test_renewals_after_checks_leave_with_the_heartbeats() -> None:
         checked = world.batcher.renew_checked(ID)
         await held
         assert await world.took_s(checked) == 0.0
+
+
+@virtually
+async def test_held_status_does_not_reach_a_successor_at_its_address() -> None:
+    async with busy(checks=()) as world:
+        ill = StatusReport(Status.UNHEALTHY)
+        await world.beat(report=ill)
+        held = await _begun(world.beat(report=ill))
+        world.consensus.hold()
+        command = register_command("new", KEY_80[0], HOST, 80, ttl_seconds=30.0)
+        registered = await _begun(world.propose(command))
+        world.consensus.release()
+        await asyncio.gather(held, registered)
+
+        assert world.catalog.instance("new").status is Status.HEALTHY
+
+
+@virtually
+async def test_held_status_succeeds_although_a_deregistration_follows() -> None:
+    async with busy(checks=()) as world:
+        held = await _begun(world.beat(report=StatusReport(Status.HEALTHY)))
+        world.consensus.hold()
+        ended = await _begun(world.registrar.deregister(ID, deadline_s=99.0))
+        world.consensus.release()
+
+        assert await held <= await ended
+
+
+@virtually
+async def test_no_long_wait_if_any_check_is_older_than_the_last_break() -> None:
+    state = CheckState.PASSING
+    quick = NamedCheck(REPORTED_KIND, id="quick", ttl_seconds=10.0, initial_state=state)
+    async with busy(checks=(quick, *_checks()), ttl_s=0.0) as world:
+        await asyncio.sleep(5.0)
+        # A follower has just restarted, so both checks seem to be young to it.
+        clock, times = LeaseClock(), ApplyTimes()
+        times.restart(world.consensus.index, 0.0)
+        follower = LeaseExpiry(world.context, clock, times, CheckSettings())
+        for _ in range(2):
+            clock.observe(world.clock.now_s(), able=True)
+            await asyncio.sleep(0.05)
+        await world.report(CheckFinding("quick", state))
+
+        assert follower.spare_s(world.catalog.lease(ID)) == 0.0

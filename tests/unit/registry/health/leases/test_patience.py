@@ -21,20 +21,24 @@ class Replica:
         self.now_s = 0.0
 
     def ask(
-        self, pause_s: float, connection: Pace | None = None, at: str = "a"
+        self,
+        pause_s: float,
+        connection: Pace | None = None,
+        at: str = "a",
+        of: str = "one",
     ) -> float:
         """Send a proof after a pause, and answer it at once. Return its wait."""
         self.now_s += pause_s
         self.overlap("others", patience.BUSY_PROOFS)
         sender = Sender(at, connection or Pace())
-        wait_s = self.patience.arrived(sender, self.now_s)
+        wait_s = self.patience.arrived(sender, of, self.now_s)
         sender.answered(self.now_s)
         return wait_s
 
     def overlap(self, at: str = "a", count: int = 2) -> None:
         senders = [Sender(at, Pace()) for _ in range(count)]
         for sender in senders:
-            self.patience.arrived(sender, self.now_s)
+            self.patience.arrived(sender, "other", self.now_s)
         for sender in senders:
             sender.answered(self.now_s)
 
@@ -138,7 +142,7 @@ def test_nothing_waits_on_a_nearly_idle_replica() -> None:
     quiet, waits_s = Patience(), set()
     for number in range(50):
         sender = Sender(str(number % 20), Pace())
-        waits_s.add(quiet.arrived(sender, number * 0.2))
+        waits_s.add(quiet.arrived(sender, "one", number * 0.2))
         sender.answered(number * 0.2)
     assert waits_s == {AT_ONCE}
 
@@ -149,3 +153,25 @@ def test_oldest_address_is_forgotten() -> None:
     for number in range(patience.MAX_ADDRESSES):
         replica.overlap(str(number), 1)
     assert replica.ask(30.0) == SHORT_WAIT_S
+
+
+@pytest.mark.parametrize("replicas", [1, 3, 5])
+@pytest.mark.parametrize("pause_s", [0.8, 1.0, 2.0, 5.0])
+def test_script_that_asks_the_replicas_in_turn_loses_less_than_a_tenth(
+    replicas: int, pause_s: float
+) -> None:
+    replica = Replica()
+    replica.patience.replicas = replicas
+    waits_s = [replica.ask(pause_s * replicas, of=str(number)) for number in range(5)]
+    assert max(waits_s) < pause_s / 10
+
+
+def test_script_with_many_connections_is_found_among_its_neighbours() -> None:
+    replica, connections = Replica(), [Pace() for _ in range(10)]
+    for _ in range(3):
+        replica.now_s += 30.0
+        waits_s = set()
+        for connection in connections:
+            replica.overlap()
+            waits_s.add(replica.ask(0.001, connection))
+        assert waits_s == {SHORT_WAIT_S}
