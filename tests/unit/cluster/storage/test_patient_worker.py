@@ -2,6 +2,8 @@
 
 import errno
 import gc
+import weakref
+from functools import partial
 
 import pytest
 
@@ -85,10 +87,14 @@ def test_a_broken_disk_is_told_at_once() -> None:
 
 
 def test_a_finished_job_leaves_nothing_for_the_garbage_collector() -> None:
-    disk = Disk()
-    gc.collect()
+    disk, job = Disk(), partial(str, "a")
+    alive = weakref.ref(job)
+    gc.disable()
+    try:
+        disk.worker.submit(job, disk.done.append, disk.failed.append)
+        del job
+        disk.thread.release()
 
-    disk.submit("a")
-    disk.thread.release()
-
-    assert (disk.done, gc.collect()) == (["a"], 0)
+        assert (disk.done, alive()) == (["a"], None)
+    finally:
+        gc.enable()
