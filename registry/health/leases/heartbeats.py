@@ -7,7 +7,8 @@ other command of this replica. Each is answered after its commit.
 
 A heartbeat with the short wait leaves 20 ms after the first heartbeat that waits, or
 when as many ids are there as can be expected. Expected are the ids that were just
-answered, since busy clients may ask again at once, and at least eight.
+answered, since busy clients may ask again at once, and at least eight. But a client
+that sends in a row does not wait at all while it is the only one with the short wait.
 
 Not a WorkQueue: each caller waits for an answer, and the answers decide how long to
 gather.
@@ -113,6 +114,8 @@ class HeartbeatBatcher(Listener):
         # With so many ids they are sent at once, if no other Renew is in flight.
         self._enough = ENOUGH_IDS
         self._in_flight = 0
+        # True if the last heartbeat with the short wait has met no other one.
+        self._was_alone = False
         # Tasks with held proofs that have not had their first step.
         self._unproposed = 0
         self._timer: asyncio.Handle | None = None
@@ -168,6 +171,8 @@ class HeartbeatBatcher(Listener):
         if not ids:
             gathering.first_id_s = self._now_s()
         ids[service_id] = None
+        if self._was_alone and not self._in_flight and sender and sender.is_in_row:
+            wait_s = AT_ONCE
         if wait_s == SHORT_WAIT_S:
             if not gathering.has_short_wait:
                 gathering.has_short_wait = True
@@ -251,6 +256,7 @@ class HeartbeatBatcher(Listener):
     def _expect(self, answered: int) -> None:
         """Adjust to this many answers: their clients may be back in a moment."""
         gathered = len(self._gathering.ids)
+        self._was_alone = answered <= 1 and not self._gathering.has_short_wait
         self._enough = max(ENOUGH_IDS, int(ENOUGH_SHARE * (answered + gathered)))
         if gathered >= self._enough and self._gathering.has_short_wait:
             self._send_by(-inf)

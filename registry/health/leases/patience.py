@@ -103,6 +103,8 @@ class Sender(msgspec.Struct, gc=False):
     at_address: Pace | None = None
     # How long the proof was held, if it had more than the short wait.
     waited_s: float = 0.0
+    # True if its client sends one proof right after another.
+    is_in_row: bool = False
 
     def answered(self, now_s: float) -> None:
         """Note the answer, or the failure, of a proof that has ``arrived``."""
@@ -115,7 +117,7 @@ class Sender(msgspec.Struct, gc=False):
 
 # Stands for a connection that sends in a row right now. Its proofs get the short wait
 # without a closer look, as a saturated replica would lose some per cent by that.
-IN_A_ROW = Sender("", Pace(in_row_until_s=inf))
+IN_A_ROW = Sender("", Pace(in_row_until_s=inf), is_in_row=True)
 
 
 class Patience:
@@ -128,7 +130,7 @@ class Patience:
 
     def arrived(self, sender: Sender, service_id: str, now_s: float) -> float:
         """Note a proof. Return AT_ONCE, or a wait from SHORT_WAIT_S to LONG_WAIT_S."""
-        is_in_row = now_s < sender.connection.in_row_until_s
+        sender.is_in_row = is_in_row = now_s < sender.connection.in_row_until_s
         pause_s = 0.0 if is_in_row else self._pause_s(sender, service_id, now_s)
         arrivals_s = self._arrivals_s
         arrivals_s.append(now_s)
@@ -150,6 +152,7 @@ class Patience:
         pause_s = at_address.arrived(now_s, long_pause_s)
         own_pause_s = connection.arrived(now_s, long_pause_s)
         is_script = at_address.shared_until_s <= now_s < at_address.in_series_until_s
+        sender.is_in_row = is_script and at_address.quick_pauses >= ROW
         client = at_address
         if not is_script and connection.answered_s is not None:
             client, pause_s = connection, own_pause_s

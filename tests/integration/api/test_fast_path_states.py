@@ -373,10 +373,12 @@ def test_a_cancelled_write_closes_its_connection(sent: bytes) -> None:
 
 def test_gathered_heartbeats_are_answered_in_time() -> None:
     # The replica is nearly idle at first, and answers at once.
-    sent = heartbeat() * BUSY_PROOFS + heartbeat("web-2") + get()
-    seen, _ = agree([(0, sent), (1, get())], GATHERING)
+    first = [(number / BUSY_PROOFS, heartbeat()) for number in range(1, BUSY_PROOFS)]
+    sent = heartbeat() + heartbeat("web-2") + get()
+    seen, _ = agree([*first, (1, sent), (2, get())], GATHERING)
 
-    assert [time_s for time_s, _ in seen] == [0, 0.02, 0.04, 1]
+    times_s = [*(time_s for time_s, _ in first), 1.02, 1.04, 2]
+    assert [time_s for time_s, _ in seen] == pytest.approx(times_s)
 
 
 @hypothesis.settings(max_examples=examples(40))

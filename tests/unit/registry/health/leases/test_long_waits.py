@@ -310,3 +310,16 @@ async def test_no_long_wait_if_any_check_is_older_than_the_last_break() -> None:
         await world.report(CheckFinding("quick", state))
 
         assert follower.spare_s(world.catalog.lease(ID)) == 0.0
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+@virtually
+async def test_script_does_not_wait_for_others_that_never_come(is_kept: bool) -> None:
+    async with busy() as world:
+        kept, took_s = Pace(), []
+        for _ in range(3 * BUSY_PROOFS):
+            sender = Sender("host", kept if is_kept else Pace())
+            beat = world.registrar.heartbeat(ID, deadline_s=99.0, sender=sender)
+            took_s.append(await world.took_s(beat))
+
+        assert max(took_s) < 0.002
