@@ -7,7 +7,7 @@ core both share it. Only Linux can keep a process on a core; elsewhere nothing h
 import os
 import sys
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 
@@ -50,14 +50,6 @@ def never_preempt(pids: Iterable[int]) -> None:
     if sys.platform == "linux":
         for pid in pids:
             os.sched_setscheduler(pid, os.SCHED_BATCH, os.sched_param(0))
-
-
-def give_way(pids: Iterable[int]) -> None:
-    """Give processes, with all their threads, the lowest priority for good."""
-    for pid in pids if sys.platform == "linux" else ():
-        for task in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(ProcessLookupError):  # a thread that has just ended
-                os.setpriority(os.PRIO_PROCESS, int(task.name), 19)
 
 
 def pin_self(core: int | None) -> None:

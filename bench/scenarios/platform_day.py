@@ -1,7 +1,8 @@
 """A day of a platform: many instances that live by heartbeats, and far more reads.
 
-The versions take turns as A B A B. Then no instance waits for more than two of its
-intervals, and its lease outlasts the turns of the other version.
+Under the full load the versions take turns as A B A B. Each takes its calm turns in one
+piece: a version that has just been read still writes down its callers, and these bursts
+would count as the other's latency.
 """
 
 import statistics
@@ -10,7 +11,7 @@ from contextlib import ExitStack
 
 import msgspec
 
-from bench.load.cores import ALL, LOAD, SERVER, give_way, pin
+from bench.load.cores import ALL, LOAD, SERVER, pin
 from bench.load.fleet import Fleet, fleet
 from bench.peers.clients import NativeClient
 from bench.peers.peer import Peer
@@ -23,7 +24,7 @@ from bench.scenarios.stage import Stage
 
 NAME = "platform"
 WORKLOAD = (
-    "10,000 instances of 2,000 services with a lease of 90 s each send a heartbeat "
+    "10,000 instances of 2,000 services with a lease of 300 s each send a heartbeat "
     "every 30 s, from their own address and connection, to one of three replicas; 19 "
     "reads come to each heartbeat, by 10,000 pairs of caller and service: 333 and "
     "6,333 requests a second in an open loop; all share all cores. Then, beside the "
@@ -35,8 +36,10 @@ TURNS = 3
 CPU_LIMIT, P99_LIMIT = 0.6, 0.4
 # Of the last release's core in the calm turns: what is aimed at, and what is too much.
 CALM_SHARE, BUSY_SHARE = 0.52, 0.62
-# Calm turns that are dropped because the release was too busy in them.
-REPEATED_TURNS = 2
+# Calm turns that do not count: each instance is heard, and the other version rests.
+WARM_UP_TURNS = 3
+# A lease outlasts the turns of the other version.
+TTL_S = 300
 
 
 class _Side:
@@ -59,7 +62,7 @@ def run(stage: Stage) -> Outcome:
     count = QUICK_INSTANCES if stage.quick else INSTANCES
     services = count // PER_SERVICE
     turns = 1 if stage.quick else stage.turns or TURNS
-    client = NativeClient(ttl_s=population.TTL_S)
+    client = NativeClient(ttl_s=TTL_S)
     with ExitStack() as stack:
         sides = []
         for peer in stack.enter_context(population.ours_and_last(stage, ALL)):
@@ -75,7 +78,8 @@ def run(stage: Stage) -> Outcome:
             for side in sides:
                 side.full.append(side.take(f"turn {turn + 1}", READS_PER_BEAT))
         if len(sides) > 1 and sides[1].full[0].cores:
-            _take_calm_turns(*sides, turns=turns)
+            warm_up = 0 if stage.quick else WARM_UP_TURNS
+            _take_calm_turns(*sides, turns=turns, warm_up=warm_up)
         ended = count - population.count_listed(sides[0].peer, client.read, services)
     samples = [
         sample
@@ -89,25 +93,18 @@ def run(stage: Stage) -> Outcome:
     return Outcome(NAME, WORKLOAD, tuple(samples), figures, absent)
 
 
-def _take_calm_turns(mine: _Side, last: _Side, *, turns: int) -> None:
+def _take_calm_turns(mine: _Side, last: _Side, *, turns: int, warm_up: int) -> None:
     reads_per_beat = _calmer(READS_PER_BEAT, last.full[-1])
-    repeats = REPEATED_TURNS
-    # Else the bursts of the waiting version would delay the load, and count as latency.
-    give_way([*mine.peer.pids, *last.peer.pids])
-    while len(mine.calm) < turns:
-        taken = []
-        for side, waiting in ((mine, last), (last, mine)):
-            # The waiting version still writes down its callers.
-            pin(waiting.peer.pids, [LOAD])
-            pin(side.peer.pids, [SERVER])
+    for side, waiting in ((last, mine), (mine, last)):
+        pin(waiting.peer.pids, [LOAD])
+        pin(side.peer.pids, [SERVER])
+        for number in range(warm_up + turns):
             what = f"calm turn, {reads_per_beat:.1f} reads for each heartbeat"
-            taken.append(side.take(what, reads_per_beat))
-        if repeats and not mine.calm and _share(taken[1]) > BUSY_SHARE:
-            repeats -= 1
-            reads_per_beat = _calmer(reads_per_beat, taken[1])
-        else:
-            mine.calm.append(taken[0])
-            last.calm.append(taken[1])
+            turn = side.take(what, reads_per_beat)
+            if number >= warm_up:
+                side.calm.append(turn)
+            elif side is last and _share(turn) > BUSY_SHARE:
+                reads_per_beat = _calmer(reads_per_beat, turn)
 
 
 def _share(turn: Turn) -> float:
