@@ -59,7 +59,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_requests_total": (COUNTER, "Total API requests",
             "method route status"),
         "registry_request_duration_seconds": (HISTOGRAM, "Time from a request to its"
-            " answer, without streams and reads that wait for a change",
+            " answer, without streams, reads that wait for a change, and the long wait"
+            " of a heartbeat",
             "method route"),
         "registry_fast_answers_total": (COUNTER, "Requests answered by the fast path,"
             " without aiohttp"),

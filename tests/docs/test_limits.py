@@ -13,7 +13,7 @@ from registry.client.asking import transport
 from registry.copying.importing import adapter, eureka
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
-from registry.health.leases import heartbeats
+from registry.health.leases import heartbeats, patience
 from registry.health.probes import bodies as probe_bodies
 from registry.health.probes import http, resolver
 from registry.http import server, watchers
@@ -132,6 +132,7 @@ BOUNDS = {
     "wait of a listing": WAIT_S[Priority.COSTLY],
     "wait of a registration": WAIT_S[Priority.REGISTRATION],
     "writes that wait": f"{Limits().waiting_commands:,}",
+    "addresses whose": f"{patience.MAX_ADDRESSES:,}",
     "heartbeats that wait": f"{heartbeats.MAX_WAITING:,}",
     "registrations that wait": f"{registration_queue.MAX_WAITING:,}",
     "lists of `GET": f"{prometheus.MAX_AT_ONCE}",
