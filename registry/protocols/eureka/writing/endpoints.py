@@ -69,7 +69,7 @@ class Writes:
         await self._writer(request, sent.original.instance_id).register(sent, wanted)
         return Reply(status=web.HTTPNoContent.status_code)
 
-    async def _renew(self, request: Request) -> Reply:
+    def _renew(self, request: Request) -> Awaitable[Reply]:
         _warn_of_options(request, *_REPEATED)
         query = request.query
         dirty_ms = instances.timestamp_ms(
@@ -77,7 +77,7 @@ class Writes:
         )
         says_down = query.get("status", "").upper() == EurekaStatus.DOWN
         sender = sender_of(request, self._context.clock.now_s())
-        return await self._write(
+        return self._write(
             request, lambda writer: writer.renew(dirty_ms, sender, says_down=says_down)
         )
 

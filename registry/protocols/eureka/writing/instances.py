@@ -5,6 +5,7 @@ A warning names each value that is ignored or changed, except those that Eureka'
 always sets itself: clients send back everything that they have read.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
@@ -30,6 +31,7 @@ MAX_TEXT_LENGTH = 512
 
 _MAX_JAVA_INT = 2**31 - 1
 _MAX_JAVA_LONG = 2**63 - 1
+_PLAIN_TIME = re.compile(r"[0-9]{13}").fullmatch
 # Java's clients fail on the whole list if one instance names another data center.
 _DATA_CENTERS = {name.lower(): name for name in ("MyOwn", "Amazon", "Netflix")}
 _AMAZONS_CLASS = "com.netflix.appinfo.AmazonInfo"
@@ -219,6 +221,8 @@ def status_of(word: str, field: str) -> EurekaStatus:
 
 def timestamp_ms(value: object, warn: Warn) -> int:
     """Read ``lastDirtyTimestamp``. An invalid value counts as 0, and is not refused."""
+    if type(value) is str and _PLAIN_TIME(value):  # As in nearly every heartbeat.
+        return int(value)
     found = 0 if _is_absent(value) else scalars.whole_number(value)
     if found is not None and 0 <= found <= _MAX_JAVA_LONG:
         return found
