@@ -34,7 +34,7 @@ LOADS = {"few reads": 1, "polling": population.READS_PER_BEAT}
 P99_MS = 100.0
 # A step that fails is repeated, as a shared machine can stand still for a moment.
 TRIES = 2
-# Of a core, or of all cores.
+# A core, or the whole machine, counts as busy from this share.
 BUSY = 0.85
 # Other programs that use more than this have spoilt a step.
 OTHERS_CORES = 0.3
@@ -47,7 +47,7 @@ class Step(msgspec.Struct, frozen=True):
 
     instances: int
     turn: population.Turn
-    # Of the largest replica.
+    # The memory of the replica that uses most.
     memory_bytes: int
 
     @property

@@ -34,7 +34,7 @@ WORKLOAD = (
 INSTANCES, QUICK_INSTANCES = 10_000, 50
 TURNS = 3
 CPU_LIMIT, P99_LIMIT = 0.6, 0.4
-# Of the last release's core in the calm turns: what is aimed at, and what is too much.
+# In calm turns the release should use the first share of a core, at most the second.
 CALM_SHARE, BUSY_SHARE = 0.52, 0.62
 # Calm turns that do not count: each instance is heard, and the other version rests.
 WARM_UP_TURNS = 3

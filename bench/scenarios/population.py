@@ -129,7 +129,7 @@ def polling(peer: Peer, read: Callable[[str], bytes], services: int) -> Group:
 class Turn(msgspec.Struct, frozen=True):
     """One turn of a fleet, and what it cost the servers."""
 
-    # Of the heartbeats, then of the reads if there are any.
+    # The result of the heartbeats, then that of the reads if there are any.
     results: list[Result]
     # Until the last answer.
     took_s: float

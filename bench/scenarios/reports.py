@@ -43,7 +43,7 @@ PER_REQUEST = 100
 CONNECTIONS = 16
 # Calls of each instance in a second.
 SUM_OK = 2
-# Of a core, for calls that are reported together.
+# Calls that are reported together may take so many per cent of a core.
 SHARE_FLOOR = 10.0
 # The CPU of a single report over that in the last release.
 SINGLE_FLOOR = 0.5

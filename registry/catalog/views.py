@@ -8,10 +8,10 @@ that was renewed since. Do not build the views of many services in one turn of t
 
 ``last_heartbeat_ms`` is always up to date: a renewal drops the view, and the next read
 replaces the instance. The service's index stays. A caller may keep an expensive
-rendering while the index is the same, and, because of ``last_heartbeat_ms``, for at
-most a second by its own clock. Rejected: to let the views lag behind by log time.
-Nothing here has a clock, and where renewals are rare the lag would last until the next
-one.
+rendering while the index is the same. If it shows ``last_heartbeat_ms``, it must also
+compare ``view_number`` once a second, by its own clock. Rejected: to let the views lag
+behind by log time. Nothing here has a clock, and where renewals are rare the lag would
+last until the next one.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence

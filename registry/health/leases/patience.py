@@ -57,7 +57,7 @@ class Pace(msgspec.Struct, gc=False):
     quick_pauses: int = 0
     short_pauses: int = 0
     overlaps: int = 0
-    # Of its last proof: the id, and whether it followed an answer at once.
+    # The id in the last proof, and whether that proof followed an answer at once.
     service_id: str = ""
     has_followed: bool = False
     in_row_until_s: float = -inf

@@ -4,7 +4,7 @@
                           -> zone          what the name means, with ``service_names``
                                            and ``node_names``; ``known_names`` keeps it
                              -> listings   the instances as ``records``, in a cache
-                          -> caller_notes  who has asked for which service
+                          -> caller_notes  the callers of each service
 
 ``own_hosts`` resolves the hosts of instances that are themselves names in the zone.
 

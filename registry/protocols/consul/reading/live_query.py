@@ -46,8 +46,8 @@ FIRST_INDEX = 1
 MAX_PENDING = 50_000
 # Items in one piece of a body.
 PIECE = 250
-# A new output of a passing check wakes nobody, so a query looks for new outputs only
-# when it is read. With more instances than these, it looks only once in a while.
+# A new output of a passing check wakes no watcher, so a query looks for new outputs
+# only when it is read. With more instances than these, it looks only once in a while.
 FEW_INSTANCES = 100
 OUTPUTS_EACH_S = 60.0
 # Requests to wake in one turn of the loop. They do their work in the next turn, where
@@ -134,7 +134,7 @@ class LiveQuery:
         return self._revision
 
     def drop(self) -> None:
-        """Free the answer. Whoever still has the query gets no ``version``."""
+        """Free the answer. From now on, ``version`` returns None."""
         self.is_dropped, self.has_new_outputs, self._revision = True, False, None
         self._items, self._pieces, self._pieces_of = AnswerItems(self.query), (), -1
         self._pending.clear()
