@@ -220,13 +220,15 @@ class Resolver(AbstractResolver):
 
     async def _look_up(self, name: str) -> _Resolution:
         try:
-            answer = await self._ask(self._hosts, name)
+            # The file is read within the call. A deadline could only discard the answer
+            # after a pause of the process, and leave the name to the name server.
+            answer = await self._ask(self._hosts, name, limit_s=None)
             if not answer.addresses:
                 turns = self._slow_turns if name in self._silent else self._turns
                 if self._needs_new_channel and name in self._answers:
                     await self._renew_channel()
                 async with turns:
-                    answer = await self._ask(self._dns, name)
+                    answer = await self._ask(self._dns, name, limit_s=LOOKUP_LIMIT_S)
                 answer = replace(answer, is_in_channel=True)
         finally:
             del self._lookups[name]
@@ -238,9 +240,11 @@ class Resolver(AbstractResolver):
             _put(self._silent, name, None, max_names=self._max_names)
         return answer
 
-    async def _ask(self, dns: aiodns.DNSResolver, name: str) -> _Resolution:
+    async def _ask(
+        self, dns: aiodns.DNSResolver, name: str, *, limit_s: float | None
+    ) -> _Resolution:
         try:
-            async with asyncio.timeout(LOOKUP_LIMIT_S):
+            async with asyncio.timeout(limit_s):
                 found = await dns.getaddrinfo(name, type=socket.SOCK_STREAM)
         except TimeoutError:
             return _Resolution((), NAME_SERVER_SILENT, 0.0)

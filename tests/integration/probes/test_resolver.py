@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from registry.health.networks import NetworkRules
+from registry.health.probes import resolver
 from registry.health.probes.causes import NotReached
 from registry.health.probes.resolver import (
     LEAST_KEPT_S,
@@ -16,6 +17,7 @@ from tests.integration.probes import servers
 from tests.integration.probes.names import NameServer
 from tests.support.fakes.clock import FakeClock
 from tests.support.processes.ports import refusing_port
+from tests.support.until import STEP_DEADLINE_S, WAIT_S
 
 OPEN = NetworkRules(allow=(), deny=())
 
@@ -105,24 +107,40 @@ async def test_number_of_remembered_names_is_limited() -> None:
         await found.close()
 
 
+async def test_answer_of_the_hosts_file_is_used_after_a_pause(monkeypatch) -> None:
+    # Every deadline has passed at once, as after a pause of the process.
+    monkeypatch.setattr(resolver, "LOOKUP_LIMIT_S", 0.0)
+    async with NameServer(is_silent=True) as names:
+        found = Resolver(OPEN, nameservers=names.at)
+        try:
+            assert "127.0.0.1" in await found.addresses("localhost")
+        finally:
+            await found.close()
+
+
 @pytest.mark.slow
-async def test_dead_name_server_delays_no_check_that_needs_no_look_up() -> None:
+async def test_dead_name_server_delays_no_check_that_needs_no_look_up(
+    monkeypatch,
+) -> None:
+    # No look-up gives up during the test, so a check that waits for one cannot pass.
+    monkeypatch.setattr(resolver, "_TRY_S", WAIT_S)
+    monkeypatch.setattr(resolver, "LOOKUP_LIMIT_S", WAIT_S)
     async with (
         servers.answering(servers.OK) as web,
         NameServer({"web.example": "127.0.0.1"}) as names,
         servers.prober(nameservers=names.at) as prober,
     ):
-        await prober.probe(servers.target(web.port, host="web.example"))
+
+        def check(port: int, host: str, timeout_s: float) -> asyncio.Task:
+            target = servers.target(port, host=host, timeout_s=timeout_s)
+            return asyncio.create_task(prober.probe(target))
+
+        await check(web.port, "web.example", STEP_DEADLINE_S)
         names.is_silent = True
         port = refusing_port()
-        lost = [
-            asyncio.create_task(
-                prober.probe(servers.target(port, host=f"n{i}.example", timeout_s=30.0))
-            )
-            for i in range(1000)
-        ]
+        lost = [check(port, f"n{i}.example", WAIT_S) for i in range(1000)]
         others = [
-            asyncio.create_task(prober.probe(servers.target(web.port, host=host)))
+            check(web.port, host, STEP_DEADLINE_S)
             for host in ("127.0.0.1", "web.example", "localhost")
         ]
         results = await asyncio.gather(*others)
