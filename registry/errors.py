@@ -468,6 +468,12 @@ class TooManyPolicies(CatalogFull):
     code = "too_many_policies"
 
 
+class TooManyExpectations(CatalogFull):
+    """Too many services have an operator's expectation."""
+
+    code = "too_many_expectations"
+
+
 class TooManySyncs(CatalogFull):
     """Too many syncs have a record."""
 

@@ -7,7 +7,7 @@ from registry.catalog.callers import Pulse
 from registry.catalog.commands import Dismiss, NoteCallers
 from registry.catalog.outages import Outage, ServiceState, idle_since
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import POSITION_BITS
+from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State
 from registry.model import ServiceName
 
@@ -27,24 +27,37 @@ def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
         callers.pulses[replica] = Pulse(position, seen_ms)
     for name, index in command.missed:
         if (outage := missed_outage(state, name, index)) is not None:
-            if outage.state is ServiceState.IDLE:
-                outage = replace(outage, since_ms=command.at_ms)
-            down = replace(
-                outage, state=ServiceState.DOWN, renewed_at=position, was_missed=True
-            )
-            state.outages.put(name, down)
+            miss(state, name, outage, When(position, command.at_ms))
     return Outcome(Code.OK)
 
 
+def miss(state: State, name: ServiceName, outage: Outage, when: When) -> None:
+    """Begin or renew the outage of a service that callers miss."""
+    if outage.state is ServiceState.IDLE:
+        outage = replace(outage, since_ms=when.at_ms)
+    down = replace(
+        outage, state=ServiceState.DOWN, renewed_at=when.position, was_missed=True
+    )
+    state.outages.put(name, down)
+    state.setbacks.looks.drop(name)
+
+
 def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
-    """Stop showing an outage, or an unknown name, until an instance is listed."""
+    """Stop showing an outage, or an unknown name, until an instance is listed.
+
+    It also ends the losses and relapses of the service, which may list instances.
+    """
     name = command.name
     outage = state.outages.get(name)
+    if outage is None and 0 < state.setbacks.last_failure(name) <= command.expected:
+        state.setbacks.dismiss(name)
+        return Outcome(Code.OK)
     if outage is None and name not in state.services:
         outage = Outage(ServiceState.DISMISSED, 0, command.at_ms, "", "")
     if outage is None or outage.position != command.expected:
         return Outcome(Code.STALE_GENERATION)
     state.outages.put(name, replace(outage, state=ServiceState.DISMISSED))
+    state.setbacks.dismiss(name)
     return Outcome(Code.OK)
 
 
@@ -73,5 +86,7 @@ def missed_outage(state: State, name: ServiceName, index: int) -> Outage | None:
     """Return the present outage if a look-up at ``index`` counts as its miss."""
     outage = outage_of(state, name)
     if outage is None or outage.state is ServiceState.DISMISSED:
+        return None
+    if state.may_be_empty(name):
         return None
     return outage if index >= outage.position >> POSITION_BITS else None

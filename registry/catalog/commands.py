@@ -3,8 +3,8 @@
 Each command is a msgpack map with its ``type`` and the ``schema`` that it needs. An
 older version would not see a new field, so a command that uses one must need a newer
 schema: see ``BRINGS`` and ``needing``. The exception is a field that the handler
-ignores until its schema is agreed. Wall times are for people, and nothing decides
-by them.
+ignores until its schema is agreed. Wall times are for people. They only decide
+whether a lost instance has a successor; see ``setbacks``.
 """
 
 from typing import get_args
@@ -36,7 +36,9 @@ BRINGS = {
     11: "services that are down, and who calls whom",
     12: "no token takes over a name, or erases a tombstone, of another token's service;"
     " copies end with their lease when a sync's token loses their service;"
-    " a check fails whatever its note says; an incomplete snapshot is refused",
+    " a check fails whatever its note says; an incomplete snapshot is refused;"
+    " `registry expect`, lost instances, services that keep crashing, no outage by a"
+    " maintenance or by one look-up",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -52,6 +54,7 @@ SYNCS = 10
 OUTAGES = 11
 GUARDED_NAMES = 12
 SYNC_RIGHTS = 12
+SERVICE_STATES = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -538,12 +541,41 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 
 
 class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
-    """An operator accepts that a service lists nothing."""
+    """An operator accepts that a service lists nothing, or has lost instances."""
 
     schema: int = OUTAGES
     name: ServiceName
-    # The position at which the outage began; 0 for an unknown name.
+    # The position at which the outage began; 0 for an unknown name. Since schema 12,
+    # for a service that lists an instance: that of its last failure.
     expected: int
+    at_ms: int
+
+
+class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
+    """Single look-ups that got nothing, and that are no miss by themselves."""
+
+    schema: int = SERVICE_STATES
+    # Each service with the index at which it was asked for.
+    looks: tuple[tuple[ServiceName, int], ...]
+    at_ms: int
+
+
+class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
+    """An operator says how many instances a service should list."""
+
+    schema: int = SERVICE_STATES
+    name: ServiceName
+    # 0: it may be empty. None: the declaration is removed.
+    instances: int | None
+    at_ms: int
+
+
+class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
+    """End the records of one term that are older than a position; see ``lapsing``."""
+
+    schema: int = SERVICE_STATES
+    term_seconds: int
+    before: int
     at_ms: int
 
 
@@ -592,6 +624,9 @@ AnyCommand = (
     | NoteCallers
     | Dismiss
     | NoteTraffic
+    | NoteLooks
+    | Expect
+    | Lapse
 )
 
 

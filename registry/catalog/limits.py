@@ -114,6 +114,12 @@ MAX_COPIES_ENDED = 500
 
 # Records of services that are down; as many dismissed ones, and as many idle ones.
 MAX_OUTAGES = 20_000
+# Services with a record of losses, and as many with each other kind of setback.
+MAX_SETBACKS = 20_000
+# Expectations by operators; as many from the metadata of services without instances.
+MAX_EXPECTATIONS = 10_000
+# The most instances that can be expected of a service.
+MAX_EXPECTED = MAX_REGISTRATIONS
 # Pairs of a caller and a service: in all, of one service, and of unknown names.
 MAX_DEPENDENCIES = 50_000
 MAX_CALLERS = 500
@@ -155,6 +161,8 @@ class Limits:
     syncs: int = MAX_SYNCS
     copies_ended: int = MAX_COPIES_ENDED
     outages: int = MAX_OUTAGES
+    setbacks: int = MAX_SETBACKS
+    expectations: int = MAX_EXPECTATIONS
     dependencies: int = MAX_DEPENDENCIES
     callers: int = MAX_CALLERS
     unknown_dependencies: int = MAX_UNKNOWN_DEPENDENCIES

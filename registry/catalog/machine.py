@@ -17,6 +17,7 @@ from registry.catalog import (
     handlers,
     outcomes,
     snapshot,
+    state_handlers,
     sync_handlers,
 )
 from registry.catalog.commands import (
@@ -26,12 +27,15 @@ from registry.catalog.commands import (
     Drain,
     EndCopies,
     EndSync,
+    Expect,
     Expire,
     ExpireChecks,
     Forget,
     InstanceKey,
     Key,
+    Lapse,
     NoteCallers,
+    NoteLooks,
     NoteTraffic,
     Opinion,
     Outcomes,
@@ -89,6 +93,9 @@ _HANDLERS: dict[type, Handler] = {
     EndSync: sync_handlers.end_sync,
     NoteCallers: caller_handlers.note_callers,
     Dismiss: caller_handlers.dismiss,
+    NoteLooks: state_handlers.note_looks,
+    Expect: state_handlers.expect,
+    Lapse: state_handlers.lapse,
 }
 
 
@@ -101,7 +108,8 @@ class Listener(ABC):
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
-       last heartbeat, bodies of checks, the reports of syncs, callers and outages.
+       last heartbeat, bodies of checks, the reports of syncs, callers, outages,
+       setbacks and expectations.
     2. A listener reads the catalog and never another listener, so the order of
        ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
        the catalog either.

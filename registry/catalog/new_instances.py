@@ -107,6 +107,7 @@ def register_new(
     blocked, rules = state.machines.blocking.entries, state.rules
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
+    losses = state.setbacks.losses.entries
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -185,7 +186,7 @@ def register_new(
         noted = Transition(
             position, at_ms, service_id, host, port, "", after, shown.cause
         )
-        if may_be_down:
+        if may_be_down or (losses and name in losses):
             state.follow_outage(service, noted)
         transitions.append((name, noted))
         keys.append(key)

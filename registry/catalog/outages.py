@@ -5,7 +5,9 @@
 
 1. A name is in one of the three maps at most, and in none while it lists an instance.
 2. A failure is an unhealthy instance, or one that ends without deregistering. A miss is
-   a look-up that got nothing. A copy that is only starting or ending has not failed.
+   a caller that keeps getting nothing. A copy that is only starting or ending has not
+   failed. Since schema 12 neither has a drained instance, however it ends, and a
+   service that may be empty is never down.
 3. Programs often turn unhealthy while they shut down. So if the last instance then
    deregisters, and no caller has missed it, the service is idle again.
 4. A full map drops its oldest record. Each has its own limit, so that finished jobs
@@ -27,8 +29,9 @@ from registry.catalog.cause_kinds import (
     CauseKind,
     kind_of,
 )
-from registry.catalog.records import Service
-from registry.model import ServiceName, Status, Transition
+from registry.catalog.declarations import NO_CONTACT, Contact
+from registry.catalog.records import Service, When
+from registry.model import Instance, ServiceName, Status, Transition
 
 
 class ServiceState(StrEnum):
@@ -89,6 +92,8 @@ class Outages:
         self._all: dict[str, Outage] = {}
         self.get = self._all.get
         self._by_lower: dict[str, set[ServiceName]] = {}
+        # Schema 12: from the last instance of a service. It ends with the record.
+        self.contacts: dict[ServiceName, Contact] = {}
 
     def items(self) -> Iterator[tuple[ServiceName, Outage]]:
         """Yield all records, in the order in which ``put`` restores them."""
@@ -101,7 +106,8 @@ class Outages:
 
     def put(self, name: ServiceName, outage: Outage) -> None:
         """Store a record as the newest of its state."""
-        self.drop(name)
+        if (former := self._all.get(name)) is not None:
+            del self._by_state[former.state][name]
         records = self._by_state[outage.state]
         records[name] = self._all[name] = outage
         self._by_lower.setdefault(name.lower(), set()).add(name)
@@ -112,6 +118,7 @@ class Outages:
         """Remove a record, if there is one."""
         if (former := self._all.pop(name, None)) is not None:
             del self._by_state[former.state][name]
+            self.contacts.pop(name, None)
             spellings = self._by_lower[name.lower()]
             spellings.remove(name)
             if not spellings:
@@ -125,6 +132,52 @@ class Outages:
         elif (outage := _after(line, former, service)) is not None:
             self.put(service.name, outage)
 
+    def follow_drained(self, service: Service, line: Transition) -> None:
+        """Like ``follow``, for an instance that is drained, or has ended so.
+
+        The cause of ``line`` must be that of the drain.
+        """
+        former = self.down.get(service.name)
+        if former is None or former.reason is not Reason.FAILING or _first_ill(service):
+            self.follow(service, line)
+        elif former.was_missed:
+            said = idle_since(line)
+            missed = replace(former, reason=Reason.MISSED, renewed_at=line.position)
+            self.put(
+                service.name, replace(missed, cause=said.cause, address=said.address)
+            )
+        else:
+            self.put(service.name, replace(idle_since(line), position=former.position))
+
+    def excuse(self, name: ServiceName) -> None:
+        """Make a service idle if it is down."""
+        if (o := self.down.get(name)) is not None:
+            idle = Outage(ServiceState.IDLE, o.position, o.since_ms, o.cause, o.address)
+            self.put(name, idle)
+
+    def follow_excused(self, service: Service, line: Transition) -> None:
+        """Like ``follow``, for a service that may be empty, and lists nothing."""
+        former, idle = self._all.get(service.name), idle_since(line)
+        if former is None or not former.position:
+            self.put(service.name, idle)
+        elif former.state is not ServiceState.DISMISSED:
+            self.put(service.name, replace(idle, position=former.position))
+
+    def reconsider(self, service: Service, when: When) -> None:
+        """Begin the outage of an idle service that has an unhealthy instance."""
+        former, ill = self._all.get(service.name), _first_ill(service)
+        if former is not None and former.state is ServiceState.IDLE and ill is not None:
+            address = host_port(ill.registration.host, ill.registration.port)
+            began = (former.position, when.at_ms, ill.cause, address)
+            down = Outage(ServiceState.DOWN, *began, Reason.FAILING, when.position)
+            self.put(service.name, down)
+
+    def keep_contact(self, name: ServiceName, contact: Contact) -> None:
+        """Store what the last instance of a service has said, beside its record."""
+        self.contacts.pop(name, None)
+        if contact != NO_CONTACT and name in self._all:
+            self.contacts[name] = contact
+
     def oldest(self) -> int:
         """Return the position that ``lapse_before`` looks at first; 0: none."""
         return next(iter(self.down.values())).renewed_at if self.down else 0
@@ -134,9 +187,7 @@ class Outages:
         for _ in range(count):
             if not 0 < self.oldest() < position:
                 return
-            name, o = next(iter(self.down.items()))
-            idle = Outage(ServiceState.IDLE, o.position, o.since_ms, o.cause, o.address)
-            self.put(name, idle)
+            self.excuse(next(iter(self.down)))
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see ``indexes``."""
@@ -148,8 +199,13 @@ class Outages:
         return len(self._all)
 
 
-def _fails(status: str, cause: str) -> bool:
+def fails(status: str, cause: str) -> bool:
+    """True for an unhealthy instance that is not just starting or ending."""
     return status == Status.UNHEALTHY and kind_of(cause) not in IN_TRANSITION
+
+
+def _first_ill(service: Service) -> Instance | None:
+    return next((i for i in service.shown.values() if fails(i.status, i.cause)), None)
 
 
 def _after(line: Transition, former: Outage | None, service: Service) -> Outage | None:
@@ -159,11 +215,10 @@ def _after(line: Transition, former: Outage | None, service: Service) -> Outage 
     is_change = line.after != line.before or kind in BY_SOURCE
     if not line.after and kind in LOSSES:
         reason = Reason.ENDED
-    elif is_change and _fails(line.after, line.cause):
+    elif is_change and fails(line.after, line.cause):
         reason = Reason.FAILING
     if former is None or not former.position:
-        ill = (i for i in service.shown.values() if _fails(i.status, i.cause))
-        if reason is None and (other := next(ill, None)):
+        if reason is None and (other := _first_ill(service)):
             reason, r = Reason.FAILING, other.registration
             new = replace(new, cause=other.cause, address=host_port(r.host, r.port))
     elif former.state is ServiceState.IDLE:

@@ -41,6 +41,7 @@ class Code(IntEnum):
     # The service has a registration of its own at the address of this copy.
     SELF_REGISTERED = 18
     TOO_MANY_SYNCS = 19
+    TOO_MANY_EXPECTATIONS = 20
 
 
 class Outcome(

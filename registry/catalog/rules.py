@@ -62,6 +62,9 @@ class SchemaRules:
         self.any_note_fails: Final = schema >= 12
         # A snapshot has the agreed schema, and its header counts every section.
         self.counted_snapshots: Final = schema >= 12
+        # Losses, relapses and expectations are recorded. The end of a drained instance
+        # is no outage, and neither is one look-up.
+        self.service_states: Final = schema >= 12
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

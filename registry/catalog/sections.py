@@ -20,13 +20,16 @@ from registry.catalog.commands import (
     OUTAGES,
     OWN_CHECKS,
     SEPARATE_INSTANCES,
+    SERVICE_STATES,
     SHIPPED_EVENTS,
     SYNCS,
     Dependency,
     Key,
 )
+from registry.catalog.declarations import Contact, Expectation
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
+from registry.catalog.lapsing import Lapsing
 from registry.catalog.name_claims import Claim
 from registry.catalog.named_checks import MarkedResult
 from registry.catalog.outages import Outage
@@ -38,6 +41,7 @@ from registry.catalog.records import (
     is_machine,
     key_of,
 )
+from registry.catalog.setbacks import Failures, Looks, Losses, Relapses
 from registry.catalog.state import Bodies, State
 from registry.catalog.syncs import SyncRecord
 from registry.catalog.tombstones import Gone, GoneList
@@ -89,6 +93,23 @@ def _each(load: Callable[[State, T], object]) -> Callable[[State, list[T]], None
             load(state, item)
 
     return load_all
+
+
+def _lapsing(
+    tag: str, item: type[T], records: Callable[[State], Lapsing[Any]]
+) -> Section[Any]:
+    """Make the section of a map whose records lapse."""
+
+    def load(state: State, pair: Any) -> None:
+        records(state).put(*pair)
+
+    return Section(
+        tag,
+        item,
+        SERVICE_STATES,
+        items=lambda state: list(records(state).items()),
+        load=_each(load),
+    )
 
 
 def _slots_of(state: State) -> list[Slot]:
@@ -329,6 +350,29 @@ SECTIONS: tuple[Section[Any], ...] = (
         GUARDED_NAMES,
         items=lambda state: state.claims.since.items(),
         load=_each(lambda state, item: state.claims.note_later(*item)),
+    ),
+    _lapsing("losses", tuple[ServiceName, Losses], lambda s: s.setbacks.losses),
+    _lapsing("failures", tuple[ServiceName, Failures], lambda s: s.setbacks.failures),
+    _lapsing("relapses", tuple[ServiceName, Relapses], lambda s: s.setbacks.relapses),
+    _lapsing("looks", tuple[ServiceName, Looks], lambda s: s.setbacks.looks),
+    _lapsing(
+        "left_expectations",
+        tuple[ServiceName, Expectation],
+        lambda state: state.expectations.left,
+    ),
+    Section(
+        "expectations",
+        tuple[ServiceName, Expectation],
+        SERVICE_STATES,
+        items=lambda state: state.expectations.by_operator.items(),
+        load=lambda state, items: state.expectations.by_operator.update(items),
+    ),
+    Section(
+        "contacts",
+        tuple[ServiceName, Contact],
+        SERVICE_STATES,
+        items=lambda state: state.outages.contacts.items(),
+        load=lambda state, items: state.outages.contacts.update(items),
     ),
 )
 

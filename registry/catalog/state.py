@@ -17,6 +17,8 @@ These maps decide everything, and a snapshot holds exactly them:
     policies  name               -> Policy   also of services without instances
     syncs     name               -> SyncRecord
     outages   name               -> Outage   of services that list no instance
+    setbacks  name               -> its recent losses, failures, relapses and looks
+    expectations  name           -> Expectation
     callers   (service, caller)  -> Dependency
     claims    (name, tag)        -> since when it has a rival, or has no registration
     history   the last transitions of each service
@@ -57,6 +59,7 @@ from registry.catalog.commands import (
     InstanceKey,
     Key,
 )
+from registry.catalog.declarations import Expectations, contact_in
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
 from registry.catalog.history import History
 from registry.catalog.indexes import (
@@ -67,6 +70,7 @@ from registry.catalog.indexes import (
     Substitutes,
     recount,
 )
+from registry.catalog.lapsing import Lapsing
 from registry.catalog.limits import Limits
 from registry.catalog.machines import Machines, matches, reach_of
 from registry.catalog.name_claims import NameClaims
@@ -93,6 +97,7 @@ from registry.catalog.records import (
     key_of,
 )
 from registry.catalog.rules import rules_of
+from registry.catalog.setbacks import Setbacks
 from registry.catalog.syncs import Syncs
 from registry.catalog.tombstones import GoneList, gone_of
 from registry.model import (
@@ -133,6 +138,8 @@ class State:
         self.machines = Machines()
         self.syncs = Syncs()
         self.outages = Outages(limits.outages)
+        self.setbacks = Setbacks(limits.setbacks)
+        self.expectations = Expectations(limits.expectations)
         self.callers = Callers(limits)
         self.claims = NameClaims(limits)
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
@@ -543,6 +550,7 @@ class State:
         service = self.services.get(key[0])
         if service is None:
             service = self.open_service(key[0], index)
+            self.expectations.left.drop(key[0])
         service.index = index
         before, after = self.put_slot(slot)
         was_off = before is not None and before.status is not Status.HEALTHY
@@ -558,14 +566,51 @@ class State:
             was = before.status._value_
         service_id, now = after.registration.service_id, after.status._value_
         transition = self.history.note(key, service_id, when, was, now, cause)
-        self.follow_outage(service, transition)
+        self.follow_outage(service, transition, before)
         if was and was != now:
             self.events.add(STATUS, key[0], transition)
 
-    def follow_outage(self, service: Service, line: Transition) -> None:
-        """Begin, change or end the outage of a service after a transition."""
-        if self.rules.outages:
-            self.outages.follow(service, line)
+    def follow_outage(
+        self, service: Service, line: Transition, before: Instance | None = None
+    ) -> None:
+        """Update the outage and the setbacks of a service after a transition.
+
+        ``before`` is the instance as it was, if its status has changed or it has ended.
+        """
+        if not self.rules.service_states:
+            if self.rules.outages:
+                self.outages.follow(service, line)
+            return
+        name, outages, setbacks = service.name, self.outages, self.setbacks
+        if before is not None:
+            is_job = self.may_be_empty(name)
+            setbacks.follow_instance(service, line, before, is_job=is_job)
+        setbacks.follow_size(service, line.position)
+        if service.lists_any:
+            if (outage := outages.get(name)) is not None:
+                setbacks.follow_return(name, outage, line.position)
+                outages.drop(name)
+            return
+        is_drained = line.after == Status.DRAINING
+        if before is not None and before.status is Status.DRAINING and not line.after:
+            line, is_drained = replace(line, cause=before.cause), True
+        if self.may_be_empty(name):
+            outages.follow_excused(service, line)
+        elif is_drained:
+            outages.follow_drained(service, line)
+        else:
+            outages.follow(service, line)
+
+    def may_be_empty(self, name: ServiceName) -> bool:
+        """True if an operator or the metadata of a service says so."""
+        if not self.rules.service_states:
+            return False
+        expectation = self.expectations.of(name, self.services.get(name))
+        return expectation is not None and not expectation.instances
+
+    def lapsing(self) -> tuple[Lapsing[Any], ...]:
+        """Return the maps whose records ``Lapse`` ends."""
+        return (*self.setbacks.maps, self.expectations.left)
 
     def announce(self, slot: Slot) -> None:
         """Have the listeners told that an instance came, changed or went."""
@@ -636,10 +681,15 @@ class State:
         self.machines.follow(shown, None)
         service.view = None
         service.index = when.index
+        was_last = not service.shown and self.rules.service_states
+        if was_last:
+            self.expectations.outlive(shown, when.position)
         if cause:
             was = shown.status._value_
             line = self.history.note(key, service_id, when, was, "", cause)
-            self.follow_outage(service, line)
+            self.follow_outage(service, line, shown)
+        if was_last:
+            self.outages.keep_contact(service.name, contact_in((shown,)))
         if not service.shown:
             self._close_service(service, when.index)
         self.announce(slot)
@@ -695,7 +745,7 @@ class State:
         indexes = (
             self.addresses, self.breakers, self.history, self.names, self.events,
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
-            self.outages, self.callers, self.claims,
+            self.outages, self.callers, self.claims, self.setbacks, self.expectations,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

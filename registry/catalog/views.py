@@ -21,7 +21,16 @@ from registry.addresses import canonical_host
 from registry.catalog.caller_handlers import missed_outage, outage_of
 from registry.catalog.callers import Callers
 from registry.catalog.commands import InstanceKey, Key, Register
+from registry.catalog.declarations import (
+    NO_CONTACT,
+    Contact,
+    Expectation,
+    Expectations,
+    contact_in,
+    newest_of,
+)
 from registry.catalog.indexes import host_value
+from registry.catalog.lapsing import Term
 from registry.catalog.machines import names_of
 from registry.catalog.name_claims import (
     PORT,
@@ -45,6 +54,7 @@ from registry.catalog.records import (
     view_of,
 )
 from registry.catalog.rules import SchemaRules
+from registry.catalog.setbacks import Setbacks
 from registry.catalog.state import Bodies, State
 from registry.catalog.sync_handlers import obstacle
 from registry.catalog.syncs import Syncs
@@ -370,6 +380,42 @@ class Catalog:
         return self._state.outages
 
     @property
+    def setbacks(self) -> Setbacks:
+        """What has lately gone wrong. Read-only, and valid until the next entry."""
+        return self._state.setbacks
+
+    @property
+    def expectations(self) -> Expectations:
+        """The stored expectations. Read-only, and valid until the next entry."""
+        return self._state.expectations
+
+    def service_record(self, name: str) -> Service | None:
+        """Return a service without building its view. Read-only; heartbeats may lag."""
+        return self._state.services.get(ServiceName(name))
+
+    def expectation(self, name: str) -> Expectation | None:
+        """Return how many instances an operator, or else the metadata, expects."""
+        state, wanted = self._state, ServiceName(name)
+        if not state.rules.service_states:
+            return None
+        return state.expectations.of(wanted, state.services.get(wanted))
+
+    def contact(self, name: str) -> Contact:
+        """Return the owner and the runbook of a service, also after its end."""
+        if (service := self.service_record(name)) is not None:
+            return contact_in(newest_of(service))
+        return self._state.outages.contacts.get(ServiceName(name), NO_CONTACT)
+
+    def outage_of(self, name: str) -> Outage | None:
+        """Return why a service lists nothing; None if it does list, or is unknown."""
+        return outage_of(self._state, ServiceName(name))
+
+    def oldest_of(self, term: Term) -> int:
+        """Return the position of the oldest record with this term; 0: none."""
+        oldest = [records.oldest(term) for records in self._state.lapsing()]
+        return min(filter(None, oldest), default=0)
+
+    @property
     def callers(self) -> Callers:
         """Who calls whom. Read-only, and valid until the next entry."""
         return self._state.callers
@@ -391,7 +437,7 @@ class Catalog:
         return self.senior_of(name, WITH_PORT if PORT.search(name) else SPELLING)
 
     def state_of(self, name: str) -> ServiceState:
-        """Return how a service is doing."""
+        """Return what is stored of a service. Users get the state from ``verdict``."""
         if (outage := outage_of(self._state, ServiceName(name))) is not None:
             return outage.state
         return ServiceState.UP if name in self._state.services else ServiceState.UNKNOWN

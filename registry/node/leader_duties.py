@@ -1,8 +1,8 @@
 """Health checks and leases of one replica, wired together.
 
     on every replica   apply times, lease clock, heartbeats, opinions about instances
-    while leading      lease expiry (also ends drains), health monitor, and once after
-                       an upgrade the merging of spellings of one address
+    while leading      lease expiry (also ends drains), lapses, health monitor, and once
+                       after an upgrade the merging of spellings of one address
 
 This module does not know the cluster, so the simulation uses it, too.
 """
@@ -17,6 +17,7 @@ from registry.health.leases.clock import LeaseClock
 from registry.health.leases.clock_feed import EACH_S, LeaseClockFeed
 from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.heartbeats import HeartbeatBatcher
+from registry.health.leases.lapses import Lapses
 from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
@@ -47,6 +48,7 @@ class Duties(Listener):
         self._apply_times = ApplyTimes()
         self._clock_feed = LeaseClockFeed(lease_clock, context.clock, context.view)
         self._expiry = LeaseExpiry(context, lease_clock, self._apply_times, settings)
+        self._lapses = Lapses(context, self._apply_times, self._lease_time_s)
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
         self.monitor = HealthMonitor(
             context, prober, settings, max_probes, self.heartbeats
@@ -61,8 +63,10 @@ class Duties(Listener):
 
     def restored(self) -> None:
         """Take everything in the snapshot as applied now."""
-        now_s = self._lease_clock.read(self._clock.now_s())
-        self._apply_times.restart(self._catalog.index, now_s)
+        self._apply_times.restart(self._catalog.index, self._lease_time_s())
+
+    def _lease_time_s(self) -> float:
+        return self._lease_clock.read(self._clock.now_s())
 
     def steady_s(self) -> float:
         """Return how long this replica has kept up with the log without a break."""
@@ -71,6 +75,7 @@ class Duties(Listener):
     def add_to(self, add_duty: AddDuty) -> None:
         """Register the duties that run while this replica leads."""
         add_duty("leases", self._end_leases)
+        add_duty("lapses", self._lapses.run)
         add_duty("health", self.monitor.run)
         add_duty("addresses", self._respelling.run)
         add_duty("separating", self._separating.run)

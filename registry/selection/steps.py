@@ -32,12 +32,16 @@ class Sifted(NamedTuple):
 def is_routed(registration: Registration, routes: Sequence[Route]) -> bool:
     """Tell whether the routes let any call reach this registration."""
     for route in routes:
-        subsets = [share.subset for share in route.split] or [route.subset or Subset()]
-        if any(is_in(registration, subset) for subset in subsets):
+        if any(is_in(registration, subset) for subset in subsets_of(route)):
             return True
         if not route.match:  # It takes all remaining calls.
             return False
     return True
+
+
+def subsets_of(route: Route) -> list[Subset]:
+    """Return the subsets that may take a call of this route."""
+    return [share.subset for share in route.split] or [route.subset or Subset()]
 
 
 def is_in(registration: Registration, subset: Subset) -> bool:

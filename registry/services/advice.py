@@ -302,6 +302,20 @@ ADVICE = {
     "unknown": "names must match exactly; `registry services` lists them",
     "down": "bring an instance back. If the service is retired: `registry dismiss"
     " {service}`",
+    # The problems of a service; see ``registry.services.states``.
+    "service_empty": "bring an instance back. If it is retired: `registry dismiss"
+    " {service}`. If it may be empty: `registry expect {service} 0`",
+    "service_crashing": "read the log of the program. Once it is mended, this ends"
+    " after three minutes, or with `registry dismiss {service}`",
+    "service_lost": "start a replacement. If fewer instances are enough: `registry"
+    " dismiss {service}`",
+    "service_unhealthy": "mend the cause, or replace the instance",
+    "service_unrouted": "start such an instance, or correct the routes:"
+    " `registry policy {service}` shows them",
+    "service_cut_off": "`registry breakers` says how its calls have failed",
+    "service_too_few": "start more instances, or lower the expected number: `registry"
+    " expect {service} NUMBER`",
+    "service_calls_fail": "`registry callers {service}` shows each caller's errors",
     "asked_for": "correct the name in these callers, or `registry dismiss {service}`",
     "none_left": "register it again",
     "none_healthy": "`registry why {service}` says why, and what to do",

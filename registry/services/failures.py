@@ -17,6 +17,8 @@ from registry.catalog.cause_kinds import (
 from registry.catalog.commands import Key
 from registry.catalog.outages import ServiceState
 from registry.catalog.records import is_forced_open, is_machine, key_of
+from registry.catalog.tombstones import Gone
+from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, Status
 from registry.replication.context import ReplicaContext
 from registry.services.machines import Sees
@@ -112,10 +114,24 @@ async def _lost(context: ReplicaContext) -> list[Registration]:
             and kind_of(gone.cause) in LOSSES
             and kind_of(gone.cause) is not CauseKind.REPLACED
             and not catalog.count_at(key)
-            and catalog.state_of(key[0]) is not ServiceState.DISMISSED
+            and not _is_accepted(catalog, gone)
         ):
             lost[key] = gone.registration
     return list(lost.values())
+
+
+def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
+    """True if an operator has planned or dismissed the end of a registration."""
+    name = gone.registration.name
+    expectation = catalog.expectation(name)
+    if expectation is not None and not expectation.instances:
+        return True
+    return catalog.state_of(name) is ServiceState.DISMISSED or any(
+        (line.position, line.service_id)
+        == (gone.position, gone.registration.service_id)
+        for line in catalog.history(name)
+        if line.before == Status.DRAINING
+    )
 
 
 class _Places:

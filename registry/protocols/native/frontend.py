@@ -21,6 +21,7 @@ from registry.protocols.native.endpoints.report import ReportApi
 from registry.protocols.native.endpoints.route import RouteApi
 from registry.protocols.native.endpoints.services import ServicesApi
 from registry.protocols.native.endpoints.snapshot import SnapshotApi
+from registry.protocols.native.endpoints.states import StatesApi
 from registry.protocols.native.endpoints.status import StatusApi
 from registry.protocols.native.endpoints.syncs import SyncsApi
 from registry.protocols.native.endpoints.upgrade import UpgradeApi
@@ -56,6 +57,7 @@ _GROUPS = (
     RouteApi,
     ServicesApi,
     SnapshotApi,
+    StatesApi,
     StatusApi,
     SyncsApi,
     UpgradeApi,

@@ -41,6 +41,7 @@ DRAIN = Rule(Right.REGISTER, is_by_id=True, is_local=True)
 READ_SOME = Rule(Right.DISCOVER)
 WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
 SET_POLICY = Rule(Right.POLICY, named, is_local=True)
+DECLARE = Rule(Right.REGISTER, named, is_local=True)
 
 RULES: dict[str, Rule] = {
     "GET /health": OPEN,
@@ -104,7 +105,12 @@ RULES: dict[str, Rule] = {
     "GET /failures": READ_SOME,
     "GET /dependencies": READ_SOME,
     "GET /services/{service_name}/callers": READ,
-    "POST /services/{service_name}/dismiss": Rule(Right.REGISTER, named, is_local=True),
+    "POST /services/{service_name}/dismiss": DECLARE,
+    "GET /states": READ_SOME,
+    "GET /services/{service_name}/state": READ,
+    "GET /expectations": READ_SOME,
+    "PUT /services/{service_name}/expectation": DECLARE,
+    "DELETE /services/{service_name}/expectation": DECLARE,
     "GET /why": READ_SOME,
     "GET /refusals": ALL,
     "GET /breakers": Rule(Right.DISCOVER, filtered),
@@ -130,6 +136,9 @@ PRIORITIES: dict[str, Priority] = {
     "GET /sd/prometheus": Priority.COSTLY,
     "GET /snapshot": Priority.COSTLY,
     "GET /outages": Priority.COSTLY,
+    "GET /states": Priority.COSTLY,
+    "GET /services/{service_name}/state": Priority.COSTLY,
+    "GET /expectations": Priority.COSTLY,
     "GET /failures": Priority.COSTLY,
     "GET /dependencies": Priority.COSTLY,
     "GET /services/{service_name}/callers": Priority.COSTLY,

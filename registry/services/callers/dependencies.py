@@ -5,8 +5,9 @@ learns only that there is such a caller.
 """
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
+from functools import cache, partial
 from heapq import nlargest
 from itertools import islice
 
@@ -27,6 +28,15 @@ from registry.services.callers.naming import Naming
 from registry.services.callers.traffic import Traffic, TrafficMeter
 from registry.services.hidden_names import cause_for
 from registry.services.machines import Sees
+from registry.services.states.survey import Together, down_of, together
+from registry.services.states.verdict import (
+    Health,
+    ProblemCode,
+    Verdict,
+    problem_of,
+    verdict_of,
+)
+from registry.services.states.wording import advice_of, text_of
 from registry.texts.enumerations import listed
 
 MAX_NAMED = 10
@@ -60,7 +70,11 @@ class Caller(Struct):
 
 
 class DownService(Struct):
-    """A service that lists no instance. `cause` is that of the one at `address`."""
+    """A service that is down. `cause` is that of the instance at `address`.
+
+    `problem` says more than `reason`: also that it keeps crashing, or that its policy
+    leads to no instance. In those two cases it may list an instance.
+    """
 
     service_name: str
     since: datetime
@@ -71,6 +85,7 @@ class DownService(Struct):
     instances: int
     callers: list[Caller]
     caller_count: int
+    problem: ProblemCode
 
 
 class UnknownName(Struct):
@@ -90,6 +105,7 @@ class OutageList(Struct):
     down_count: int
     unknown_names: list[UnknownName]
     unknown_count: int
+    together: Together | None
 
 
 class Called(Struct):
@@ -100,6 +116,7 @@ class Called(Struct):
     ways: list[str]
     last_seen: datetime
     traffic: Traffic | None
+    health: Health
 
 
 class ServiceCallers(Struct):
@@ -115,6 +132,7 @@ class ServiceCallers(Struct):
     fetch_everything: list[Caller]
     calls: list[Called]
     traffic: Traffic | None
+    health: Health
     notes: tuple[str, ...] = NOTES
 
 
@@ -124,6 +142,7 @@ class Edge(Struct):
     service_name: str
     state: ServiceState
     caller: Caller
+    health: Health
 
 
 class Edges(Struct):
@@ -139,7 +158,9 @@ class Dependencies:
     def __init__(
         self, context: ReplicaContext, traffic: TrafficMeter, sees: Sees
     ) -> None:
+        self._context = context
         self._catalog = context.catalog
+        self._verdict = cache(partial(verdict_of, context.catalog, traffic))
         self._now_ms = context.clock.wall_ms()
         self._lane = context.pacer.lane("dependencies")
         self._naming = Naming(context.catalog)
@@ -149,18 +170,16 @@ class Dependencies:
     async def outages(self, limit: int) -> OutageList:
         """Return the services that are down, and the unknown names."""
         catalog, lane = self._catalog, self._lane
-        times: list[tuple[int, str]] = []
-        async for part in lane.slices(list(catalog.outages.down.items())):
-            times += [(one.since_ms, name) for name, one in part if self._sees(name)]
-        down = [self._down(n) async for _, n in lane.paced(nlargest(limit, times))]
+        found = await down_of(self._context, self._traffic, self._sees)
+        down = [self._down(one) async for one in lane.paced(found[:limit])]
         names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
         asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
         unknown = [
             UnknownName(name, None, _time(ms), *self._first(name))
             for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
         ]
-        count = len(times) - down.count(None)
-        return OutageList(list(filter(None, down)), count, unknown, len(asked))
+        shown = list(filter(None, down))
+        return OutageList(shown, len(found), unknown, len(asked), together(found))
 
     async def of_service(self, name: str) -> ServiceCallers:
         """Return the callers of a service, and what it calls."""
@@ -168,10 +187,11 @@ class Dependencies:
         callers = await self._visible(stored)
         is_full = len(known) >= known.limits.dependencies
         has_dns = any("dns" in caller.ways for caller in callers)
+        verdict = self._verdict(name)
         return ServiceCallers(
             name,
-            self._catalog.state_of(name),
-            self._down(name),
+            verdict.state,
+            self._down(verdict),
             None,
             callers,
             len(stored) - len(callers),
@@ -179,6 +199,7 @@ class Dependencies:
             await self._visible(self._of(EVERYTHING)),
             await self._called_by(name),
             self._traffic.of(name),
+            verdict.health,
             tuple(note for note in NOTES if has_dns or not note.startswith("DNS")),
         )
 
@@ -194,36 +215,55 @@ class Dependencies:
                 if one.key[0] != EVERYTHING and self._sees(one.key[0])
                 if self._may_name(one.key)
             ]
-        edges = [
-            Edge(one.key[0], self._catalog.state_of(one.key[0]), self._caller(one))
-            async for one in self._lane.paced(sorted(found[:limit], key=_key))
-        ]
+        edges = []
+        async for one in self._lane.paced(sorted(found[:limit], key=_key)):
+            of = self._verdict(one.key[0])
+            edges.append(Edge(of.name, of.state, self._caller(one), of.health))
         return Edges(edges, len(found))
 
     def finding(self, name: str) -> Finding | None:
         """Return what `registry why` says first about a name."""
         if not self._sees(name):
             return None
-        state = self._catalog.state_of(name)
-        if (down := self._down(name)) is not None:
+        verdict = self._verdict(name)
+        if (down := self._down(verdict)) is not None:
             since = down.since.strftime("%Y-%m-%dT%H:%M:%SZ")
             cause = without_codes(down.cause)
-            if down.reason is Reason.MISSED:
+            if down.problem is ProblemCode.MISSED:
                 cause = f"callers have asked for it and got nothing; {cause}"
-            text = f"{name} is down since {since}. Cause: {cause} ({down.address})."
+            elif down.problem is ProblemCode.CRASHING:
+                cause = f"{text_of(verdict.problems[0], verdict)}; {cause}"
+            place = f" ({down.address})" if down.address else ""
+            text = f"{name} is down since {since}. Cause: {cause}{place}."
             text += f" Callers: {_in_words(down.callers, down.caller_count)}"
-            if state is ServiceState.DISMISSED:
+            if verdict.health is Health.DISMISSED:
                 text = f"{name} went down at {since}; an operator has dismissed this"
                 return Finding("dismissed", text)
-            return Finding("down", text, self._advice(down))
+            return Finding("down", text, self._advice(verdict))
         if self._asked_ms(name):
             callers = _in_words(*self._first(name))
             text = f"{name} is asked for, but was never registered. Callers: {callers}"
             return finding("asked_for", text, service=name)
         return None
 
-    def _advice(self, down: DownService) -> str:
-        catalog, name = self._catalog, down.service_name
+    def affected(self, verdict: Verdict) -> tuple[list[Caller], int]:
+        """Return the first callers of a service with problems, and the number of all.
+
+        If its calls fail, those with the most errors come first.
+        """
+        name = verdict.name
+        if not verdict.problems:
+            return [], len(self._of(name))
+        if not verdict.calls.errors:
+            return self._first(name)
+        return self._first(
+            name, lambda one: -self._traffic.failed(name, [one.key]).errors
+        )
+
+    def _advice(self, verdict: Verdict) -> str:
+        catalog, name = self._catalog, verdict.name
+        if verdict.problems[0].code in (ProblemCode.CRASHING, ProblemCode.UNROUTED):
+            return advice_of(verdict.problems[0], verdict)
         advice = ADVICE["down"].format(service=name)
         drained = (key for key, _ in catalog.drains() if key[0] == name)
         if (instance := next(filter(None, map(catalog.shown, drained)), None)) is None:
@@ -233,7 +273,7 @@ class Dependencies:
 
     def _asked_ms(self, name: str) -> int:
         """Return when an unknown name was last asked for, or 0 if that is long ago."""
-        if self._catalog.state_of(name) is not ServiceState.UNKNOWN:
+        if self._verdict(name).health is not Health.UNKNOWN:
             return 0
         at_ms = max(map(self._seen_ms, self._of(name)), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
@@ -243,19 +283,28 @@ class Dependencies:
         """A clock that was ahead may have stored a time in the future."""
         return min(self._now_ms, self._catalog.callers.seen_ms(one))
 
-    def _down(self, name: str) -> DownService | None:
-        outage = self._catalog.outages.get(name)
-        if outage is None or not outage.renewed_at:
+    def _down(self, verdict: Verdict) -> DownService | None:
+        """Describe an outage, also one that is dismissed."""
+        name, outage = verdict.name, verdict.outage
+        if verdict.health is Health.DOWN:
+            problem = verdict.problems[0]
+        elif outage is not None and outage.renewed_at:
+            problem = problem_of(outage)
+        else:
             return None
+        cause, kind = cause_for(problem.cause, self._sees), kind_of(problem.cause)
+        if problem.code is ProblemCode.UNROUTED:
+            cause, kind = text_of(problem, verdict), CauseKind.POLICY
         return DownService(
             name,
-            _time(outage.since_ms),
-            outage.reason,
-            cause_for(outage.cause, self._sees),
-            kind_of(outage.cause),
-            outage.address,
+            _time(problem.since_ms),
+            verdict.reason,
+            cause,
+            kind,
+            problem.address,
             self._catalog.counts(name)[0],
             *self._first(name),
+            problem.code,
         )
 
     def _of(self, name: str) -> list[Dependency]:
@@ -265,8 +314,10 @@ class Dependencies:
         in_order = sorted(keys, key=lambda key: (key[1] == ADDRESS, key[2], key[1]))
         return [callers.entries[key] for key in in_order]
 
-    def _first(self, name: str) -> tuple[list[Caller], int]:
-        stored = self._of(name)
+    def _first(
+        self, name: str, rank: Callable[[Dependency], int] = lambda _: 0
+    ) -> tuple[list[Caller], int]:
+        stored = sorted(self._of(name), key=rank)
         visible = (self._caller(one) for one in stored if self._may_name(one.key))
         return list(islice(visible, MAX_NAMED)), len(stored)
 
@@ -300,10 +351,11 @@ class Dependencies:
         return [
             Called(
                 service,
-                self._catalog.state_of(service),
+                self._verdict(service).state,
                 sorted({way for one in found[service] for way in one.ways}),
                 _time(max(map(self._seen_ms, found[service]))),
                 self._traffic.of(service, map(_key, found[service])),
+                self._verdict(service).health,
             )
             async for service in self._lane.paced(sorted(found)[:MAX_CALLS])
         ]

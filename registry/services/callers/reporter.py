@@ -1,6 +1,6 @@
 """Writes the look-ups of this replica into the log; see ``registry.catalog.callers``.
 
-    each second   new callers, and the first miss of an outage
+    each second   new callers, look-ups that got nothing, the first miss of an outage
     each round    callers that began or ceased to be steady, the times of those that
                   ask seldom, and the pulse
 
@@ -16,14 +16,20 @@ import asyncio
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import islice
 from math import inf
 
 import msgspec
 
 from registry.catalog.callers import EVERYTHING, OTHERS, all_ways
-from registry.catalog.commands import Dependency, DependencyKey, NoteCallers
+from registry.catalog.commands import (
+    Dependency,
+    DependencyKey,
+    NoteCallers,
+    NoteLooks,
+)
 from registry.catalog.limits import MAX_DEPENDENCIES
-from registry.catalog.outages import Reason, ServiceState
+from registry.catalog.outages import Outage, Reason, ServiceState
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.fields import NAME
@@ -44,6 +50,8 @@ RESTS_S = 2.0
 WATCHES_EACH_S = 5.0
 # Tools that follow all services need some time to end the watch of a finished job.
 WATCH_GRACE_S = 10.0
+# Look-ups that get nothing within this time count as one.
+LOOKS_APART_S = 5.0
 # A pulse can lag by two rounds. An older one means that its replica has stopped.
 PULSE_LAG_MS = 23_000
 # A caller's time is not written while the catalog shows one that is so recent.
@@ -91,6 +99,12 @@ class CallerReporter:
         self._due: dict[DependencyKey, None] = {}
         # The index of the last look-up that got nothing.
         self._missed: dict[ServiceName, int] = {}
+        # The same for those that are no miss by themselves.
+        self._looked: dict[ServiceName, int] = {}
+        # The time and the index of each report within LOOKS_APART_S, and the index of
+        # the one before.
+        self._reports: deque[tuple[float, int]] = deque()
+        self._settled_index = 0
         self._idle: list[DependencyKey] = []
         self._taken_ms = self._clock.wall_ms()
         self._taken_s = self._round_s = self._clock.now_s()
@@ -127,6 +141,8 @@ class CallerReporter:
         self._spreader = Spreader(self._lane, self._sleep, RESTS_S)
         self._taken_s, self._taken_ms = now_s, self._clock.wall_ms()
         index = self._catalog.index
+        while self._reports and self._reports[0][0] <= now_s - LOOKS_APART_S:
+            _, self._settled_index = self._reports.popleft()
         await self._take(taken.items())
         if now_s >= self._watches_s + WATCHES_EACH_S:
             self._watches_s = now_s
@@ -141,6 +157,8 @@ class CallerReporter:
             with suppress(RegistryError):  # The next round finds the same differences.
                 commands = int(seconds * MAX_BYTES / COMMAND_BYTES)
                 await self._write_due(commands, has_pulse=is_round)
+                await self._write_looks()
+        self._reports.append((now_s, self._catalog.index))
         return len(taken)
 
     async def _take(self, taken: Iterable[tuple[Seen, int]]) -> None:
@@ -153,10 +171,28 @@ class CallerReporter:
                 if outage and (
                     outage.reason is Reason.ENDED or not way.startswith(FOUND)
                 ):
-                    name = ServiceName(service)
-                    self._missed[name] = max(index, self._missed.get(name, 0))
+                    self._note_miss(ServiceName(service), outage, way, index)
                 key = naming.key(service, (said, token, address), is_direct=way != DNS)
                 self._see(key, way.removeprefix(FOUND), address)
+
+    def _note_miss(
+        self, name: ServiceName, outage: Outage, way: str, index: int
+    ) -> None:
+        """An open watch keeps asking by itself. The catalog counts other look-ups."""
+        is_known = outage.was_missed or outage.reason is Reason.ENDED
+        if way == WATCH or is_known or not self._catalog.rules.service_states:
+            self._missed[name] = max(index, self._missed.get(name, 0))
+            return
+        last = self._catalog.setbacks.looks.get(name)
+        if last is None or last.position >> POSITION_BITS <= self._settled_index:
+            self._looked[name] = max(index, self._looked.get(name, 0))
+
+    async def _write_looks(self) -> None:
+        if looks := tuple(islice(self._looked.items(), MAX_MISSED)):
+            at_ms = self._clock.wall_ms()
+            await self._context.propose(NoteLooks(looks=looks, at_ms=at_ms))
+        for name, _ in looks:
+            del self._looked[name]
 
     def _see(self, key: DependencyKey, way: str, address: str) -> None:
         if (seen := self._seen.get(key)) is None:

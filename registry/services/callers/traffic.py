@@ -48,6 +48,13 @@ class Traffic(msgspec.Struct, frozen=True):
     p99_ms: float | None
 
 
+class Calls(NamedTuple):
+    """How many calls were reported in about the last minute, and how many failed."""
+
+    total: int = 0
+    errors: int = 0
+
+
 class _Counted(NamedTuple):
     at_ms: int
     counts: CallCounts
@@ -67,6 +74,8 @@ class TrafficMeter(Listener):
         self._unsent: dict[DependencyKey, CallCounts] = {}
         self._kept: deque[NoteTraffic] = deque()
         self._heard: dict[str, dict[DependencyKey, list[_Counted]]] = {}
+        # The errors in ``_heard``, by service; only of those that have any.
+        self._errors: dict[str, int] = {}
         context.listen(self)
 
     def add(
@@ -137,6 +146,7 @@ class TrafficMeter(Listener):
         """Counts may have been skipped, so the rates begin again."""
         self._kept.clear()
         self._heard.clear()
+        self._errors.clear()
 
     def counted(self, command: NoteTraffic) -> None:
         recent_ms = self._recent_ms()
@@ -146,14 +156,46 @@ class TrafficMeter(Listener):
         for counts in command.items:
             callers = self._heard.setdefault(counts.key[0], {})
             callers.setdefault(counts.key, []).append(_Counted(command.at_ms, counts))
+            if counts.errors:
+                self._add_errors(counts.key[0], counts.errors)
         while len(self._kept) > MAX_KEPT or self._kept[0].at_ms not in recent_ms:
             for counts in self._kept.popleft().items:
+                if counts.errors:
+                    self._add_errors(counts.key[0], -counts.errors)
                 callers = self._heard[counts.key[0]]
                 del callers[counts.key][0]
                 if not callers[counts.key]:
                     del callers[counts.key]
                 if not callers:
                     del self._heard[counts.key[0]]
+
+    def _add_errors(self, service: str, errors: int) -> None:
+        if total := self._errors.pop(service, 0) + errors:
+            self._errors[service] = total
+
+    def with_errors(self) -> list[str]:
+        """Return the services of which a call may have failed lately; a copy."""
+        return list(self._errors)
+
+    def failed(
+        self, service: str, keys: Iterable[DependencyKey] | None = None
+    ) -> Calls:
+        """Count the calls of a service, or of some callers; none if none has failed."""
+        if service not in self._errors:
+            return Calls()
+        found = [one.counts for one in self._found(service, keys)]
+        return Calls(sum([c.calls for c in found]), sum([c.errors for c in found]))
+
+    def _found(
+        self, service: str, keys: Iterable[DependencyKey] | None
+    ) -> list[_Counted]:
+        callers, recent_ms = self._heard.get(service, {}), self._recent_ms()
+        return [
+            one
+            for key in (callers if keys is None else keys)
+            for one in callers.get(key, ())
+            if one.at_ms in recent_ms
+        ]
 
     def _recent_ms(self) -> range:
         now_ms = self._clock.wall_ms()
@@ -163,14 +205,7 @@ class TrafficMeter(Listener):
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Traffic | None:
         """Return the traffic of a service, or of some of its callers; None: unknown."""
-        callers = self._heard.get(service, {})
-        end_ms, recent_ms = self._clock.wall_ms() - COMPLETE_MS, self._recent_ms()
-        found = [
-            one
-            for key in (callers if keys is None else keys)
-            for one in callers.get(key, ())
-            if one.at_ms in recent_ms
-        ]
+        end_ms, found = self._clock.wall_ms() - COMPLETE_MS, self._found(service, keys)
         if not found:
             return None
         total = CallCounts((service, "", ""))

@@ -1,55 +1,17 @@
 """Outages, callers and failures, as the API shows them."""
 
 import asyncio
-from contextlib import asynccontextmanager
 
 import aiohttp
 import pytest
 
+from registry.catalog.state_handlers import LOOKS_OF_A_MISS
 from registry.client import AsyncRegistry
 from registry.services.callers import suggestions
-from registry.services.callers.reporter import CallerReporter
 from tests.support.api.consul import running_consul
-from tests.support.api.harness import running
-from tests.support.api.tokens import by, gate_of
+from tests.support.api.outages import bed
+from tests.support.api.tokens import by
 from tests.support.until import until
-
-
-class Bed:
-    def __init__(self, api, headers):
-        self.api, self.headers = api, headers
-        self.reporter = CallerReporter(api.context, api.context.lookups)
-
-    async def send(self, method, path, body=None, **headers):
-        headers = self.headers | headers
-        return await self.api.request(method, path, body=body, headers=headers)
-
-    async def get(self, path, **headers):
-        answer = await self.send("GET", path, **headers)
-        assert answer.status == 200, answer.body
-        return answer.json
-
-    async def start(self, name, host="10.0.0.1", **more):
-        body = {"name": name, "host": host, "port": 80} | more
-        return (await self.send("POST", "/register", body)).json["service_id"]
-
-    async def crash(self, name, host="10.0.0.1", **more):
-        service_id = await self.start(name, host, **more)
-        await self.send("DELETE", f"/deregister/{service_id}?crashed=exit+code+3")
-
-    async def look_up(self, name, caller=""):
-        await self.get(f"/services/{name}", **{"X-Registry-Caller": caller})
-        await self.reporter.report()
-
-    async def down(self):
-        found = (await self.get("/outages"))["down"]
-        return {one["service_name"]: one["reason"] for one in found}
-
-
-@asynccontextmanager
-async def bed(*tokens):
-    async with running(gate=gate_of(*tokens) if tokens else None) as api:
-        yield Bed(api, by("ops") if tokens else {})
 
 
 async def test_a_crashed_service_is_down_with_its_cause_and_callers():
@@ -80,12 +42,12 @@ async def test_a_finished_job_is_down_only_once_a_caller_misses_it():
         service_id = await at.start("job")
         await at.get("/services/job")
         await at.send("DELETE", f"/deregister/{service_id}")
-        await at.look_up("job", "-")
-        await at.look_up("job?status=all")
+        await at.keep_asking("job", "-")
+        await at.keep_asking("job?status=all")
         assert await at.down() == {}
         assert (await at.send("POST", "/services/job/dismiss")).code == "not_down"
 
-        await at.look_up("job")
+        await at.keep_asking("job")
 
         assert await at.down() == {"job": "missed"}
 
@@ -95,7 +57,7 @@ async def test_a_drained_service_is_explained_with_its_callers_by_name():
         await at.start("db", service_id="db-1")
         await at.send("POST", "/instances/db-1/drain")
         for caller in ("cart", "web", ""):
-            await at.look_up("db", caller)
+            await at.keep_asking("db", caller)
 
         (down,) = (await at.get("/why?q=db"))["outages"]
         found = await at.get("/services/db/callers")
@@ -196,8 +158,9 @@ async def test_a_caller_that_fails_over_is_named_but_misses_nothing():
         await at.send("PUT", "/services/main/policy", {"failover": ["spare"]})
         await at.send("DELETE", f"/deregister/{await at.start('main', port=81)}")
 
-        await at.get("/route/main")
-        await at.reporter.report()
+        for _ in range(LOOKS_OF_A_MISS):
+            await at.get("/route/main")
+            await at.report()
 
         found = await at.get("/services/main/callers")
         assert (found["state"], found["callers"][0]["ways"]) == ("idle", ["pick"])

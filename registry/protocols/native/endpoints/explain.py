@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from functools import partial
 
+import msgspec
 import orjson
 from aiohttp import web
 from msgspec.structs import asdict, replace
@@ -41,6 +42,8 @@ from registry.services.findings import Explanation
 from registry.services.hidden_names import cause_for, line_for
 from registry.services.machines import Sees
 from registry.services.refusals import Refusal
+from registry.services.states.answers import States
+from registry.services.states.verdict import Health
 from registry.services.why import Why
 
 MAX_HISTORY = 50
@@ -156,13 +159,18 @@ class ExplainApi(Endpoints):
         if explanation.matched == "nothing":
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
-        known = Dependencies(self._context, self._context.traffic, _sees(request))
+        sees = _sees(request)
+        known = Dependencies(self._context, self._context.traffic, sees)
         document = _document(explanation, why)
         names = (*explanation.lost, *explanation.names) or (asked,)
         found = {name: one for name in names if (one := known.finding(name))}
         lost = (one for name, one in explanation.lost.items() if name not in found)
         if outages := list(map(asdict, (*found.values(), *lost))):
             document["outages"] = outages
+        states = States(self._context, self._context.traffic, sees)
+        judged = map(states.of, filter(sees, dict.fromkeys(names)))
+        if known_states := [one for one in judged if one.health is not Health.UNKNOWN]:
+            document["states"] = msgspec.to_builtins(known_states)
         return json_response(orjson.dumps(document), headers)
 
     @handles("GET /refusals")

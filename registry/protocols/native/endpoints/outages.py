@@ -22,6 +22,8 @@ from registry.services.callers.suggestions import Suggestions
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.failures import failures_of
 from registry.services.machines import Sees
+from registry.services.states.answers import can_dismiss
+from registry.services.states.verdict import Health, verdict_of
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
 # Each open console asks for the failures, and counting them reads the whole catalog. So
@@ -30,10 +32,13 @@ KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
 # For how many different rights an answer is kept.
 MAX_KEPT = 100
 
-_NOT_DOWN = {
-    ServiceState.UP: "it lists an instance",
-    ServiceState.IDLE: "it has not failed, and no caller misses it",
-    ServiceState.UNKNOWN: "no service has this name, and no caller asks for it",
+_NOTHING_TO_DISMISS = {
+    Health.DOWN: "lists an instance: correct the routes of its policy instead",
+    Health.DEGRADED: "is not down, and has lost no instance: `registry why` says what"
+    " to do about its problems",
+    Health.HEALTHY: "is not down: it lists an instance",
+    Health.IDLE: "is not down: it has not failed, and no caller misses it",
+    Health.UNKNOWN: "is not down: no service has this name, and no caller asks for it",
 }
 _encode = msgspec.json.Encoder().encode
 
@@ -91,16 +96,19 @@ class OutagesApi(Endpoints):
         context, name = self._context, parameters.NAME.read(request)
         deadline_s = context.deadline_s()
         await self._reach(CONSISTENT)
-        state = context.catalog.state_of(name)
-        is_asked_for = name in context.catalog.callers.of_service
-        if state in _NOT_DOWN and not (state is ServiceState.UNKNOWN and is_asked_for):
-            raise NotDown(f"{name} is not down: {_NOT_DOWN[state]}")
-        outage, at_ms = context.catalog.outages.get(name), context.clock.wall_ms()
-        expected = outage.position if outage else 0
+        catalog = context.catalog
+        verdict = verdict_of(catalog, context.traffic, name)
+        is_typo = (
+            verdict.health is Health.UNKNOWN and name in catalog.callers.of_service
+        )
+        if not (can_dismiss(verdict) or is_typo or verdict.health is Health.DISMISSED):
+            raise NotDown(f"{name} {_NOTHING_TO_DISMISS[verdict.health]}")
+        outage, at_ms = catalog.outages.get(name), context.clock.wall_ms()
+        expected = outage.position if outage else catalog.setbacks.last_failure(name)
         command = Dismiss(name=name, expected=expected, at_ms=at_ms)
         applied = await context.proposals.propose(command, deadline_s=deadline_s)
         if applied.outcome.code is not Code.OK:
-            raise NotDown(f"an instance of {name} has returned meanwhile")
+            raise NotDown(f"an instance of {name} has returned or failed meanwhile")
         body = _encode({"service_name": name, "state": ServiceState.DISMISSED})
         return json_response(body, {INDEX_HEADER: str(context.catalog.index)})
 

@@ -412,6 +412,7 @@ REFUSED_NAME = Option(
 )
 REFUSED_LIMIT = replace(LIMIT, kind=whole(1, KEPT))
 OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, 1_000))
+STATES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
 DEPENDENCIES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
 CRASHED = Option(
     "crashed",

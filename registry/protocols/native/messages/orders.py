@@ -1,16 +1,18 @@
-"""The bodies of operators' orders to drain and to set breakers: why, and how long.
+"""The bodies of operators' orders: drains, breakers and expectations.
 
 Drains call the time limit ``seconds``, breakers ``limit_seconds``. Each also takes the
 other name.
 """
 
-from registry.catalog.limits import MAX_REASON_LENGTH
+from registry.catalog.limits import MAX_EXPECTED, MAX_REASON_LENGTH
 from registry.fields import (
     Field,
+    Reading,
     Table,
     described,
     invalid,
     seconds,
+    whole,
 )
 from registry.http.reading.explanations import Explained, explanation, parsed
 from registry.http.reading.json_body import optional_object
@@ -60,6 +62,17 @@ MAINTENANCE_SCHEMA = described(
     "MaintenanceOrder", "The reason. A maintenance has no time limit.", (_REASON,)
 )
 _KNOWN_OF_DRAIN, _KNOWN_OF_BREAKER = KnownFields(_DRAIN), KnownFields(_BREAKER)
+_EXPECTATION: Table = (
+    Field(
+        "instances",
+        whole(0, MAX_EXPECTED),
+        "How many instances the service should list; 0: it may be empty",
+        is_required=True,
+        other_words=("count", "expect", "expected", "min", "number", "replicas"),
+    ),
+)
+EXPECTATION_SCHEMA = described("ExpectationOrder", "The number.", _EXPECTATION)
+_KNOWN_OF_EXPECTATION = KnownFields(_EXPECTATION)
 
 
 def drain(body: bytes, warn: Warn = ignore) -> DrainRequest:
@@ -85,6 +98,13 @@ def breaker(action: Action, body: bytes, warn: Warn = ignore) -> Order:
     if not reason:
         raise invalid("reason", "is missing: it tells other people why")
     return Order(action, **reading.values(_BREAKER))
+
+
+def expectation(body: bytes, warn: Warn = ignore) -> int:
+    """Parse the body of an expectation; return the number of instances."""
+    sent, _ = _KNOWN_OF_EXPECTATION.renamed(optional_object(body), warn)
+    instances: int = Reading(sent).values(_EXPECTATION)["instances"]
+    return instances
 
 
 def _reading(body: bytes, known: KnownFields, warn: Warn) -> Explained:

@@ -19,6 +19,7 @@ from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
+from registry.services.states.answers import ServiceHealth
 from registry.services.syncs import SyncState
 
 TEMPLATE = "#/components/schemas/{name}"
@@ -466,6 +467,7 @@ class Why(Struct):
     nearest: list[str]
     replica: Replica
     outages: list[Finding] | UnsetType = UNSET
+    states: list[ServiceHealth] | UnsetType = UNSET
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
 
 
@@ -708,10 +710,23 @@ class Upgrade(Struct):
 
 
 class Dismissed(Struct):
-    """The service no longer counts as down."""
+    """The service no longer counts as down, and its losses are forgotten."""
 
     service_name: str
     state: Literal["dismissed"]
+
+
+class Expectation(Struct):
+    """How many instances an operator expects. 0: it may be empty; null: removed."""
+
+    service_name: str
+    instances: int | None
+
+
+class Expectations(Struct):
+    """All that operators have declared, by name. Those by metadata are not here."""
+
+    expectations: list[Expectation]
 
 
 class Sync(Struct):

@@ -27,6 +27,7 @@ from registry.errors import (
     SyncNameTaken,
     TooManyBytes,
     TooManyDrains,
+    TooManyExpectations,
     TooManyPolicies,
     TooManyRegistrations,
     TooManySyncs,
@@ -53,6 +54,7 @@ from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
 from registry.services.callers import dependencies
 from registry.services.failures import Failures
+from registry.services.states.answers import HealthList, ServiceHealth
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -288,6 +290,36 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
     },
     "Outages and callers": {
+        "GET /states": Operation(
+            "The services that are down, degraded or idle, the worst first",
+            HealthList,
+            problems.READ,
+            (options.STATES_LIMIT, *_READ),
+        ),
+        "GET /services/{service_name}/state": Operation(
+            "The state of a service, with its problems, owner and runbook",
+            ServiceHealth,
+            problems.READ,
+            _READ,
+        ),
+        "GET /expectations": Operation(
+            "How many instances operators expect of each service",
+            answers.Expectations,
+            problems.READ,
+            _READ,
+        ),
+        "PUT /services/{service_name}/expectation": Operation(
+            "Say how many instances a service should list, or that it may be empty",
+            answers.Expectation,
+            (*problems.WRITE, *problems.BODY, TooManyExpectations),
+            body=orders.EXPECTATION_SCHEMA,
+            example={"instances": 3},
+        ),
+        "DELETE /services/{service_name}/expectation": Operation(
+            "Remove an operator's expectation",
+            answers.Expectation,
+            (*problems.WRITE, InvalidField),
+        ),
         "GET /outages": Operation(
             "The services that are down, and unknown names that callers ask for",
             dependencies.OutageList,
@@ -295,7 +327,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (options.OUTAGES_LIMIT, *_READ),
         ),
         "POST /services/{service_name}/dismiss": Operation(
-            "Stop showing a service as down, until an instance has returned",
+            "Accept that a service is down, or that it has lost instances",
             answers.Dismissed,
             (*problems.WRITE, InvalidField, NotDown),
         ),

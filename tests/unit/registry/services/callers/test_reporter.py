@@ -179,9 +179,34 @@ async def test_a_restarted_replica_does_not_bring_back_a_forgotten_caller():
     assert (await world.run(20), world.ages_s()) == ([], {})
 
 
+async def test_a_burst_of_look_ups_at_all_replicas_is_no_outage():
+    world = await with_web()
+    await world.end()
+
+    await world.run(4, lambda: [each.ask("curl") for each in world.replicas])
+    await world.run(60)
+
+    assert world.catalog.state_of("web") == "idle"
+    assert world.catalog.setbacks.looks.get("web").count == 1
+
+
+@pytest.mark.parametrize(("each_s", "within_s"), [(1, 20), (30, 120), (900, 3_600)])
+async def test_a_caller_that_keeps_asking_any_replica_is_an_outage(each_s, within_s):
+    world = await with_web()
+    await world.end()
+
+    for turn in range(within_s // each_s):
+        world.replicas[turn % 3].ask("shop")
+        await world.run(each_s, step_s=max(1, each_s // 10))
+
+    assert world.catalog.state_of("web") == "down"
+
+
 async def test_a_lost_command_is_repeated():
     world = await with_web()
     await world.end()
+    await world.run(30, lambda: world.a.ask("shop"), step_s=10)
+    await world.run(10)
     world.consensus.refuses = partial(NoLeader, "lost")
     world.a.ask("shop")
     await world.run(40)

@@ -1,0 +1,92 @@
+"""A map of records that end some time after they were written. Pure; schema 12.
+
+The catalog has no clock. So the leader says with ``Lapse`` which positions are older
+than each term, and every replica ends the same records at the same entry.
+"""
+
+from collections import OrderedDict
+from collections.abc import Iterator
+from enum import IntEnum
+from typing import Generic, Protocol, TypeVar
+
+from registry.model import ServiceName
+
+
+class Term(IntEnum):
+    """How long a record lasts, in seconds of lease time. ``Lapse`` stores these."""
+
+    # It does not lapse.
+    HELD = 0
+    MINUTES = 180
+    HOUR = 3_600
+    WEEK = 604_800
+
+
+class Timed(Protocol):
+    """A record whose ``term`` has begun at its ``position``."""
+
+    @property
+    def position(self) -> int: ...
+
+    @property
+    def term(self) -> Term: ...
+
+
+Record = TypeVar("Record", bound=Timed)
+
+
+class Lapsing(Generic[Record]):
+    """One record for each service at most. A full term drops its oldest record.
+
+    Invariant: the records of each term but HELD are in the order of their positions.
+    """
+
+    def __init__(self, max_of_term: int) -> None:
+        self._max_of_term = max_of_term
+        self._by_term: dict[Term, OrderedDict[ServiceName, Record]] = {
+            term: OrderedDict() for term in Term
+        }
+        self.entries: dict[ServiceName, Record] = {}
+        self.get = self.entries.get
+
+    def items(self) -> Iterator[tuple[ServiceName, Record]]:
+        """Yield all records, in the order in which ``put`` restores them."""
+        for records in self._by_term.values():
+            yield from records.items()
+
+    def put(self, name: ServiceName, record: Record) -> None:
+        """Store a record. It keeps its place if it keeps its position and term."""
+        former, term = self.entries.get(name), record.term
+        if former and (former.position, former.term) != (record.position, term):
+            self.drop(name)
+        records = self._by_term[term]
+        records[name] = self.entries[name] = record
+        if len(records) > self._max_of_term:
+            self.drop(next(iter(records)))
+
+    def drop(self, name: ServiceName) -> None:
+        """Remove a record, if there is one."""
+        if (former := self.entries.pop(name, None)) is not None:
+            del self._by_term[former.term][name]
+
+    def oldest(self, term: Term) -> int:
+        """Return the position that ``take_before`` looks at first; 0: none."""
+        return next((record.position for record in self._by_term[term].values()), 0)
+
+    def take_before(
+        self, term: Term, position: int, count: int
+    ) -> list[tuple[ServiceName, Record]]:
+        """Remove up to ``count`` records of a term from before a position."""
+        taken: list[tuple[ServiceName, Record]] = []
+        while len(taken) < count and 0 < self.oldest(term) < position:
+            taken.append(self._by_term[term].popitem(last=False))
+            del self.entries[taken[-1][0]]
+        return taken
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for _ in range(min(count, len(self.entries))):
+            self.drop(next(reversed(self.entries)))
+
+    def __len__(self) -> int:
+        return len(self.entries)

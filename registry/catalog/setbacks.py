@@ -1,0 +1,208 @@
+"""What has lately gone wrong with each service. Pure; schema 12.
+
+    losses     instances that ended without deregistering, until others replace them
+    failures   the addresses that have failed, one after the other
+    relapses   outages that followed each other
+    looks      look-ups that got nothing, until there are enough for an outage
+
+These are facts. ``registry.services.states.verdict`` says what they mean.
+"""
+
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.addresses import host_port
+from registry.catalog.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.catalog.lapsing import Lapsing, Term
+from registry.catalog.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.records import Service
+from registry.model import Instance, ServiceName, Status, Transition
+
+# A deployment starts the new instance first, and may then kill the old one. So a lost
+# instance counts as replaced by one that came at most so long before it failed, ...
+SUCCESSOR_WITHIN_MS = 600_000
+# ... unless the two began within this time of each other.
+SIBLINGS_WITHIN_MS = 60_000
+MAX_ADDRESSES = 16
+
+
+class _Stored(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    position: int
+
+
+class Losses(_Stored, frozen=True, gc=False):
+    """The losses of a service. The time, address and cause are those of the last."""
+
+    # How many are not replaced yet.
+    count: int
+    # Each address beyond this number replaces one.
+    level: int
+    at_ms: int
+    address: str
+    cause: str
+
+    @property
+    def term(self) -> Term:
+        """The level outlasts the losses, so that a successor replaces only one."""
+        return Term.HOUR if self.count else Term.MINUTES
+
+
+class Failures(_Stored, frozen=True, gc=False):
+    """The last failures of a service's instances. ``cause`` is that of the last."""
+
+    # One for each failure, oldest first.
+    addresses: tuple[str, ...]
+    cause: str
+
+    @property
+    def term(self) -> Term:
+        """Each failure begins it again."""
+        return Term.MINUTES
+
+
+class Relapses(_Stored, frozen=True, gc=False):
+    """Outages by a failure that have ended, each soon after the one before."""
+
+    count: int
+    # When the first one began.
+    since_ms: int
+    last: Outage
+    # The service was down again when its term ended.
+    is_held: bool = False
+
+    @property
+    def term(self) -> Term:
+        """It begins when an instance is listed."""
+        return Term.HELD if self.is_held else Term.MINUTES
+
+
+class Looks(_Stored, frozen=True, gc=False):
+    """Look-ups that got nothing since the service last listed an instance."""
+
+    count: int
+    since_ms: int
+
+    @property
+    def term(self) -> Term:
+        """Each look-up begins it again."""
+        return Term.HOUR
+
+
+class Setbacks:
+    """The four maps, by the name of the service."""
+
+    def __init__(self, max_of_term: int) -> None:
+        self.losses = Lapsing[Losses](max_of_term)
+        self.failures = Lapsing[Failures](max_of_term)
+        self.relapses = Lapsing[Relapses](max_of_term)
+        self.looks = Lapsing[Looks](max_of_term)
+        # What a dismissal ends.
+        self._failed: tuple[Lapsing[Any], ...] = (
+            self.losses,
+            self.failures,
+            self.relapses,
+        )
+        self.maps: tuple[Lapsing[Any], ...] = (*self._failed, self.looks)
+
+    def follow_instance(
+        self, service: Service, line: Transition, before: Instance, *, is_job: bool
+    ) -> None:
+        """Note a failure or a loss. ``is_job``: only a reported crash counts."""
+        name, kind = service.name, kind_of(line.cause)
+        was_failing = fails(before.status, before.cause)
+        is_lost = not line.after and kind in LOSSES
+        if before.status is Status.DRAINING:
+            return
+        if is_job and kind is not CauseKind.CRASHED:
+            return
+        if is_lost and (name, line.host, line.port) not in service.shown:
+            self._lose(service, line, before)
+        if not was_failing and (is_lost or fails(line.after, line.cause)):
+            former = self.failures.get(name)
+            addresses = (*(former.addresses if former else ()), _address(line))
+            failures = Failures(line.position, addresses[-MAX_ADDRESSES:], line.cause)
+            self.failures.put(name, failures)
+        elif not line.after and not is_lost:
+            self._pardon(name, _address(line))
+
+    def _lose(self, service: Service, line: Transition, lost: Instance) -> None:
+        left = len(service.shown)
+        if (former := self.losses.get(service.name)) is None:
+            count, level = 1, left - _successors(service, lost, line.at_ms)
+        else:
+            count, level = former.count + 1, min(former.level - 1, left)
+        losses = Losses(
+            line.position, count, level, line.at_ms, _address(line), line.cause
+        )
+        self.losses.put(service.name, losses)
+
+    def _pardon(self, name: ServiceName, address: str) -> None:
+        """Forget the failures of an address: many programs fail as they shut down."""
+        if (former := self.failures.get(name)) is None:
+            return
+        if others := tuple([one for one in former.addresses if one != address]):
+            self.failures.put(name, replace(former, addresses=others))
+        else:
+            self.failures.drop(name)
+
+    def follow_size(self, service: Service, position: int) -> None:
+        """Let new addresses replace the lost ones."""
+        former = self.losses.get(service.name)
+        if former is None:
+            return
+        if (new := min(former.count, len(service.shown) - former.level)) > 0:
+            losses = replace(former, count=former.count - new, level=former.level + new)
+            if not losses.count:
+                losses = replace(losses, position=position)
+            self.losses.put(service.name, losses)
+
+    def follow_return(self, name: ServiceName, outage: Outage, position: int) -> None:
+        """Note that a service lists an instance again."""
+        self.looks.drop(name)
+        former = self.relapses.get(name)
+        if outage.state is ServiceState.DOWN and outage.reason is not Reason.MISSED:
+            count = former.count + 1 if former else 1
+            since_ms = former.since_ms if former else outage.since_ms
+            self.relapses.put(name, Relapses(position, count, since_ms, outage))
+        elif former is not None and former.is_held:
+            self.relapses.drop(name)
+
+    def last_failure(self, name: ServiceName) -> int:
+        """Return the newest position of the records that ``dismiss`` ends; 0: none."""
+        records = (each.get(name) for each in self._failed)
+        return max([one.position for one in records if one is not None], default=0)
+
+    def dismiss(self, name: ServiceName) -> None:
+        """Forget the losses, failures and relapses of a service."""
+        for each in self._failed:
+            each.drop(name)
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for each in self.maps:
+            each.discard(count)
+
+    def __len__(self) -> int:
+        return sum(map(len, self.maps))
+
+
+def _successors(service: Service, lost: Instance, at_ms: int) -> int:
+    """Count the instances that have come to replace one, before it was lost."""
+    failed_ms = lost.since_ms if lost.status is Status.UNHEALTHY else at_ms
+    after_ms = max(
+        _began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - SUCCESSOR_WITHIN_MS
+    )
+    return sum([_began_ms(one) > after_ms for one in service.shown.values()])
+
+
+def _began_ms(instance: Instance) -> int:
+    """Registering again changes only the first time, and a status only the second."""
+    return min(instance.registration.registered_at_ms, instance.since_ms)
+
+
+def _address(line: Transition) -> str:
+    return host_port(line.host, line.port)

@@ -1,0 +1,87 @@
+"""The states of services, and how many instances an operator expects of them."""
+
+from functools import partial
+
+import msgspec
+from aiohttp import web
+
+from registry.catalog.commands import Expect
+from registry.catalog.outages import ServiceState
+from registry.catalog.outcomes import Code
+from registry.errors import TooManyExpectations
+from registry.http.access.grants import Right
+from registry.http.answers import INDEX_HEADER, json_response, read_headers
+from registry.http.guard import may
+from registry.http.warnings import warn
+from registry.model import ServiceName
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.messages import options, orders, parameters
+from registry.protocols.native.openapi.answers import Expectation, Expectations
+from registry.services.states.answers import States
+
+SHOWN_STATES = 100
+
+_encode = msgspec.json.Encoder().encode
+
+
+class StatesApi(Endpoints):
+    """Handlers for states and expectations."""
+
+    @handles("GET /states")
+    async def states(self, request: web.Request) -> web.Response:
+        limit = options.STATES_LIMIT.read(request.query) or SHOWN_STATES
+        headers = await self._reach(request)
+        return json_response(_encode(await self._of(request).unwell(limit)), headers)
+
+    @handles("GET /services/{service_name}/state")
+    async def state(self, request: web.Request) -> web.Response:
+        name = parameters.NAME.read(request)
+        headers = await self._reach(request)
+        return json_response(_encode(self._of(request).of(name)), headers)
+
+    @handles("GET /expectations")
+    async def expectations(self, request: web.Request) -> web.Response:
+        headers = await self._reach(request)
+        declared = list(self._context.catalog.expectations.by_operator.items())
+        found: list[Expectation] = []
+        async for part in self._context.pacer.lane("states").slices(declared):
+            found += [
+                Expectation(name, one.instances)
+                for name, one in part
+                if may(request, Right.DISCOVER, name)
+            ]
+        found.sort(key=lambda one: one.service_name)
+        return json_response(_encode(Expectations(found)), headers)
+
+    @handles("PUT /services/{service_name}/expectation")
+    async def expect(self, request: web.Request) -> web.Response:
+        name = parameters.NAME.read(request)
+        body = await self._context.read_body(request)
+        instances = orders.expectation(body, partial(warn, request))
+        if self._context.catalog.state_of(name) is ServiceState.UNKNOWN:
+            warn(request, f"no service is called {name} yet: check the spelling")
+        return await self._declare(name, instances)
+
+    @handles("DELETE /services/{service_name}/expectation")
+    async def remove(self, request: web.Request) -> web.Response:
+        """It also succeeds if there is none."""
+        return await self._declare(parameters.NAME.read(request), None)
+
+    async def _declare(self, name: ServiceName, instances: int | None) -> web.Response:
+        context = self._context
+        command = Expect(name=name, instances=instances, at_ms=context.clock.wall_ms())
+        done = await context.proposals.propose(command, deadline_s=context.deadline_s())
+        if done.outcome.code is Code.TOO_MANY_EXPECTATIONS:
+            raise TooManyExpectations(
+                "no more services can have an expectation: remove one that is obsolete"
+            )
+        headers = {INDEX_HEADER: str(context.catalog.index)}
+        return json_response(_encode(Expectation(name, instances)), headers)
+
+    async def _reach(self, request: web.Request) -> dict[str, str]:
+        provenance = await self._context.reach(options.consistency(request.rel_url))
+        return read_headers(self._context.catalog.index, provenance)
+
+    def _of(self, request: web.Request) -> States:
+        sees = partial(may, request, Right.DISCOVER)
+        return States(self._context, self._context.traffic, sees)

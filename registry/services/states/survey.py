@@ -1,0 +1,115 @@
+"""Judges all services, with pauses, and notices when many went down together."""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from msgspec import Struct
+
+from registry.catalog.views import Catalog
+from registry.replication.context import ReplicaContext
+from registry.services.callers.traffic import TrafficMeter
+from registry.services.machines import Sees
+from registry.services.states.verdict import Health, Verdict, is_plain, verdict_of
+
+# So many services that go down within this time probably have one cause.
+MIN_TOGETHER, TOGETHER_MS = 5, 60_000
+
+_ORDER = {health: place for place, health in enumerate(Health)}
+
+
+class Together(Struct):
+    """The most services that went down within one minute, and that still are."""
+
+    count: int
+    since: datetime
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The services that a client may discover."""
+
+    # Those that are down or degraded, and those with instances that list none. The
+    # worst come first, and among equals those with callers, then the newest.
+    unwell: list[Verdict]
+    # All that are in ``unwell`` or have an instance.
+    counts: Counter[Health]
+
+    @property
+    def down(self) -> list[Verdict]:
+        """The first of ``unwell``."""
+        return self.unwell[: self.counts[Health.DOWN]]
+
+
+async def survey_of(
+    context: ReplicaContext, traffic: TrafficMeter, sees: Sees
+) -> Survey:
+    """Judge each service. One that is plain costs about a microsecond or two."""
+    catalog, lane = context.catalog, context.pacer.lane("states")
+    setbacks, expectations = catalog.setbacks, catalog.expectations
+    suspects: set[str] = {*_may_be_down(catalog), *traffic.with_errors()}
+    suspects.update(setbacks.losses.entries, setbacks.failures.entries)
+    suspects.update(expectations.by_operator, expectations.left.entries)
+    counts: Counter[Health] = Counter()
+    async for names in lane.slices(catalog.names()):
+        for name in names:
+            service = catalog.service_record(name)
+            if service is None or name in suspects:
+                continue
+            if not is_plain(catalog, service):
+                suspects.add(name)
+            elif sees(name):
+                counts[Health.HEALTHY] += 1
+    unwell = []
+    async for suspect in lane.paced(filter(sees, suspects)):
+        verdict = verdict_of(catalog, traffic, suspect)
+        if verdict.problems or catalog.service_record(suspect) is not None:
+            counts[verdict.health] += 1
+            if verdict.health is not Health.HEALTHY:
+                unwell.append((_rank(catalog, verdict), verdict))
+    unwell.sort(key=lambda pair: pair[0])
+    return Survey([verdict for _, verdict in unwell], counts)
+
+
+async def down_of(
+    context: ReplicaContext, traffic: TrafficMeter, sees: Sees
+) -> list[Verdict]:
+    """Return the services that are down, newest first, without judging all others."""
+    catalog, lane = context.catalog, context.pacer.lane("states")
+    names = lane.paced(filter(sees, _may_be_down(catalog)))
+    judged = [verdict_of(catalog, traffic, name) async for name in names]
+    down = [one for one in judged if one.health is Health.DOWN]
+    return sorted(down, key=lambda one: (since_ms(one), one.name), reverse=True)
+
+
+def together(down: Iterable[Verdict]) -> Together | None:
+    """Return the largest group of these services; None if there are only a few."""
+    times = sorted(map(since_ms, down))
+    count = first = first_of_most = 0
+    for last, at_ms in enumerate(times):
+        while times[first] < at_ms - TOGETHER_MS:
+            first += 1
+        if last - first + 1 >= count:
+            count, first_of_most = last - first + 1, first
+    if count < MIN_TOGETHER:
+        return None
+    since = datetime.fromtimestamp(times[first_of_most] // 1000, UTC)
+    text = f"{count} services went down within one minute: look for a common cause"
+    return Together(count, since, text)
+
+
+def since_ms(verdict: Verdict) -> int:
+    """Return when the oldest problem of a service began; 0 if that is not known."""
+    return min(filter(None, (one.since_ms for one in verdict.problems)), default=0)
+
+
+def _may_be_down(catalog: Catalog) -> set[str]:
+    routed = (n for n in catalog.policies() if catalog.policy_in_force(n).routes)
+    return {*catalog.outages.down, *catalog.setbacks.relapses.entries, *routed}
+
+
+def _rank(catalog: Catalog, verdict: Verdict) -> tuple[int, bool, int, str]:
+    is_called = verdict.name in catalog.callers.of_service
+    return _ORDER[verdict.health], not is_called, -since_ms(verdict), verdict.name

@@ -1,0 +1,317 @@
+"""The one definition of a service's state. Whatever shows a state has it from here.
+
+    down       callers get no instance, or it keeps crashing
+    degraded   it has a problem, but is not down
+    healthy    it lists an instance, and has no problem
+    idle       it lists no instance, and that is no problem
+
+It reads no clock: the leader ends old losses and relapses through the log. So replicas
+with the same catalog and the same reported calls agree.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from enum import StrEnum, auto
+
+from msgspec import Struct
+
+from registry.addresses import host_port
+from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.declarations import Expectation
+from registry.catalog.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.policy import Route, Subset
+from registry.catalog.records import Service, is_forced_open
+from registry.catalog.views import Catalog, is_panic
+from registry.model import Instance, ServiceName, Status
+from registry.selection.steps import is_in, subsets_of
+from registry.services.callers.traffic import Calls, TrafficMeter
+
+# So many outages of a service, or failures at one address, each soon after the last.
+CRASHES = 3
+# Calls fail if at least this share, and so many, of the last minute's have failed.
+FAILING_SHARE, MIN_ERRORS = 0.05, 3
+
+
+class Health(StrEnum):
+    """The state of a service, the worst first."""
+
+    DOWN = auto()
+    DEGRADED = auto()
+    HEALTHY = auto()
+    IDLE = auto()
+    # It lists no instance, and an operator has accepted that.
+    DISMISSED = auto()
+    # As far as the catalog remembers, no service has had this name.
+    UNKNOWN = auto()
+
+
+TROUBLED = (Health.DOWN, Health.DEGRADED)
+
+
+class ProblemCode(StrEnum):
+    """What is wrong with a service. A later version may add codes."""
+
+    CRASHING = auto()
+    LOST = auto()
+    UNHEALTHY = auto()
+    MISSED = auto()
+    UNROUTED = auto()
+    CUT_OFF = auto()
+    TOO_FEW = auto()
+    CALLS_FAIL = auto()
+
+
+class Problem(Struct, frozen=True, gc=False):
+    """One thing that is wrong. ``cause`` is that of the instance at ``address``."""
+
+    code: ProblemCode
+    # 0: not known.
+    since_ms: int = 0
+    cause: str = ""
+    address: str = ""
+    # How many instances, or crashes.
+    count: int = 0
+    # For UNROUTED: the route that has no instance.
+    route: Route | None = None
+
+
+class Tally(Struct, frozen=True, gc=False):
+    """The addresses of a service. Each counts once; those that are lost are gone."""
+
+    listed: int = 0
+    unhealthy: int = 0
+    cut_off: int = 0
+    starting: int = 0
+    # Also those in maintenance, ending, or cut off by an operator.
+    drained: int = 0
+    lost: int = 0
+
+
+class Verdict(Struct, frozen=True, gc=False):
+    """The state of one service. If it is down, the first problem says why."""
+
+    name: ServiceName
+    health: Health
+    problems: tuple[Problem, ...]
+    tally: Tally
+    expectation: Expectation | None
+    # The record of a service that lists nothing.
+    outage: Outage | None
+    calls: Calls
+
+    @property
+    def state(self) -> ServiceState:
+        """The value of the field ``state``, which knows nothing of degradation."""
+        if self.health in (Health.HEALTHY, Health.DEGRADED):
+            return ServiceState.UP if self.tally.listed else ServiceState.IDLE
+        return ServiceState(self.health.value)
+
+    @property
+    def reason(self) -> Reason:
+        """The value of the field ``reason`` of a service that is down."""
+        if self.outage is not None:
+            return self.outage.reason
+        is_unrouted = self.problems[0].code is ProblemCode.UNROUTED
+        return Reason.MISSED if is_unrouted else Reason.ENDED
+
+
+_CODES = {
+    Reason.ENDED: ProblemCode.LOST,
+    Reason.FAILING: ProblemCode.UNHEALTHY,
+    Reason.MISSED: ProblemCode.MISSED,
+}
+
+
+def verdict_of(catalog: Catalog, traffic: TrafficMeter, name: str) -> Verdict:
+    """Judge one service. It reads each instance only if some are not listed."""
+    return _Judge(catalog, ServiceName(name), traffic.failed(name)).verdict()
+
+
+def is_plain(catalog: Catalog, service: Service) -> bool:
+    """True if a service lists all its instances, and as many as are expected.
+
+    Then only its setbacks, its routes and its calls can be a problem.
+    """
+    if service.healthy < len(service.shown) or service.cut_off:
+        return False
+    expectation = catalog.expectation(service.name)
+    return expectation is None or service.healthy >= expectation.instances
+
+
+class _Judge:
+    """Judges one service at one moment."""
+
+    def __init__(self, catalog: Catalog, name: ServiceName, calls: Calls) -> None:
+        self._catalog = catalog
+        self._name = name
+        self._calls = calls
+        self._service = catalog.service_record(name)
+        self._outage = catalog.outage_of(name)
+        self._expectation = catalog.expectation(name)
+        self._losses = catalog.setbacks.losses.get(name)
+        self._unhealthy: list[Instance] = []
+        self._cut_off: list[Instance] = []
+        self._tally = self._count()
+
+    def verdict(self) -> Verdict:
+        health, problems = self._health()
+        known = (self._tally, self._expectation, self._outage, self._calls)
+        return Verdict(self._name, health, problems, *known)
+
+    def _health(self) -> tuple[Health, tuple[Problem, ...]]:
+        outage = self._outage
+        if outage is not None and outage.state is ServiceState.DISMISSED:
+            return Health.DISMISSED, ()
+        if outage is not None and outage.state is ServiceState.DOWN:
+            return Health.DOWN, (self._crashing(outage) or problem_of(outage),)
+        routes = list(self._empty_routes()) if self._tally.listed else []
+        if self._tally.listed and (crashing := self._crashing(None)):
+            return Health.DOWN, (crashing,)
+        if routes and not routes[-1].match and not self._can_fail_over():
+            return Health.DOWN, (self._unrouted(routes[-1]),)
+        problems = (*self._of_instances(), *map(self._unrouted, routes[:1]))
+        if problems := (*problems, *self._of_number(), *self._of_calls()):
+            return Health.DEGRADED, problems
+        if self._tally.listed:
+            return Health.HEALTHY, ()
+        is_known = outage is not None or self._expectation is not None
+        return Health.IDLE if is_known else Health.UNKNOWN, ()
+
+    def _count(self) -> Tally:
+        service, lost = self._service, self._losses.count if self._losses else 0
+        if service is None:
+            return Tally(lost=lost)
+        if service.healthy == len(service.shown) and not service.cut_off:
+            return Tally(service.healthy, lost=lost)
+        starting = drained = 0
+        for one in service.shown.values():
+            if one.status is Status.HEALTHY and one.breaker is None:
+                continue
+            if one.status is Status.DRAINING or is_forced_open(one):
+                drained += 1
+            elif one.status is Status.HEALTHY:
+                self._cut_off += [one] if one.is_cut_off else []
+            elif fails(one.status, one.cause):
+                self._unhealthy.append(one)
+            elif kind_of(one.cause) is CauseKind.ENDING_AT_SOURCE:
+                drained += 1
+            else:
+                starting += 1
+        # Instances that are cut off are listed if there are no others.
+        unhealthy, cut_off = len(self._unhealthy), len(self._cut_off)
+        cut_off *= not is_panic(service)
+        listed = len(service.shown) - unhealthy - cut_off - starting - drained
+        return Tally(listed, unhealthy, cut_off, starting, drained, lost)
+
+    def _crashing(self, present: Outage | None) -> Problem | None:
+        """Count the outages by a failure, also the ``present`` one."""
+        relapses = self._catalog.setbacks.relapses.get(self._name)
+        if relapses is None or (self._expectation and not self._expectation.instances):
+            return None
+        count, last = relapses.count, relapses.last
+        if present is not None and present.reason is not Reason.MISSED:
+            count, last = count + 1, present
+        if count < CRASHES:
+            return None
+        code = ProblemCode.CRASHING
+        return Problem(code, relapses.since_ms, last.cause, last.address, count)
+
+    def _of_instances(self) -> Iterator[Problem]:
+        failures = self._catalog.setbacks.failures.get(self._name)
+        if failures is not None:
+            ((address, count),) = Counter(failures.addresses).most_common(1)
+            if count >= CRASHES:
+                cause = failures.cause if address == failures.addresses[-1] else ""
+                yield Problem(ProblemCode.CRASHING, 0, cause, address, count)
+        service, losses = self._service, self._losses
+        if service is None:
+            return
+        if self._has_enough():
+            if is_panic(service):
+                yield _of_breakers(self._cut_off)
+            return
+        if losses is not None and losses.count:
+            known = (losses.at_ms, losses.cause, losses.address, losses.count)
+            yield Problem(ProblemCode.LOST, *known)
+        if self._unhealthy:
+            first = min(self._unhealthy, key=lambda one: one.since_ms)
+            known = (first.since_ms, first.cause, _address(first), len(self._unhealthy))
+            yield Problem(ProblemCode.UNHEALTHY, *known)
+        if self._cut_off:
+            yield _of_breakers(self._cut_off)
+
+    def _has_enough(self) -> bool:
+        """True if the expected number is listed. Then the others do not matter.
+
+        A service that may be empty still has a problem if it has callers, and only
+        instances that fail.
+        """
+        if self._expectation is None:
+            return False
+        if not self._tally.listed and self._name in self._catalog.callers.of_service:
+            return False
+        return self._tally.listed >= self._expectation.instances
+
+    def _of_number(self) -> Iterator[Problem]:
+        if self._expectation and self._tally.listed < self._expectation.instances:
+            yield Problem(ProblemCode.TOO_FEW)
+
+    def _of_calls(self) -> Iterator[Problem]:
+        if self._calls.errors >= max(MIN_ERRORS, FAILING_SHARE * self._calls.total):
+            yield Problem(ProblemCode.CALLS_FAIL)
+
+    def _empty_routes(self) -> Iterator[Route]:
+        """Yield the routes that some call takes, and that lead to no instance."""
+        assert self._service is not None
+        for route in self._catalog.policy_in_force(self._name).routes:
+            if not any(_serves(self._service, one) for one in subsets_of(route)):
+                yield route
+            if not route.match:  # It takes all remaining calls.
+                return
+
+    def _can_fail_over(self) -> bool:
+        names = self._catalog.policy_in_force(self._name).failover
+        others = map(self._catalog.service_record, names)
+        return any(other is not None and other.lists_any for other in others)
+
+    def _unrouted(self, route: Route) -> Problem:
+        """It has begun with the policy, or when an instance last left the list."""
+        record, lines = (
+            self._catalog.policy(self._name),
+            self._catalog.history(self._name),
+        )
+        times = [line.at_ms for line in lines if line.before == Status.HEALTHY]
+        since_ms = max([record.at_ms if record else 0, *times[-1:]])
+        return Problem(ProblemCode.UNROUTED, since_ms, route=route)
+
+
+def problem_of(outage: Outage) -> Problem:
+    """Return the problem that a stored outage stands for."""
+    return Problem(_CODES[outage.reason], outage.since_ms, outage.cause, outage.address)
+
+
+def _of_breakers(cut_off: list[Instance]) -> Problem:
+    first = cut_off[0]
+    assert first.breaker is not None
+    known = (first.breaker.since_ms, first.breaker.cause, _address(first), len(cut_off))
+    return Problem(ProblemCode.CUT_OFF, *known)
+
+
+def _serves(service: Service, subset: Subset) -> bool:
+    """True if a pick finds an instance. It takes one that is cut off, if need be."""
+    return any(
+        one.status is Status.HEALTHY
+        and not is_forced_open(one)
+        and is_in(one.registration, subset)
+        for one in _every(service)
+    )
+
+
+def _every(service: Service) -> Iterable[Instance]:
+    yield from service.shown.values()
+    for crowd in service.crowds.values():
+        yield from (instance for _, instance in crowd.members.values())
+
+
+def _address(instance: Instance) -> str:
+    return host_port(instance.registration.host, instance.registration.port)

@@ -1,0 +1,89 @@
+"""A verdict in the words that the console, the commands and `why` all show."""
+
+import shlex
+
+from registry.catalog.cause_kinds import LOSSES, kind_of
+from registry.catalog.policy import Route, Subset
+from registry.selection.steps import subsets_of
+from registry.services.advice import ADVICE
+from registry.services.states.verdict import Health, Problem, ProblemCode, Verdict
+from registry.texts.wording import age
+
+
+def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
+    """Count the instances, as in "1 listed, 1 lost 3 min ago"."""
+    tally, expectation = verdict.tally, verdict.expectation
+    parts = [f"{tally.listed or 'none'} listed"]
+    if expectation and expectation.instances:
+        parts[0] += f" of {expectation.instances} expected"
+    others = {
+        "unhealthy": tally.unhealthy,
+        "cut off": tally.cut_off,
+        "starting": tally.starting,
+        "drained": tally.drained,
+    }
+    parts += [f"{count} {word}" for word, count in others.items() if count]
+    if tally.lost:
+        last = ", the last" if tally.lost > 1 else ""
+        parts.append(f"{tally.lost} lost{last} {age(max(0, lost_ago_ms))}")
+    if expectation and not expectation.instances and not tally.listed:
+        parts.append("may be empty")
+    return ", ".join(parts)
+
+
+def text_of(problem: Problem, verdict: Verdict) -> str:
+    """Say what is wrong, without the cause and the address."""
+    count, is_down = problem.count, verdict.health is Health.DOWN
+    some = "1 instance is" if count == 1 else f"{count} instances are"
+    match problem.code:
+        case ProblemCode.CRASHING:
+            is_lost = kind_of(problem.cause) in LOSSES
+            does = "keeps crashing" + ("" if is_lost else " or turning unhealthy")
+            if is_down:
+                return f"it {does}: {count} outages in a row"
+            return f"an instance {does}: {count} times in a row"
+        case ProblemCode.LOST:
+            if is_down:
+                return "its last instance was lost"
+            return f"{some} lost, and not replaced"
+        case ProblemCode.UNHEALTHY:
+            return "no instance is healthy" if is_down else f"{some} unhealthy"
+        case ProblemCode.MISSED:
+            return "callers keep asking for it, and get no instance"
+        case ProblemCode.UNROUTED:
+            assert problem.route is not None
+            return _of_route(problem.route, is_down=is_down)
+        case ProblemCode.CUT_OFF:
+            if not verdict.tally.cut_off:
+                return "breakers have opened for all instances, so all stay in use"
+            return f"{some} cut off by a breaker"
+        case ProblemCode.TOO_FEW:
+            return "fewer instances are listed than expected"
+        case ProblemCode.CALLS_FAIL:
+            share = verdict.calls.errors / verdict.calls.total
+            return f"{100 * share:.0f} % of the reported calls fail"
+
+
+def advice_of(problem: Problem, verdict: Verdict) -> str:
+    """Say what to try."""
+    is_gone = problem.code in (ProblemCode.LOST, ProblemCode.MISSED)
+    key = "empty" if is_gone and verdict.health is Health.DOWN else problem.code.value
+    return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
+
+
+def _of_route(route: Route, *, is_down: bool) -> str:
+    wanted = " or ".join(dict.fromkeys(map(_of_subset, subsets_of(route))))
+    conditions = " and ".join(f"{name}={value}" for name, value in route.match.items())
+    calls = f"calls with {conditions}" if conditions else "calls"
+    text = f"its policy sends {calls} to {wanted}, but no such instance is listed"
+    if is_down:
+        return f"{text}, so callers that follow policies get none"
+    return text if conditions else f"{text}, so they fail over"
+
+
+def _of_subset(subset: Subset) -> str:
+    parts = [f"version {subset.version}"] if subset.version else []
+    parts += [f"zone {subset.zone}"] if subset.zone else []
+    parts += [f"tag {tag}" for tag in subset.tags]
+    parts += [f"{key}={value}" for key, value in subset.metadata.items()]
+    return " and ".join(parts)
