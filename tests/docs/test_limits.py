@@ -56,7 +56,13 @@ from registry.protocols.dns import (
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import outages, prometheus, report, snapshot
+from registry.protocols.native.endpoints import (
+    outages,
+    prometheus,
+    report,
+    snapshot,
+    states,
+)
 from registry.protocols.native.endpoints.route import MAX_ROTAS_BYTES
 from registry.protocols.native.messages import (
     options,
@@ -262,12 +268,16 @@ BOUNDS = {
     # Outages and callers
     "outages, dismissals": f"{limits.MAX_OUTAGES:,}",
     "outages with a metric": f"{dependencies.MAX_WITH_METRICS}",
+    "services with recent losses": f"{limits.MAX_SETBACKS:,}",
+    "expectations by": f"{limits.MAX_EXPECTATIONS:,}",
+    "expectations from": f"{limits.MAX_EXPECTATIONS:,}",
     "known callers in all": f"{limits.MAX_DEPENDENCIES:,}",
     "known callers of one service": f"{limits.MAX_CALLERS}",
     "known callers of unknown": f"{limits.MAX_UNKNOWN_DEPENDENCIES:,}",
     "different look-ups": f"{lookups.MAX_PENDING:,}",
     "Consul's clients": f"{MAX_FOLLOWERS:,}",
     "new callers": f"{CALLERS_BYTES // 1024} KiB",
+    "rows of `/states`": f"{states.SHOWN_STATES}",
     "rows of `/outages`": f"{outages.SHOWN_OUTAGES}",
     "rows of `/dependencies`": f"{outages.SHOWN_DEPENDENCIES}",
     # History and logs
