@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from heapq import merge
 
 from msgspec import Struct
 
@@ -69,8 +70,8 @@ async def survey_of(
             counts[verdict.health] += 1
             if verdict.health is not Health.HEALTHY:
                 unwell.append((_rank(catalog, verdict), verdict))
-    unwell.sort(key=lambda pair: pair[0])
-    return Survey([verdict for _, verdict in unwell], counts)
+    runs = [sorted(part) async for part in lane.slices(unwell)]
+    return Survey([verdict async for _, verdict in lane.paced(merge(*runs))], counts)
 
 
 async def down_of(
