@@ -114,6 +114,13 @@ class AuthConfig(msgspec.Struct, frozen=True):
     open_metrics: bool = False
 
 
+class MetricsConfig(msgspec.Struct, frozen=True):
+    """The metrics of each service."""
+
+    max_services: int = 500
+    open_contacts: bool = False
+
+
 class TlsConfig(msgspec.Struct, frozen=True):
     """Encryption of the HTTP port. Invariant: certificate and key come together."""
 
@@ -160,6 +167,7 @@ class Config(msgspec.Struct, frozen=True):
     xds: XdsConfig = XdsConfig()
     cluster: ClusterSettings = ClusterSettings()
     auth: AuthConfig = AuthConfig()
+    metrics: MetricsConfig = MetricsConfig()
     tls: TlsConfig = TlsConfig()
     consul: ConsulConfig = ConsulConfig()
     hana: HanaConfig = HanaConfig()

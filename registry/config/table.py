@@ -280,6 +280,18 @@ SETTINGS: tuple[Setting, ...] = (
         "answer GET /metrics without a token",
     ),
     Setting(
+        "metrics.max_services",
+        "SERVICE_REGISTRY_METRICS_MAX_SERVICES",
+        count(min_count=0, max_count=10_000),
+        "how many services have metrics of their own, besides those that are down",
+    ),
+    Setting(
+        "metrics.open_contacts",
+        "SERVICE_REGISTRY_METRICS_OPEN_CONTACTS",
+        parse_flag,
+        "show owners and runbooks in the metrics also if auth.open_metrics is set",
+    ),
+    Setting(
         "tls.cert_file",
         "SERVICE_REGISTRY_TLS_CERT_FILE",
         parse_path,
