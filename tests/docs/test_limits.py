@@ -10,6 +10,7 @@ from cluster.raft import compaction, disk_room, node
 from registry import errors, pacer
 from registry.catalog import limits
 from registry.client.asking import transport
+from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
@@ -85,8 +86,9 @@ from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
 from registry.services import client_troubles, refusals, registration_queue
-from registry.services.callers import dependencies, lookups
+from registry.services.callers import lookups
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
+from registry.services.states.series import MAX_DOWN
 from registry.services.syncs import MAX_UNRENEWED_BYTES, MAX_WITH_METRICS
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
@@ -267,10 +269,11 @@ BOUNDS = {
     "characters of a rejection's": f"{rejections.MAX_REASON_CHARS:,}",
     # Outages and callers
     "outages, dismissals": f"{limits.MAX_OUTAGES:,}",
-    "outages with a metric": f"{dependencies.MAX_WITH_METRICS}",
     "services with recent losses": f"{limits.MAX_SETBACKS:,}",
     "expectations by": f"{limits.MAX_EXPECTATIONS:,}",
     "expectations from": f"{limits.MAX_EXPECTATIONS:,}",
+    "outages with metrics": f"{MAX_DOWN}",
+    "other services with metrics": f"{Config().metrics.max_services}",
     "known callers in all": f"{limits.MAX_DEPENDENCIES:,}",
     "known callers of one service": f"{limits.MAX_CALLERS}",
     "known callers of unknown": f"{limits.MAX_UNKNOWN_DEPENDENCIES:,}",

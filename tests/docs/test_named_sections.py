@@ -44,9 +44,8 @@ def test_each_reference_to_a_page_has_a_target() -> None:
 
 def test_each_alert_has_its_section() -> None:
     groups = yaml.safe_load((DOCS.parent / "deploy/prometheus/alerts.yaml").read_text())
-    alerts = {
-        r["alert"]: r["annotations"] for g in groups["groups"] for r in g["rules"]
-    }
+    rules = (rule for group in groups["groups"] for rule in group["rules"])
+    alerts = {r["alert"]: r["annotations"] for r in rules if "alert" in r}
 
     assert set(re.findall(r"`(Registry\w+)`", OPERATIONS)) == alerts.keys()
     assert all(_REFERENCE.fullmatch(notes["runbook"]) for notes in alerts.values())
