@@ -15,6 +15,9 @@ HISTOGRAM = "histogram"
 # Kind, help, and the names of the labels, separated by spaces.
 Row = tuple[str, str] | tuple[str, str, str]
 
+# The group that `services_text` writes. Each of its metrics has a label.
+SERVICES = "Services"
+
 # Group -> metric -> row.
 GROUPS: dict[str, dict[str, Row]] = {
     "Catalog": {
@@ -37,11 +40,40 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_catalog_index": (GAUGE, "Raft index of the last change in the"
             " catalog"),
     },
-    "Outages and callers": {
-        "registry_service_down": (GAUGE, "1 for each of the 200 services that went down"
-            " last", "service_name"),
+    SERVICES: {
+        "registry_services_in_state": (GAUGE, "Services that have an instance or a"
+            " problem: down, degraded, healthy, idle or dismissed", "state"),
+        "registry_services_left_out": (GAUGE, "Those of them that have no series of"
+            " their own, because of a limit", "state"),
         "registry_services_down": (GAUGE, "Services that are down: ended, failing or"
             " missed", "reason"),
+        "registry_service_down": (GAUGE, "1 for each service that is down, up to 200",
+            "service_name"),
+        "registry_service_down_together": (GAUGE, "How many services went down within"
+            " the same minute as this one; only for the largest group of 5 or more",
+            "service_name"),
+        "registry_service_was_down": (GAUGE, "1 for three minutes after a service has"
+            " come back from a failure", "service_name"),
+        "registry_service_state": (GAUGE, "1 for the state of a service",
+            "service_name state"),
+        "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"
+            " lost, unhealthy, missed, unrouted, cut_off, too_few or calls_fail",
+            "service_name state problem"),
+        "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
+            " cut_off, starting, drained or lost", "service_name kind"),
+        "registry_service_expected_instances": (GAUGE, "How many instances a service"
+            " should list, if that is declared", "service_name"),
+        "registry_service_calls_per_second": (GAUGE, "Calls that clients have reported"
+            " to any replica, over the last minute", "service_name"),
+        "registry_service_error_ratio": (GAUGE, "The share of these calls that failed,"
+            " from 0 to 1", "service_name"),
+        "registry_service_latency_seconds": (GAUGE, "The 50th, 95th and 99th percentile"
+            " of their latency, within 10 %", "service_name percentile"),
+        "registry_service_contact": (GAUGE, "1 if the metadata of a service names an"
+            " owner or a runbook; `runbook_url` is the runbook if that is a link by"
+            " http or https", "service_name owner runbook runbook_url"),
+    },
+    "Callers": {
         "registry_dependencies": (GAUGE, "Known pairs of a caller and a service"),
         "registry_lookups_dropped_total": (COUNTER, "Look-ups whose caller was not"
             " noted because of a limit"),
@@ -324,6 +356,7 @@ FIRST_QUESTIONS = {
     "Is there a leader?": "registry_raft_is_leader",
     "Does a replica have a problem?": "registry_degraded",
     "Which services are down?": "registry_service_down",
+    "What is wrong with a service?": "registry_service_problem",
     "How many instances are healthy?": "registry_services_healthy",
     "How many requests come, and how many fail?": "registry_requests_total",
     "How long do writes take?": "registry_proposal_duration_seconds",
@@ -387,7 +420,8 @@ def _reference() -> Iterator[str]:
     yield "<!-- `make metrics` writes this page. -->\n"
     yield "Each replica serves its own metrics at `GET /metrics`, so scrape them all."
     yield "[Monitoring](monitoring.md) sets up Prometheus and the alerts."
-    yield "Begin with these metrics:\n"
+    yield "The [metrics of services](monitoring.md#the-metrics-of-each-service) are the"
+    yield "same at each replica. Begin with these metrics:\n"
     yield "| question | metric | meaning |\n| --- | --- | --- |"
     for question, name in FIRST_QUESTIONS.items():
         yield f"| {question} | `{name}` | {METRICS[name][1]} |"

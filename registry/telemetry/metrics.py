@@ -20,11 +20,18 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from registry.catalog.views import Catalog
+from registry.pacer import Lane
 from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_new_cluster
 from registry.telemetry import logs
 from registry.telemetry.counters import Counters, Counts, Latencies
-from registry.telemetry.metric_table import COUNTER, labels_of, row_of
+from registry.telemetry.metric_table import (
+    COUNTER,
+    GROUPS,
+    SERVICES,
+    labels_of,
+    row_of,
+)
 
 # The classic format, which every version of Prometheus reads.
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -78,7 +85,7 @@ class Metrics(Counters, Collector):
             settle()
 
     def exposition(self) -> bytes:
-        """Return everything in the Prometheus text format."""
+        """Return all but ``services_text``, in the Prometheus text format."""
         return generate_latest(self._registry)
 
     def collect(self) -> Iterable[Metric]:
@@ -141,6 +148,28 @@ class Metrics(Counters, Collector):
         lags = {p.node_id: view.lag_of(p) for p in peers if _answers(p)}
         known = {peer: lag for peer, lag in lags.items() if lag is not None}
         yield _family("registry_raft_peer_lag", known)
+
+
+async def services_text(
+    samples: Mapping[str, Mapping[tuple[str, ...], float]], lane: Lane
+) -> bytes:
+    """Return the metrics of services in the text format.
+
+    They have thousands of series, and the library cannot pause within a metric.
+    """
+    parts = []
+    for name, (kind, text, *_) in GROUPS[SERVICES].items():
+        parts.append(f"# HELP {name} {text}\n# TYPE {name} {kind}\n".encode())
+        labels = ",".join(f'{label}="%s"' for label in labels_of(name))
+        line = f"{name}{{{labels}}} %r\n"
+        async for part in lane.slices(samples.get(name, {}).items()):
+            lines = [line % (*map(_escaped, key), float(value)) for key, value in part]
+            parts.append("".join(lines).encode())
+    return b"".join(parts)
+
+
+def _escaped(value: str) -> str:
+    return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
 
 
 def _answers(peer: MemberView) -> bool:

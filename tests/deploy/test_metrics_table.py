@@ -14,9 +14,10 @@ from tests.support.pages import TOP
 
 # Labels with few values. Only the first 1,000 services are counted by name.
 BOUNDED = {
-    "cause", "code", "from", "issuer", "kind", "method", "outcome", "peer", "policy",
-    "purpose", "python", "rcode", "reason", "result", "route", "schema", "service",
-    "service_name", "state", "status", "sync", "task", "to", "type", "version",
+    "cause", "code", "from", "issuer", "kind", "method", "outcome", "owner", "peer",
+    "percentile", "policy", "problem", "purpose", "python", "rcode", "reason", "result",
+    "route", "runbook", "runbook_url", "schema", "service", "service_name", "state",
+    "status", "sync", "task", "to", "type", "version",
 }  # fmt: skip
 
 

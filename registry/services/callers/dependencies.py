@@ -21,7 +21,6 @@ from registry.catalog.cause_kinds import (
 from registry.catalog.cause_wording import without_codes
 from registry.catalog.commands import Dependency, DependencyKey
 from registry.catalog.outages import Reason, ServiceState
-from registry.catalog.views import Catalog
 from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE, Finding, finding
 from registry.services.callers.naming import Naming
@@ -44,7 +43,6 @@ MAX_CALLS = 500
 MAX_UNKNOWN_NAMES = 20
 # An unknown name is shown for this time after its last look-up.
 UNKNOWN_FOR_MS = 3_600_000
-MAX_WITH_METRICS = 200
 NO_ADDRESS = "unknown address"
 NOTES = (
     "The registry sees look-ups, not calls, and keeps a caller for a day.",
@@ -359,20 +357,6 @@ class Dependencies:
             )
             async for service in self._lane.paced(sorted(found)[:MAX_CALLS])
         ]
-
-
-def outage_metrics(catalog: Catalog) -> dict[str, dict[str, float]]:
-    """Return the numbers of each metric by the value of its label.
-
-    The newest outages get a series, so that old ones cannot keep an alert silent.
-    """
-    down = catalog.outages.down
-    names = nlargest(MAX_WITH_METRICS, down, key=lambda n: (down[n].position, n))
-    reasons = [outage.reason for outage in down.values()]
-    return {
-        "registry_service_down": dict.fromkeys(names, 1),
-        "registry_services_down": {r.value: reasons.count(r) for r in Reason},
-    }
 
 
 def _in_words(callers: list[Caller], count: int) -> str:

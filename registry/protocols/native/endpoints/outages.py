@@ -17,7 +17,7 @@ from registry.http.guard import judged_grant, may
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
-from registry.services.callers.dependencies import Dependencies, outage_metrics
+from registry.services.callers.dependencies import Dependencies
 from registry.services.callers.suggestions import Suggestions
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.failures import failures_of
@@ -50,7 +50,6 @@ class OutagesApi(Endpoints):
         super().__init__(context)
         self._suggestions = Suggestions(context)
         self._failures: Cache[Hashable, tuple[bytes, float]] = Cache(MAX_KEPT)
-        context.metrics.register_families(partial(outage_metrics, context.catalog))
 
     @handles("GET /outages")
     async def outages(self, request: web.Request) -> web.Response:

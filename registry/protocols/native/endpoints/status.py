@@ -22,8 +22,9 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import activity_body, cluster_body
 from registry.replication.readiness import DISK_FAILED, degraded, unready
+from registry.services.states.series import ServiceSeries
 from registry.telemetry import logs
-from registry.telemetry.metrics import CONTENT_TYPE, Metrics
+from registry.telemetry.metrics import CONTENT_TYPE, Metrics, services_text
 
 # As in COMPLAINTS of ``registry.services.advice``.
 TASK_FAILING = "task_failing"
@@ -36,6 +37,8 @@ class StatusApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         context.metrics.register_families(self._complaints)
+        max_services = context.config.metrics.max_services
+        self._series = ServiceSeries(context, context.traffic, max_services)
 
     @handles("GET /health")
     async def health(self, request: web.Request) -> web.Response:
@@ -94,8 +97,14 @@ class StatusApi(Endpoints):
     @handles("GET /metrics")
     async def metrics(self, request: web.Request) -> web.Response:
         """In the Prometheus text format."""
+        context, config = self._context, self._context.config
+        # Owners and runbooks are metadata, which `auth.open_metrics` does not open.
+        may_discover = not config.auth.open_metrics or context.gate.is_open
+        with_contacts = may_discover or config.metrics.open_contacts
+        samples = await self._series.samples(with_contacts=with_contacts)
+        of_services = await services_text(samples, context.pacer.lane("metrics"))
         return web.Response(
-            body=self._context.metrics.exposition(),
+            body=context.metrics.exposition() + of_services,
             headers={"Content-Type": CONTENT_TYPE},
         )
 

@@ -1,0 +1,183 @@
+"""The metrics of each service, and which services get them.
+
+Alerts end when their series do. So a service in trouble keeps its series against newer
+ones of the same rank, and outages have places of their own. All numbers are those of
+the whole cluster: every replica shows the same, and rules must not add them up.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from heapq import nsmallest
+from itertools import chain
+
+from msgspec.structs import asdict
+
+from registry.catalog.declarations import NO_CONTACT
+from registry.catalog.outages import Reason
+from registry.replication.context import ReplicaContext
+from registry.services.callers.traffic import TrafficMeter
+from registry.services.states.answers import link_in
+from registry.services.states.survey import (
+    TOGETHER_MS,
+    Survey,
+    since_ms,
+    survey_of,
+    together,
+)
+from registry.services.states.verdict import Health, Verdict, verdict_of
+
+# So many services that are down have series, and so many that have just come back.
+MAX_DOWN = 200
+
+# By metric, and by the values of its labels.
+Samples = dict[str, dict[tuple[str, ...], float]]
+# A metric, its labels after the name of the service, and the value.
+_Sample = tuple[str, tuple[str, ...], float]
+
+_COUNTED = [health for health in Health if health is not Health.UNKNOWN]
+
+
+class ServiceSeries:
+    """One for each replica. ``max_others`` bounds the services that are not down."""
+
+    def __init__(
+        self, context: ReplicaContext, traffic: TrafficMeter, max_others: int
+    ) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._lane = context.pacer.lane("metrics")
+        self._traffic = traffic
+        self._max_others = max_others
+        # The services that had series at the last scrape, by their state then.
+        self._shown: dict[Health, set[str]] = {}
+
+    async def samples(self, *, with_contacts: bool) -> Samples:
+        """Judge all services, with pauses."""
+        # A replica that replays its log shows outages that are long over (I10).
+        if not self._context.view().caught_up:
+            return {}
+        survey = await survey_of(self._context, self._traffic, lambda _: True)
+        down = await self._first(survey, Health.DOWN, MAX_DOWN)
+        degraded = await self._first(survey, Health.DEGRADED, self._max_others)
+        back = await self._back(survey)
+        shown: dict[str, Verdict] = {one.name: one for one in (*down, *degraded)}
+        rest = await self._rest(back, shown, self._max_others - len(degraded))
+        verdicts = [*shown.values(), *rest]
+        found: Samples = {
+            "registry_service_down": {(one.name,): 1 for one in down},
+            "registry_service_down_together": _together(survey, down),
+            "registry_service_was_down": {(name,): 1 for name in back},
+            **await self._totals(survey, verdicts),
+        }
+        async for verdict in self._lane.paced(verdicts):
+            of_contact = self._of_contact(verdict.name) if with_contacts else ()
+            each = chain(_of_verdict(verdict), self._of_calls(verdict.name), of_contact)
+            for metric, labels, value in each:
+                found.setdefault(metric, {})[verdict.name, *labels] = value
+        return found
+
+    async def _first(self, survey: Survey, health: Health, limit: int) -> list[Verdict]:
+        """Choose those with callers, then those that had series, then the oldest."""
+        called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
+        ranked: list[tuple[bool, bool, int, str, Verdict]] = []
+        async for part in self._lane.slices(survey.unwell):
+            ranked += [
+                (v.name not in called, v.name not in shown, since_ms(v), v.name, v)
+                for v in part
+                if v.health is health
+            ]
+            if len(ranked) > 2 * limit:  # So that no sort is long.
+                ranked = sorted(ranked)[:limit]
+        first = [each[-1] for each in sorted(ranked)[:limit]]
+        self._shown[health] = {one.name for one in first}
+        return first
+
+    async def _back(self, survey: Survey) -> list[str]:
+        """Return the services whose next outage would count as a relapse."""
+        called, down = self._catalog.callers.of_service, {v.name for v in survey.down}
+        relapses = dict(self._catalog.setbacks.relapses.entries)
+        ranked: list[tuple[bool, int, str]] = []
+        async for part in self._lane.slices(relapses.items()):
+            ranked += [
+                (name not in called, one.since_ms, name)
+                for name, one in part
+                if name not in down and not one.is_held
+            ]
+        return [name for *_, name in nsmallest(MAX_DOWN, ranked)]
+
+    async def _rest(
+        self, back: list[str], shown: dict[str, Verdict], limit: int
+    ) -> list[Verdict]:
+        """Fill the free places: with ``back``, those with callers, then by name."""
+        catalog, names = self._catalog, self._catalog.names()
+        called: list[str] = []
+        async for part in self._lane.slices(names):
+            called += filter(catalog.callers.of_service.__contains__, part)
+        rest: dict[str, Verdict] = {}
+        async for name in self._lane.paced(chain(back, called, names)):
+            if len(rest) >= limit:
+                break
+            if name not in shown and name not in rest:
+                verdict = verdict_of(catalog, self._traffic, name)
+                if not verdict.problems and catalog.service_record(name) is not None:
+                    rest[name] = verdict
+        return list(rest.values())
+
+    async def _totals(self, survey: Survey, shown: list[Verdict]) -> Samples:
+        reasons: Counter[Reason] = Counter()
+        async for part in self._lane.slices(survey.down):
+            reasons.update(one.reason for one in part)
+        left_out = survey.counts - Counter(one.health for one in shown)
+        return {
+            "registry_services_down": {(r.value,): reasons[r] for r in Reason},
+            "registry_services_in_state": _by_state(survey.counts),
+            "registry_services_left_out": _by_state(left_out),
+        }
+
+    def _of_calls(self, name: str) -> Iterable[_Sample]:
+        if (traffic := self._traffic.of(name)) is None:
+            return
+        yield "registry_service_calls_per_second", (), traffic.calls_per_second
+        yield "registry_service_error_ratio", (), traffic.error_ratio
+        latencies = {"50": traffic.p50_ms, "95": traffic.p95_ms, "99": traffic.p99_ms}
+        for percentile, ms in latencies.items():
+            if ms is not None:
+                seconds = round(ms / 1000, 7)
+                yield "registry_service_latency_seconds", (percentile,), seconds
+
+    def _of_contact(self, name: str) -> Iterable[_Sample]:
+        if (contact := self._catalog.contact(name)) != NO_CONTACT:
+            owner, runbook = _one_line(contact.owner), _one_line(contact.runbook)
+            labels = (owner, runbook, link_in(contact.runbook) or "")
+            yield "registry_service_contact", labels, 1
+
+
+def _of_verdict(verdict: Verdict) -> Iterable[_Sample]:
+    state = verdict.health.value
+    yield "registry_service_state", (state,), 1
+    for problem in verdict.problems:
+        yield "registry_service_problem", (state, problem.code.value), 1
+    for kind, count in asdict(verdict.tally).items():
+        yield "registry_service_instances", (kind,), count
+    if verdict.expectation is not None:
+        yield "registry_service_expected_instances", (), verdict.expectation.instances
+
+
+def _together(survey: Survey, shown: list[Verdict]) -> dict[tuple[str, ...], float]:
+    if (group := together(survey.down)) is None:
+        return {}
+    # The time of the group is cut to whole seconds.
+    first_ms = int(group.since.timestamp()) * 1000
+    within = range(first_ms, first_ms + 1000 + TOGETHER_MS)
+    return {(one.name,): group.count for one in shown if since_ms(one) in within}
+
+
+def _by_state(counts: Counter[Health]) -> dict[tuple[str, ...], float]:
+    return {(health.value,): counts[health] for health in _COUNTED}
+
+
+def _one_line(text: str) -> str:
+    """Keep control characters out of pages, and out of Prometheus' parser."""
+    if not text.isprintable():
+        text = "".join(one if one.isprintable() else " " for one in text)
+    return text.strip()

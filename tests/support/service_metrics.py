@@ -1,0 +1,105 @@
+"""A catalog in which time passes, and the metrics of its services."""
+
+from dataclasses import replace
+
+from registry.catalog.commands import (
+    CallCounts,
+    Dependency,
+    Deregister,
+    Dismiss,
+    Expect,
+    Lapse,
+    NoteCallers,
+    NoteLooks,
+    NoteTraffic,
+)
+from registry.catalog.lapsing import Term
+from registry.services.callers.traffic import TrafficMeter
+from registry.services.states.series import ServiceSeries
+from registry.telemetry.metrics import services_text
+from tests.support.catalog_driver import CatalogDriver
+from tests.support.fakes.clock import FakeClock
+from tests.support.fakes.consensus import LEADING, FakeConsensus
+from tests.support.fakes.context import replica_context
+
+
+class Platform(CatalogDriver):
+    """The instance `a` of `shop` has the id and the host `shop-a`."""
+
+    def __init__(self, max_services=500):
+        super().__init__()
+        self.clock, self.view = FakeClock(), LEADING
+        self.max_services = max_services
+        consensus = FakeConsensus(self.machine, self.clock)
+        self.context = replica_context(
+            self.machine, consensus, self.clock, None, view=lambda: self.view
+        )
+        self._traffic = TrafficMeter(self.context)
+        self._positions = []
+        self.restart()
+
+    def restart(self, *, caught_up=True):
+        self.view = replace(LEADING, caught_up=caught_up)
+        self._series = ServiceSeries(self.context, self._traffic, self.max_services)
+
+    async def scrape(self):
+        """Return the values by series."""
+        samples = await self._series.samples(with_contacts=True)
+        text = await services_text(samples, self.context.pacer.lane("metrics"))
+        lines = (line for line in text.decode().splitlines() if line[0] != "#")
+        return {k: float(v) for k, v in (line.rsplit(" ", 1) for line in lines)}
+
+    def wait(self, seconds):
+        """End old records meanwhile, as the leader does."""
+        self._positions.append((self.clock.now_s(), self.position))
+        self.clock.advance(seconds)
+        for term in filter(None, Term):
+            then_s = self.clock.now_s() - term
+            last = max((p for at_s, p in self._positions if at_s <= then_s), default=0)
+            if 0 < self.catalog.oldest_of(term) <= last:
+                self._now(Lapse, term_seconds=term, before=last + 1)
+
+    def up(self, name="shop", one="a", **more):
+        key = f"{name}-{one}"
+        self.register(key, name, key, at_ms=self.clock.wall_ms(), **more)
+
+    def leave(self, name="shop", one="a"):
+        self._now(Deregister, service_id=f"{name}-{one}")
+
+    def crash(self, name="shop", one="a"):
+        self._now(Deregister, service_id=f"{name}-{one}", crashed="exit code 3")
+
+    def lose(self, name="shop", one="a"):
+        self.expire(f"{name}-{one}", at_ms=self.clock.wall_ms())
+
+    def die(self, *names):
+        for name in names:
+            self.up(name)
+            self.lose(name)
+
+    def expect(self, instances, name="shop"):
+        self._now(Expect, name=name, instances=instances)
+
+    def dismiss(self, name="shop"):
+        outage = self.catalog.outages.get(name)
+        last = outage.position if outage else self.catalog.setbacks.last_failure(name)
+        self._now(Dismiss, name=name, expected=last)
+
+    def look(self, name="shop"):
+        self._now(NoteLooks, looks=((name, self.index),))
+
+    def watch(self, name="shop"):
+        caller = Dependency((name, "itself", "web"), "", ("watch",), 1)
+        self._now(
+            NoteCallers, replica="a", expected=0, steady_ms=0, dependencies=(caller,),
+            missed=((name, self.index),),
+        )  # fmt: skip
+
+    def call(self, calls, errors, name="shop"):
+        """Report the calls of five seconds, each of 38.3 ms."""
+        key = (name, "itself", "web")
+        counts = CallCounts(key, 5000, calls, errors, {20: calls})
+        self._now(NoteTraffic, items=(counts,))
+
+    def _now(self, command, **fields):
+        self.apply(command(at_ms=self.clock.wall_ms(), **fields))

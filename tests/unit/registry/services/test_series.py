@@ -1,0 +1,113 @@
+"""Which services have metrics of their own, and what these say."""
+
+import asyncio
+import re
+
+from registry.services.states.series import MAX_DOWN
+from tests.support.service_metrics import Platform
+
+PREVIEWS = [f"preview-{number:03}" for number in range(MAX_DOWN)]
+
+
+def named(scraped, metric):
+    return set(
+        re.findall(rf'^{metric}{{service_name="(.*?)"', "\n".join(scraped), re.M)
+    )
+
+
+async def test_a_service_shows_its_state_instances_and_calls():
+    at = Platform()
+    for one in "abc":
+        at.up(one=one)
+    at.lose(one="c")
+    at.checked("shop-b", "unhealthy", "check_failed: 503")
+    at.expect(3)
+    at.call(100, 6)
+    at.wait(10)
+
+    scraped = await at.scrape()
+
+    of_shop = {
+        series.removeprefix("registry_service_").replace('service_name="shop"', ""): v
+        for series, v in scraped.items()
+        if v and "shop" in series
+    }
+    assert of_shop == {
+        'state{,state="degraded"}': 1,
+        **{
+            f'problem{{,state="degraded",problem="{code}"}}': 1
+            for code in ("lost", "unhealthy", "too_few", "calls_fail")
+        },
+        **{f'instances{{,kind="{k}"}}': 1 for k in ("listed", "unhealthy", "lost")},
+        "expected_instances{}": 3,
+        "calls_per_second{}": 20,
+        "error_ratio{}": 0.06,
+        **{f'latency_seconds{{,percentile="{p}"}}': 0.0383 for p in (50, 95, 99)},
+    }
+    assert scraped['registry_services_in_state{state="degraded"}'] == 1
+
+
+async def test_trouble_comes_first_then_callers_and_the_rest_is_counted():
+    at = Platform(max_services=3)
+    for name in ("a", "b", "x-called", "y-degraded"):
+        at.up(name)
+    at.watch("x-called")
+    at.expect(2, "y-degraded")
+    at.die("z-down")
+
+    scraped = await at.scrape()
+
+    shown = {"z-down", "y-degraded", "x-called", "a"}
+    assert named(scraped, "registry_service_state") == shown
+    left_out = {k: v for k, v in scraped.items() if v and "left_out" in k}
+    assert left_out == {'registry_services_left_out{state="healthy"}': 1}
+
+
+async def test_outages_do_not_take_the_places_of_degraded_services():
+    at = Platform(max_services=1)
+    at.expect(1)
+    at.die(*PREVIEWS)
+
+    assert named(await at.scrape(), "registry_service_state") == {*PREVIEWS, "shop"}
+
+
+async def test_only_a_service_with_callers_takes_the_series_of_an_outage():
+    at = Platform()
+    at.die(*PREVIEWS)
+    at.wait(1)
+    at.die("a-newer-one", "checkout")
+    at.watch("checkout")
+
+    scraped = await at.scrape()
+
+    assert named(scraped, "registry_service_down") == {*PREVIEWS[:-1], "checkout"}
+    assert scraped['registry_services_left_out{state="down"}'] == 2
+    assert scraped['registry_services_down{reason="ended"}'] == MAX_DOWN + 2
+
+
+async def test_a_service_keeps_its_series_when_its_problem_changes():
+    at = Platform(max_services=1)
+    at.expect(1, "shop")
+    await at.scrape()
+    at.expect(1, "cart")
+
+    assert named(await at.scrape(), "registry_service_problem") == {"shop"}
+
+
+async def test_a_replica_that_has_not_caught_up_shows_no_service():
+    at = Platform()
+    at.die("shop")
+    at.restart(caught_up=False)
+
+    assert await at.scrape() == {}
+
+
+async def test_a_scrape_lets_other_work_run():
+    at = Platform()
+    at.die(*PREVIEWS)
+    scrape, turns = asyncio.ensure_future(at.scrape()), 0
+    while not scrape.done():
+        turns += 1
+        await asyncio.sleep(0)
+
+    assert turns > 10
