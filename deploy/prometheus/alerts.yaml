@@ -1,6 +1,7 @@
 # Prometheus rules for a cluster whose replicas are scraped as job `service-registry`.
 # Severity page: act now, also at night. Severity ticket: it can wait until morning.
 # `runbook` names the section of this repository's docs that says what to do.
+# Alerts of a service also have the label `owner`, and `service_runbook` and `runbook_url`, from its metadata.
 groups:
   - name: service-registry
     rules:
@@ -206,18 +207,138 @@ groups:
           summary: Many services went silent at once, or cannot reach the registry
           try: Check the network between the services and the registry; they stay listed for one more TTL.
           runbook: docs/operations.md#many-services-went-silent-at-once
-      - alert: RegistryServiceDown
-        # A replica that is cut off keeps an old series. So followers count only while no leader is scraped, as in an election.
+      - record: registry:chosen_replica
+        # All replicas show the same services, unless one is behind. So the alerts of services read one replica: the leader,
+        # else a follower that hears it, else the one that knows most. Replicas of 0.3.0 lack `registry_services_in_state`
+        # and most other metrics of services, so they come after the current ones.
         expr: >-
-          max by (job, service_name) (registry_service_down{job="service-registry"} unless on (job, instance)
-          (registry_raft_is_leader{job="service-registry"} == 0 and on (job) registry_raft_is_leader{job="service-registry"} == 1))
+          topk by (job) (1, registry_raft_applied_index{job="service-registry"} and on (job, instance) (
+            registry_services_in_state{job="service-registry"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1
+            or on (job) registry_services_in_state{job="service-registry"}
+              and on (job, instance) registry_raft_contact_age_seconds{job="service-registry"} < 5
+              unless on (job, instance) registry_degraded{job="service-registry", code="lagging"}
+            or on (job) registry_raft_caught_up{job="service-registry"} == 1 and registry_raft_is_leader{job="service-registry"} == 1
+            or on (job) registry_raft_caught_up{job="service-registry"} == 1))
+      - alert: RegistryServiceDown
+        # A change of a label would end the alert and begin another one. So this rule and the next two take `owner` from
+        # their own alert once there is one, and name the problem only in the annotations. An alert that fires stays while no
+        # replica can be read. This one also stays for three minutes after the service is back, in case it crashes again.
+        expr: >-
+          max by (job, service_name, owner) (
+            (ALERTS{job="service-registry", alertname="RegistryServiceDown"}
+              or on (job, service_name) (registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica)
+              or on (job, service_name) registry_service_down{job="service-registry"})
+            and on (job, service_name) (registry_service_down{job="service-registry"} and on (job, instance) registry:chosen_replica)
+            or ALERTS{job="service-registry", alertname="RegistryServiceDown", alertstate="firing"}
+              and on (job, service_name) (registry_service_was_down{job="service-registry"} and on (job, instance) registry:chosen_replica)
+            or ALERTS{job="service-registry", alertname="RegistryServiceDown", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
         for: 30s
         labels:
           severity: page
         annotations:
-          summary: "The service {{ $labels.service_name }} is down: callers get no instance"
-          try: "`registry why {{ $labels.service_name }}` says since when, why, and who calls it."
+          summary: >-
+            The service {{ $labels.service_name }}
+            {{ if query (printf "registry_service_was_down{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            was down, and is back; this alert ends if it stays up for three minutes
+            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='crashing'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            keeps crashing
+            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='unrouted'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            is down for callers that follow policies: its policy leads to no instance
+            {{- else -}}
+            is down: callers get no instance
+            {{- end }}
+          try: >-
+            {{ range query (printf "registry_service_down_together{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            {{ .Value }} services went down within one minute: `registry doctor` looks for a common cause.
+            {{ end }}`registry why {{ $labels.service_name }}` says since when, why, and who calls it.
           runbook: docs/operations.md#a-service-is-down
+          service_runbook: >-
+            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+          runbook_url: >-
+            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+      - alert: RegistryServiceCallsFail
+        # A share of errors near the limit dips below it now and then, so this looks back. A service has one ticket at a time:
+        # this one or the next, whichever fires first.
+        expr: >-
+          max by (job, service_name, owner) (
+            (ALERTS{job="service-registry", alertname="RegistryServiceCallsFail"}
+              or on (job, service_name) (registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica)
+              or on (job, service_name) registry_service_problem{job="service-registry"})
+            and on (job, service_name)
+              (max_over_time(registry_service_problem{job="service-registry", problem="calls_fail"}[3m]) and on (job, instance) registry:chosen_replica)
+            unless on (job, service_name) ALERTS{job="service-registry", alertname="RegistryServiceDegraded", alertstate="firing"}
+            or ALERTS{job="service-registry", alertname="RegistryServiceCallsFail", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            Calls to the service {{ $labels.service_name }} keep failing
+            {{- range query (printf "registry_service_error_ratio{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            : {{ humanizePercentage .Value }} in the last minute{{ end }}
+          try: "`registry why {{ $labels.service_name }}` names the callers with the most errors."
+          runbook: docs/operations.md#calls-to-a-service-fail
+          service_runbook: >-
+            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+          runbook_url: >-
+            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+      - alert: RegistryServiceDegraded
+        # Instances that are cut off may have a ticket already. Once this one fires, it stays while the service has any problem.
+        expr: >-
+          max by (job, service_name, owner) (
+            (ALERTS{job="service-registry", alertname="RegistryServiceDegraded"}
+              or on (job, service_name) (registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica)
+              or on (job, service_name) registry_service_problem{job="service-registry"})
+            and on (job, service_name) (
+              (registry_service_problem{job="service-registry", state="degraded", problem!="cut_off"}
+                or registry_service_problem{job="service-registry", problem="cut_off"}
+                unless on (job) ALERTS{job="service-registry", alertname="RegistryBreakersStayOpen", alertstate="firing"})
+              and on (job, instance) registry:chosen_replica)
+            unless on (job, service_name) ALERTS{job="service-registry", alertname="RegistryServiceCallsFail", alertstate="firing"}
+            or ALERTS{job="service-registry", alertname="RegistryServiceDegraded", alertstate="firing"}
+              and on (job, service_name) (registry_service_problem{job="service-registry"} and on (job, instance) registry:chosen_replica)
+            or ALERTS{job="service-registry", alertname="RegistryServiceDegraded", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            The service {{ $labels.service_name }} is degraded
+            {{- range $place, $one := query (printf "registry_service_problem{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) | sortByLabel "problem" -}}
+            {{ if $place }},{{ else }}:{{ end }} {{ $one.Labels.problem | reReplaceAll "_" " " }}{{ end }}
+          try: "`registry why {{ $labels.service_name }}` says what is wrong, and what to do."
+          runbook: docs/operations.md#a-service-is-degraded
+          service_runbook: >-
+            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+          runbook_url: >-
+            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+      - alert: RegistryOutagesLeftOut
+        expr: >-
+          max by (job) (registry_services_left_out{job="service-registry", state="down"} > 0 and on (job, instance) registry:chosen_replica
+            or ALERTS{job="service-registry", alertname="RegistryOutagesLeftOut", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+        for: 30s
+        labels:
+          severity: page
+        annotations:
+          summary: More than 200 services are down, and the others have no alert of their own
+          try: "`registry services` lists them. Dismiss those that are retired, so that new outages get an alert again."
+          runbook: docs/operations.md#services-have-no-alert-of-their-own
+      - alert: RegistryDegradedLeftOut
+        expr: >-
+          max by (job) (registry_services_left_out{job="service-registry", state="degraded"} > 0 and on (job, instance) registry:chosen_replica
+            or ALERTS{job="service-registry", alertname="RegistryDegradedLeftOut", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: More services are degraded than have metrics, and the others have no alert of their own
+          try: "`registry services` lists them. The setting `metrics.max_services` gives more of them metrics."
+          runbook: docs/operations.md#services-have-no-alert-of-their-own
       - alert: RegistrySyncOutdated
         # Only the leader's number counts: a replica that is cut off hears no reports.
         expr: >-

@@ -2,16 +2,15 @@
 
 import re
 import subprocess
-from typing import Any
 
 import pytest
 import yaml
 
 from registry.services.advice import ADVICE, COMPLAINTS
 from registry.telemetry.metric_table import METRICS
+from tests.deploy.promtool import RULES, alerts
 from tests.support.pages import TOP, block_with
 
-RULES = TOP / "deploy" / "prometheus" / "alerts.yaml"
 PROMETHEUS = frozenset({"up"})  # Prometheus makes these itself.
 SAME_ADVICE = {
     "RegistryReplicaLags": "lagging",
@@ -27,32 +26,28 @@ SAME_ADVICE = {
 _METRIC = re.compile(r"\b(?:(?:registry|process|hana)_[a-z_]+|up)\b(?=[{\[ ])")
 
 
-def _alerts() -> dict[str, dict[str, Any]]:
-    groups = yaml.safe_load(RULES.read_text())["groups"]
-    return {rule["alert"]: rule for group in groups for rule in group["rules"]}
-
-
-@pytest.mark.parametrize("name", _alerts())
+@pytest.mark.parametrize("name", alerts())
 def test_an_alert_says_what_happened_and_what_to_do(name: str) -> None:
-    rule = _alerts()[name]
+    rule = alerts()[name]
 
     assert set(rule) <= {"alert", "expr", "for", "labels", "annotations"}
     assert rule["labels"]["severity"] in {"page", "ticket"}
-    assert set(rule["annotations"]) == {"summary", "try", "runbook"}
+    of_service = {"service_runbook", "runbook_url"} if "owner" in rule["expr"] else ()
+    assert set(rule["annotations"]) == {"summary", "try", "runbook", *of_service}
 
 
 @pytest.mark.parametrize(("name", "code"), SAME_ADVICE.items())
 def test_an_alert_gives_the_same_advice_as_the_command_line(
     name: str, code: str
 ) -> None:
-    text = _alerts()[name]["annotations"]["try"].removesuffix(".")
+    text = alerts()[name]["annotations"]["try"].removesuffix(".")
 
     assert text[:1].lower() + text[1:] in ADVICE[code]
 
 
 def test_each_problem_that_a_replica_reports_has_an_alert() -> None:
     """One alert covers all of them, but for those that have their own."""
-    expression = _alerts()["RegistryReplicaDegraded"]["expr"]
+    expression = alerts()["RegistryReplicaDegraded"]["expr"]
     (others,) = re.findall('code!~"(.*?)"', expression)
     left_out = {code for code in COMPLAINTS if re.fullmatch(others, code)}
 
@@ -61,7 +56,7 @@ def test_each_problem_that_a_replica_reports_has_an_alert() -> None:
 
 def test_no_alert_advises_to_start_a_replica_empty() -> None:
     """Two may be down, and the last writes may be on one of their disks."""
-    advice = {name: rule["annotations"]["try"] for name, rule in _alerts().items()}
+    advice = {name: rule["annotations"]["try"] for name, rule in alerts().items()}
 
     assert [name for name, text in advice.items() if "an empty one will" in text] == []
     assert "doctor" in advice["RegistryReplicaDown"]
@@ -69,7 +64,7 @@ def test_no_alert_advises_to_start_a_replica_empty() -> None:
 
 def test_every_metric_of_an_alert_exists() -> None:
     """An alert on a renamed metric would never come."""
-    used = {m for rule in _alerts().values() for m in _METRIC.findall(rule["expr"])}
+    used = set(_METRIC.findall(str(yaml.safe_load(RULES.read_text()))))
 
     assert used - PROMETHEUS - METRICS.keys() == set()
     assert len(used) > len(PROMETHEUS)

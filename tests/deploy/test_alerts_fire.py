@@ -1,22 +1,25 @@
 """promtool plays the alerts: each fires when it should, and none when all is well."""
 
-import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
-import yaml
 
-from tests.support.machine.prometheus import program
-from tests.support.pages import TOP
+from tests.deploy.promtool import alerts, play
 
-RULES = TOP / "deploy" / "prometheus" / "alerts.yaml"
 # Longer than most alerts look back and wait.
 MINUTES = 30
 LATER = {"a leak": 6 * 60 + 5}
 # These are played in steps of ten minutes, as each step takes as long.
 DAYS_LATER = {"never a snapshot": 25 * 60, "no snapshots any more": 27 * 60}
 REPLICAS = ("a", "b", "c")
+# test_service_alerts.py plays these.
+OF_SERVICES = {
+    "RegistryServiceDegraded",
+    "RegistryServiceCallsFail",
+    "RegistryOutagesLeftOut",
+    "RegistryDegradedLeftOut",
+}
 
 # Values by metric, as promtool has them; one replica's alone: ``metric@replica``.
 Series = Mapping[str, str]
@@ -297,22 +300,6 @@ def _input(changes: Series) -> list[dict[str, str]]:
     return given
 
 
-def _play(
-    tests: list[dict[str, object]], folder: Path, *, interval: str = "1m"
-) -> None:
-    file = folder / "tests.yaml"
-    rules = {"rule_files": [str(RULES)], "evaluation_interval": interval}
-    given = {**rules, "tests": tests}
-    file.write_text(yaml.dump(given, Dumper=yaml.CSafeDumper))
-    done = subprocess.run(
-        [program("promtool"), "test", "rules", str(file)],
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
 @pytest.mark.parametrize("is_slow", [False, True], ids=["minutes", "days"])
 @pytest.mark.slow
 def test_each_alert_fires_when_it_should(is_slow: bool, tmp_path: Path) -> None:
@@ -338,7 +325,7 @@ def test_each_alert_fires_when_it_should(is_slow: bool, tmp_path: Path) -> None:
         for trouble, (changes, expected) in TROUBLES.items()
         if (trouble in DAYS_LATER) == is_slow
     ]
-    _play(tests, tmp_path, interval=interval)
+    play(tests, tmp_path, interval=interval)
 
 
 @pytest.mark.slow
@@ -364,11 +351,10 @@ def test_missing_backups_are_reported_until_there_is_one(tmp_path: Path) -> None
             for at, fires in expected.items()
         ],
     }
-    _play([test], tmp_path, interval="10m")
+    play([test], tmp_path, interval="10m", only="BackedUp")
 
 
 def test_each_alert_is_tested() -> None:
-    groups = yaml.safe_load(RULES.read_text())["groups"]
-    alerts = {rule["alert"] for group in groups for rule in group["rules"]}
+    tested = set().union(*(expected for _, expected in TROUBLES.values()))
 
-    assert set().union(*(expected for _, expected in TROUBLES.values())) == alerts
+    assert tested | OF_SERVICES == alerts().keys()

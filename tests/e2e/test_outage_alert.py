@@ -25,6 +25,7 @@ def test_the_alert_of_a_dead_service_fires_across_a_change_of_leader(cluster, tm
     leader = cluster.leader()
     url = cluster.others(leader)[0].url
     body = {"name": "checkout", "host": "10.0.0.1", "port": 80, "ttl_seconds": 1}
+    body["metadata"] = {"owner": "payments"}
     ask(url, "/register", method="POST", body=body)
     ask(url, "/services/chekout")
 
@@ -32,7 +33,8 @@ def test_the_alert_of_a_dead_service_fires_across_a_change_of_leader(cluster, tm
         wait_until(lambda: len(found.query("registry_service_down")) == 3, "3 series")
         leader.kill()
         wait_until(lambda: found.query(ALERT), "the alert", deadline_s=90)
-        assert [a["service_name"] for a in found.query(ALERT)] == ["checkout"]
+        (alert,) = found.query(ALERT)
+        assert (alert["service_name"], alert["owner"]) == ("checkout", "payments")
 
         leader.start()
         cluster.wait_ready()
