@@ -29,7 +29,7 @@ async def test_a_drain_in_the_browser_reaches_the_other_replicas(
             await page.until("document.body.innerText.includes('is drained')")
 
             await page.open(f"{third}/#/services/shop")
-            await page.until("document.body.innerText.includes('0 of 1 listed')")
+            await page.until("document.body.innerText.includes('idle: none listed')")
             assert page.complaints == []
 
 

@@ -72,5 +72,5 @@ async def test_a_killed_service_is_red_and_names_its_callers_at_every_replica(
             facts = ("checkout", "lease expired", "storefront")
             await page.until(_shows("[data-level=bad]", *facts))
             await page.open(f"{url}/#/services/checkout")
-            await page.until(_shows("[aria-label=Outage][data-level=bad]", *facts))
+            await page.until(_shows("#state[data-level=bad]", *facts))
         assert page.complaints == []

@@ -80,7 +80,7 @@ async def test_deregistering_warns_of_a_process_that_still_runs() -> None:
         await _open(harness, page)
         await page.click("button", "Deregister …")
         await page.until(f"{FACTS}.includes({LAST!r})")
-        assert await page.tell(_shows("it will register again"))
+        await page.until(_shows("it will register again"))
         await page.press("Escape")
         await page.until("!document.querySelector('dialog')")
         assert (await _status(harness, "shop-1"))["status"] == "healthy"
@@ -228,7 +228,7 @@ async def test_without_tokens_the_page_only_reads_under_another_name() -> None:
     async with running() as harness, browsing() as page:
         await harness.add("shop", 1)
         await page.open(f"http://{ALIAS}:{harness.port}/#/services")
-        await page.until(f"{_shows('Read-only')} && {_shows('1 of 1 listed')}")
+        await page.until(f"{_shows('Read-only')} && {_shows('1 listed')}")
         assert await page.tell("document.querySelector('.title button').disabled")
 
         await page.tell("location.hash = '#/access'")

@@ -52,7 +52,7 @@ async def test_the_map_marks_problems_in_place_and_follows_the_keyboard() -> Non
         assert page.complaints == []
 
 
-async def test_a_large_map_shows_the_neighbours_of_a_failing_service() -> None:
+async def test_a_large_map_shows_the_neighbours_of_a_service_that_is_down() -> None:
     async with running() as harness, browsing() as page:
         await harness.add("db", port=80, service_id="db")
         await harness.add("shop", port=81, service_id="shop")
@@ -94,12 +94,12 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
         await page.until(_has("[aria-label='Unknown name']", "mail"))
         assert not await page.tell(_has("main", "registry register"))
         await page.click("[aria-label='Unknown name'] a", "shop")
-        await page.until(_has("[aria-label=Outage]", "down", "exit code 3", "<b>web"))
+        await page.until(_has("#state", "down", "exit code 3", "<b>web"))
         assert await page.tell(_has("tr", "<b>web", "itself", "20/s", "10%", "3 ms"))
-        assert await page.tell(_has("[aria-label='What it calls']", "db", "1 of 1"))
+        assert await page.tell(_has("[aria-label='What it calls']", "db", "healthy"))
         await page.click("button", "Dismiss …")
         await page.click("dialog button.main")
-        await page.until(_has("[aria-label=Outage]", "was dismissed"))
+        await page.until(_has("#state", "was dismissed"))
         assert page.complaints == []
 
 
@@ -109,6 +109,9 @@ async def test_during_an_upgrade_callers_are_unknown_and_a_drain_works() -> None
         for address in ("map", "services/shop"):
             await page.open(f"{harness.url}/#/{address}")
             await page.until(_has("main p", "not known", "upgrade is finalized"))
+        await page.click("nav a", "Overview")
+        await page.until(_has("#summary", "unknown whether a service is down"))
+        await page.tell("history.back()")
         await page.click(".row.instance")
         await page.click("button", "Drain …")
         await page.until(_has("dialog", "callers of shop: not known"))

@@ -14,11 +14,11 @@ from tests.support.machine.browser import browsing
 pytestmark = pytest.mark.browser
 
 ORDER = "[...document.querySelectorAll('.row b')].map(b => b.textContent)"
-# From now on, `window.outages(send)` answers the page's requests for outages.
+# From now on, `window.states(send)` answers the page's requests for states.
 INTERCEPT = """{
     const send = fetch;
-    window.fetch = (url, options) => url.pathname == '/outages' && window.outages
-        ? window.outages(() => send(url, options)) : send(url, options);
+    window.fetch = (url, options) => url.pathname == '/states' && window.states
+        ? window.states(() => send(url, options)) : send(url, options);
 }"""
 
 
@@ -49,7 +49,7 @@ async def test_a_down_service_comes_first_until_it_returns_or_is_dismissed() -> 
         await page.write("checko", into="#search")
         await page.until(f"{ORDER} == 'checkout' && {_has('down for', '.row')}")
         await page.tell("location.hash = '#/services?zone=eu-2'")
-        await page.until(_has("Down: checkout.", "#unmatched"))
+        await page.until(_has("Down: checkout.", ".unmatched"))
 
         await page.click("nav a", "Overview")
         await harness.add("checkout", 2, headers=by("ops"))
@@ -68,7 +68,7 @@ async def test_the_overview_gives_no_comfort_without_a_current_answer() -> None:
         await page.open(harness.url)
         await page.until(_has("The only service is healthy"))
         await page.tell(INTERCEPT)
-        await page.tell("""window.held = []; window.outages = (send) => send().then(
+        await page.tell("""window.held = []; window.states = (send) => send().then(
             (answer) => new Promise((done) => held.push(() => done(answer))))""")
         await page.until("held.length == 1")
 
@@ -78,18 +78,13 @@ async def test_the_overview_gives_no_comfort_without_a_current_answer() -> None:
         await page.tell("held[0]()")
         await page.until("held.length == 2")
         await harness.add("api", headers=by("ops"))
-        await page.until(_has("1 healthy", "#summary"))
+        await page.until(_has("1 listed", "#summary"))
         assert await page.tell(_has("Checking whether a service is down"))
 
         await harness.request("DELETE", "/deregister/api-1")
-        await page.tell("window.outages = null; held[1]()")
+        await page.tell("window.states = null; held[1]()")
         await page.until(f"{_has('1 service is down')} && {_has('0 instances')}")
         assert not await page.tell(_has("Register the first service"))
-
-        await page.tell("window.outages = async () => new Response('', {status: 404})")
-        await harness.add("shop", 2, headers=by("ops"))
-        await page.until(_has("It is unknown whether a service is down"))
-        assert await page.tell(_has("an older version"))
 
 
 async def test_a_token_for_a_pattern_sees_its_own_outages_only() -> None:
@@ -134,7 +129,7 @@ async def test_the_list_sorts_by_keyboard_and_finds_metadata() -> None:
         assert page.complaints == []
 
 
-async def test_machines_show_failing_and_lost_instances_and_maintenance() -> None:
+async def test_machines_show_unhealthy_and_lost_instances_and_maintenance() -> None:
     async with running() as harness, browsing() as page:
         for host in (1, 2, 10, 9):
             await harness.add("shop", host, zone=f"eu-{host}", headers=by("ops"))

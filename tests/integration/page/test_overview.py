@@ -12,7 +12,7 @@ pytestmark = pytest.mark.browser
 
 CLUSTER = "(document.getElementById('cluster')?.innerText ?? '')"
 SERVICES = "(document.getElementById('summary')?.innerText ?? '')"
-TROUBLED = "[...document.querySelectorAll('.troubled a')].map(a => a.textContent)"
+TROUBLED = "[...document.querySelectorAll('#degraded li b')].map(a => a.textContent)"
 CHANGES = "[...document.querySelectorAll('.history li')].map(l => l.innerText)"
 PLOTS = "[...document.querySelectorAll('[role=slider]')]"
 # What the page notes if there are more instances than it can hold.
@@ -54,14 +54,16 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         assert await page.tell(_has("start it again on its data directory", CLUSTER))
         assert await page.tell(_has("are healthy", SERVICES))
 
-        # Of many failing services, it names some, the worst first.
+        # Of many services that are down, it describes some and names the others.
         await _fail(harness, "shop-2")
         for number in range(9):
             await _fail(harness, f"job-{number}-1")
         await page.until(_has("9 services are down", SERVICES))
-        assert await page.tell(_has("1 other service has problems", SERVICES))
+        assert await page.tell(_has("1 service is degraded", SERVICES))
         assert await page.tell(TROUBLED) == ["shop"]
-        await page.until(_has("Show 4 more"))
+        await page.until(
+            "document.querySelectorAll('#down .others span a').length == 4"
+        )
         await page.click("#summary a", "1 degraded")
         await page.until("document.querySelectorAll('.row').length == 1")
         assert await page.tell("document.querySelector('.row b').textContent") == "shop"
@@ -78,7 +80,8 @@ async def test_nothing_is_called_well_that_is_not_known() -> None:
         await page.open(harness.url)
         await page.until(_has("The only service is healthy", SERVICES))
         await page.tell(f"({TOO_MANY})(100001)")
-        await page.until(_has("1 of 1 instances are healthy", SERVICES))
+        await page.until(_has("more than this page can hold"))
+        assert await page.tell(_has("The only service is healthy", SERVICES))
         await page.tell(f"({TOO_MANY})(0)")
         harness.consensus.silent_leader(7.0)
         await page.until(_has("Writes fail at this replica", CLUSTER))
@@ -117,6 +120,7 @@ async def test_an_empty_registry_shows_the_command_that_fills_it() -> None:
     async with running() as harness, browsing() as page:
         await page.open(harness.url)
         await page.until(_has("No service is registered", SERVICES))
+        await page.until("document.querySelector('.copyable')")
         line = await page.tell("document.querySelector('.copyable pre').textContent")
         _, url, _, body = line.split(" ", 3)
         assert url == f"{harness.url}/register"

@@ -243,7 +243,7 @@ async def test_a_screen_reader_hears_what_each_value_of_a_row_is() -> None:
         nodes = (await page.call("Accessibility.getFullAXTree"))["nodes"]
 
         names = [node.get("name", {}).get("value", "") for node in nodes]
-        (row,) = [name for name in names if name.startswith("10.0.0.1:80 healthy")]
+        (row,) = [name for name in names if name.startswith("10.0.0.1:80 listed")]
         assert re.search(r"Since \d.* Zone eu Version 2 Weight 1 Heartbeat \d", row)
 
 

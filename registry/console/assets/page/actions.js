@@ -1,4 +1,4 @@
-// What a person can do to instances: drain, deregister, set breakers, and dismiss an outage.
+// What a person can do to instances: drain, deregister, and set breakers; and to services: dismiss, and expect instances.
 // Each dialog says what will happen, given the current state.
 
 import { address } from "../stream.js";
@@ -9,7 +9,6 @@ import { catalog, useCatalog } from "./catalog.js";
 import { withoutInstances } from "./consequences.js";
 import { openDialog } from "./dialog.js";
 import { html } from "./dom.js";
-import { outages } from "./outages.js";
 import { may, pageRefusal, session } from "./session.js";
 import { Since, causeText, plural, some } from "./words.js";
 
@@ -311,23 +310,55 @@ export function undrainHost(host) {
   });
 }
 
-// -- an outage
+// -- a service. state: the answer of GET /services/NAME/state
 
-// name: a service that is down, or an unknown name that callers ask for.
-export function DismissButton({ name }) {
+// name: a service with a problem, or an unknown name that callers ask for, which has no state.
+export function DismissButton({ name, state }) {
   const why = OBSTACLES.drain(name);
   const dismiss = () => openDialog({
     title: `Dismiss ${name}?`,
-    body: html`
-      <p id="dialog-facts">The console, the doctor and alerts stop reporting ${name} until it has had a healthy instance again.
+    body: state?.listed ? html`
+      <p id="dialog-facts">The registry forgets the lost instances and the crashes of ${name} so far.
+        Its other problems stay, and a new loss is reported again.</p>` : html`
+      <p id="dialog-facts">The console, the doctor and alerts stop reporting ${name} until it has listed an instance again.
         Callers that ask for it still get no instance.</p>`,
     label: "Dismiss",
     run: async () => {
-      await ask(path("services", name, "dismiss"), { method: "POST" });
-      outages.refresh();
+      catalog.wrote(await ask(path("services", name, "dismiss"), { method: "POST" }));
       return `${name} is dismissed.`;
     },
   });
   return html`
     <button type="button" aria-label=${`Dismiss ${name}`} disabled=${Boolean(why)} title=${why || undefined} onClick=${dismiss}>Dismiss …</button>`;
+}
+
+export function expect({ service_name: name, expected, listed }) {
+  openDialog({
+    title: `How many instances should ${name} list?`,
+    body: html`
+      <p id="dialog-facts">With fewer, ${name} is degraded. 0 means that it may be empty: losing all its instances is then no outage,
+        and pages nobody. The number stays until you remove it, and overrides the metadata <code>registry-expect</code>.</p>
+      <div class="fields"><label>Instances
+        <input name="instances" type="number" min="0" step="1" required autofocus defaultValue=${expected ?? (listed || "")} /></label></div>`,
+    label: "Expect",
+    run: async (fields) => {
+      const instances = Number(fields.instances);
+      catalog.wrote(await ask(path("services", name, "expectation"), { method: "PUT", body: { instances } }));
+      return instances ? `${name} should list ${plural(instances, "instance")}.` : `${name} may be empty.`;
+    },
+  });
+}
+
+export function removeExpectation({ service_name: name, expected }) {
+  openDialog({
+    title: `Remove the expectation of ${name}?`,
+    body: html`
+      <p id="dialog-facts">${expected ? `${name} is no longer degraded for listing fewer than ${plural(expected, "instance")}.`
+        : `Losing all instances of ${name} is an outage again.`} If its metadata has <code>registry-expect</code>, that number applies.</p>`,
+    label: "Remove",
+    run: async () => {
+      catalog.wrote(await ask(path("services", name, "expectation"), { method: "DELETE" }));
+      return `The expectation of ${name} is removed.`;
+    },
+  });
 }

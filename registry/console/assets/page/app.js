@@ -37,13 +37,32 @@ const VIEWS = {
 
 const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
+const ICON = document.querySelector("link[rel=icon]"), PLAIN_ICON = ICON.href;
+const ICON_COLOURS = { down: "c0262d", unknown: "8a94a0" };
+
+// [kind, text] for the tab's icon and title; empty if no service is down. A hidden tab does not ask for the states, and an older
+// replica does not give them; then the outages stand in.
+function alarm() {
+  const [down, first] = catalog.knowsStates && !document.hidden
+    ? [catalog.grouped().counts.down, catalog.sorted()[0]] : [outages.failure || catalog.lag ? 0 : outages.downCount, outages.firstDown];
+  if (down) return ["down", `🔴 ${down === 1 ? `${first} is` : `${plural(down, "service")} are`} down`];
+  return (document.hidden ? outages.failure || catalog.lag : catalog.trouble) ? ["unknown", "States unknown"] : [];
+}
+
 // Tells tabs, bookmarks and the entries of the back button apart: "shop-7 · shop · service-registry".
 // Outages come first, so that a tab in the background shows them.
-function titleOf([view, ...names]) {
-  const down = catalog.downCount();
-  const alarm = down > 0 && `🔴 ${down === 1 && !outages.moreDown ? `${catalog.down()[0].service_name} is` : `${plural(down, "service")} are`} down`;
+function titleOf([view, ...names], warning) {
   const own = names.length ? names.reverse() : [TITLES.get(view)];
-  return visible([alarm, ...own, "service-registry"].filter(Boolean).join(" · "));
+  return visible([warning, ...own, "service-registry"].filter(Boolean).join(" · "));
+}
+
+// How many services are down or degraded, on every page.
+function Troubles() {
+  if (!catalog.knowsStates) return catalog.trouble && html`<a class="mark" href=${link([])} title=${catalog.trouble}>states unknown</a>`;
+  const { down, degraded } = catalog.grouped().counts;
+  return html`
+    ${down > 0 && html`<a class="mark" data-level="down" href=${link(["services"], { level: "bad" })}>${down.toLocaleString("en")} down</a>`}
+    ${degraded > 0 && html`<a class="mark" data-level="warn" href=${link(["services"], { level: "warn" })}>${degraded.toLocaleString("en")} degraded</a>`}`;
 }
 
 // The query of GET /events for the services to follow: those in the page's address, or else all that the token may see.
@@ -82,8 +101,9 @@ function Header() {
   const { parts } = useRoute();
   useCatalog();
   const { isLive } = catalog.picture;
-  const title = titleOf(parts), down = catalog.downCount();
+  const [kind, warning] = alarm(), title = titleOf(parts, warning);
   useLayoutEffect(() => { document.title = title; }, [title]);
+  useLayoutEffect(() => { ICON.href = kind ? PLAIN_ICON.replaceAll("2563eb", ICON_COLOURS[kind]) : PLAIN_ICON; }, [kind]);
   const tab = (place, text) => html`
     <a href=${link(place ? [place] : [])} aria-current=${(parts[0] ?? "") === place ? "page" : undefined}>${text}</a>`;
   return html`
@@ -93,7 +113,7 @@ function Header() {
       <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
-      ${down > 0 && html`<a class="mark" data-level="down" href=${link(["services"], { level: "bad" })}>${down.toLocaleString("en")} down</a>`}
+      <${Troubles} />
       <${Who} />
     </header>`;
 }
@@ -150,5 +170,6 @@ export async function start(element) {
   await entered();
   const query = followed();
   cluster.follow();
+  document.addEventListener("visibilitychange", () => catalog.drawSoon());
   while (!await catalog.follow(query).then(() => true, () => false)) await new Promise((done) => setTimeout(done, RETRY_MS));
 }

@@ -5,6 +5,8 @@ import { path } from "./api.js";
 import { catalog } from "./catalog.js";
 import { html, useState } from "./dom.js";
 import { link } from "./router.js";
+import { levelOf, states } from "./states.js";
+import { countsText } from "./verdicts.js";
 import { Mark, Since, plural, some } from "./words.js";
 
 export const ASK_EACH_MS = 5_000;
@@ -23,14 +25,16 @@ export function whyUnknown(refused) {
   return refused.status === 404 ? "this replica runs an older version" : refused.message;
 }
 
-// [level, words] for a name. state: as the API gives it; undefined for a caller, which need not be a service.
-export function healthOf(name, state) {
-  const verdict = catalog.verdict(name);
-  if (verdict?.listed) return [verdict.level, verdict.level === "bad" ? "calls fail" : `${verdict.listed} of ${verdict.total} listed`];
-  if (state === "dismissed") return ["calm", "dismissed"];
-  if (state === "down" || verdict?.outage) return ["bad", "down"];
-  if (verdict) return [verdict.level, `0 of ${verdict.total} listed`];
-  return { up: ["ok", "up"], idle: ["calm", "no instance"], unknown: ["warn", "unknown name"] }[state] ?? ["calm", "caller"];
+// [level, state, details] for a name. told: `health` in an answer about callers, which also covers services without instances and
+// those that this page does not follow; null if an older replica has left it out; undefined for a caller, which need not be a service.
+export function healthOf(name, told) {
+  if (catalog.has(name)) {
+    const health = catalog.health(name);
+    return [levelOf(health), health, health === "unknown" ? "" : states.unwell.get(name)?.summary ?? countsText(catalog.instancesOf(name))];
+  }
+  if (told === undefined) return ["calm", "caller", ""];
+  if (!told || !catalog.knowsStates) return ["calm", "unknown", ""];
+  return told === "unknown" ? ["warn", "unknown name", ""] : [levelOf(told), told, ""];
 }
 
 // -- reported calls
@@ -68,7 +72,7 @@ export const callerText = (caller) => caller.named_by === "token" ? `the token $
 const sorted = (callers) => [...callers].sort((a, b) => isUnnamed(a) - isUnnamed(b) || alphabetically(a.name, b.name));
 
 const ServiceLink = ({ name }) => html`<a href=${link(["services", name])}>${name}</a>`;
-export const CallerName = ({ caller, hasLink }) => hasLink && !isUnnamed(caller) && catalog.verdict(caller.name)
+export const CallerName = ({ caller, hasLink }) => hasLink && !isUnnamed(caller) && catalog.has(caller.name)
   ? html`<a href=${link(["services", caller.name])}>${callerText(caller)}</a>` : html`<span>${callerText(caller)}</span>`;
 
 // The end of a list of callers.
@@ -142,11 +146,11 @@ export function Callers({ usage, refused }) {
 }
 
 export function Calls({ usage }) {
-  const isBad = (one) => healthOf(one.service_name, one.state)[0] === "bad";
+  const isBad = (one) => healthOf(one.service_name, one.health ?? null)[0] === "bad";
   const rows = [...usage.calls].sort((a, b) => isBad(b) - isBad(a) || alphabetically(a.service_name, b.service_name));
   const cells = (one) => {
-    const [level, words] = healthOf(one.service_name, one.state);
-    return [html`<${ServiceLink} name=${one.service_name} />`, html`<${Mark} level=${level}>${words}<//>`];
+    const [level, word, details] = healthOf(one.service_name, one.health ?? null);
+    return [html`<${ServiceLink} name=${one.service_name} />`, html`<${Mark} level=${level}>${word}<//> <span class="dim">${details}</span>`];
   };
   return html`
     <section class="card" aria-label="What it calls">

@@ -5,10 +5,12 @@ import { useListener } from "./dom.js";
 import { ask } from "./api.js";
 import { outages } from "./outages.js";
 import { maySeeAny } from "./session.js";
-import { LEVELS, judgeService, outageText } from "./verdicts.js";
+import { HEALTHS, states } from "./states.js";
+import { describe } from "./verdicts.js";
 
 const DRAW_EACH_MS = 250;
 const MAX_INSTANCES = 100_000; // about 200 MB in the browser
+const NO_INSTANCES = describe(new Map());
 
 class Catalog {
   constructor() {
@@ -17,8 +19,12 @@ class Catalog {
     this.query = ""; // of the services that are followed; empty: all; null: none
     this.listeners = new Set();
     this.timer = null;
-    this.verdicts = new WeakMap(); // the instances of a service -> what follows from them
+    this.described = new WeakMap(); // the instances of a service -> what follows from them
     this.names = null; // sorted; null: to be sorted again
+    this.groups = null; // see grouped(); null: to be grouped again
+    this.chosen = new URLSearchParams(location.search).getAll("service"); // by the page's address; empty: all
+    this.emptiedAt = 0; // when a service last lost its last instance, by performance.now()
+    this.writes = 0; // how many dismissals and expectations this page has sent
   }
 
   // False if no list will come: the token permits none, or it is too long.
@@ -29,7 +35,7 @@ class Catalog {
   // query: of GET /events; empty: all services; null: none.
   async follow(query) {
     this.query = query;
-    if (maySeeAny()) outages.follow(new URLSearchParams(location.search).getAll("service"), () => this.drawSoon());
+    if (maySeeAny()) for (const copy of [states, outages]) copy.follow(this.chosen, () => this.drawSoon());
     if (query === null) {
       this.drawSoon();
       return;
@@ -53,13 +59,24 @@ class Catalog {
       return;
     }
     const instances = this.picture.services.get(event.service_name);
-    if (instances) this.verdicts.delete(instances);
+    if (instances) this.described.delete(instances);
     if (!instances || instances.size === 1) this.names = null;
     // A service that has left the list, also by a reset of the whole list, may be down now.
-    if (!instances || outages.down.has(event.service_name)) outages.refresh(this.picture.lastId.split("-").at(-1));
+    if (!instances && this.picture.isKnown) this.emptiedAt = performance.now();
+    states.refresh(this.picture.lastId.split("-").at(-1));
+    if (document.hidden && !event.listed) outages.refresh();
+  }
+
+  // Call this with the answer to a write that may change a state and causes no event.
+  wrote({ headers }) {
+    this.writes += 1;
+    states.refresh(headers.get("X-Registry-Index"), { atOnce: true });
+    outages.refresh({ atOnce: true });
+    this.drawSoon();
   }
 
   drawSoon() {
+    this.groups = null;
     this.timer ??= setTimeout(() => {
       this.timer = null;
       for (const listener of this.listeners) listener({});
@@ -68,50 +85,76 @@ class Catalog {
 
   // -- what follows from it
 
-  // The result of judgeService(), and `outage` if the service is down; null if it has no instance and is not down.
-  verdict(name) {
+  // Why this replica's answers are out of date; empty if they are not.
+  get lag() {
+    return this.picture.ageMs > 0 ? "this replica has lost contact with the leader, or lags behind it" : "";
+  }
+
+  // Why the states of the services are unknown; empty if they are known, or if the first answer is awaited.
+  get trouble() {
+    return this.lag || states.trouble;
+  }
+
+  get knowsStates() {
+    return states.isCurrent && !this.lag;
+  }
+
+  // True while a service has just left the list, and the registry has not yet said whether it is down.
+  get isChecking() {
+    return states.askedAt < this.emptiedAt;
+  }
+
+  // True if a service has an instance, or had a problem in the last answer.
+  has(name) {
+    return this.picture.services.has(name) || states.unwell.has(name);
+  }
+
+  // The result of describe() for the registered instances of a service.
+  instancesOf(name) {
     const instances = this.picture.services.get(name);
-    let found = this.verdicts.get(instances) ?? null;
-    if (instances && !found) this.verdicts.set(instances, found = judgeService(instances));
-    const outage = outages.down.get(name);
-    // An event reports a recovery before GET /outages does.
-    if (!outage || (found?.listed && this.picture.isLive)) return found;
-    return { total: 0, words: {}, versions: [], tags: [], sources: [], ...found, listed: 0, level: "bad", why: outageText(outage), outage };
+    if (!instances) return NO_INSTANCES;
+    if (!this.described.has(instances)) this.described.set(instances, describe(instances));
+    return this.described.get(instances);
   }
 
-  // The outages, newest first.
-  down() {
-    return [...outages.down.keys()].flatMap((name) => this.verdict(name).outage ?? []);
-  }
-
-  downCount() {
-    return this.down().length + outages.moreDown;
+  // The state of a service for which has() is true: one of HEALTHS, or "unknown".
+  health(name, knowsStates = this.knowsStates) {
+    if (!knowsStates) return "unknown";
+    // GET /states names no healthy service. One that lists nothing has changed since the answer.
+    return states.unwell.get(name)?.health ?? (!states.leftOut && this.instancesOf(name).listed ? "healthy" : "unknown");
   }
 
   // The names that callers ask for and that no service ever had.
   unknownNames() {
-    return outages.unknownNames.filter((one) => !this.verdict(one.service_name));
+    return outages.unknownNames.filter((one) => !this.has(one.service_name));
   }
 
-  // Names of services: those that are down, then other problems, then the rest.
-  sorted() {
+  // { names, counts }: all services in the order of the lists, and their number in each state by the last answer.
+  grouped() {
+    if (this.groups) return this.groups;
     this.names ??= [...this.picture.services.keys()].sort();
-    const found = Object.fromEntries(LEVELS.map((level) => [level, []]));
-    for (const name of this.names) {
-      const verdict = this.verdict(name);
-      if (verdict && !verdict.outage) found[verdict.level].push(name);
+    const names = [...states.unwell.keys(), ...this.names.filter((name) => !states.unwell.has(name))];
+    const counts = Object.fromEntries(HEALTHS.map((health) => [health, this.chosen.length ? 0 : states.counts?.[health] ?? 0]));
+    // The registry counts all services, not only those that the page's address has chosen.
+    if (this.chosen.length && states.counts) {
+      for (const health of names.map((name) => this.health(name, true))) counts[health] = (counts[health] ?? 0) + 1;
     }
-    return [...this.down().map((one) => one.service_name), ...LEVELS.flatMap((level) => found[level])];
+    this.groups = { names, counts };
+    return this.groups;
   }
 
+  // Names of services: those that are down, then degraded, then idle, then the rest.
+  sorted() {
+    return this.grouped().names;
+  }
+
+  // The services in each state, and the instances with each word.
   totals() {
-    const names = this.sorted();
-    const told = { services: names.length + outages.moreDown, down: this.downCount(), instances: 0, listed: 0, levels: { bad: outages.moreDown }, words: {} };
+    const { names, counts } = this.grouped();
+    const told = { counts, services: Object.values(counts).reduce((sum, count) => sum + count), instances: 0, words: {} };
     for (const name of names) {
-      const { total, listed, level, words } = this.verdict(name);
+      const { total, words } = this.instancesOf(name);
       told.instances += total;
-      told.listed += listed;
-      told.levels[level] = (told.levels[level] ?? 0) + 1;
       for (const word in words) told.words[word] = (told.words[word] ?? 0) + words[word];
     }
     return told;

@@ -18,6 +18,13 @@ export function useListener(listeners) {
   }, []);
 }
 
+// A browser takes the focus from an element that moves in its list, so give it back.
+options.debounceRendering = (draw) => queueMicrotask(() => {
+  const focused = document.activeElement;
+  draw();
+  if (focused?.isConnected && focused !== document.activeElement && document.activeElement === document.body) focused.focus({ preventScroll: true });
+});
+
 // Like registry/texts/visible.py: what cannot be seen is shown as an escape. Joiners stay where a script or emoji needs them.
 const JOINED = "[\\u0600-\\u1fff\\u2100-\\u2bff\\ua000-\\ud7ff\\ufb50-\\ufe0f\\u{10000}-\\u{1ffff}]";
 export const HIDDEN = new RegExp(

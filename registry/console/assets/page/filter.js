@@ -1,6 +1,6 @@
 // The filter of the lists: words, a status, a zone and a tag, and the level of a whole service. It is kept in the page's address.
 
-import { judge } from "./verdicts.js";
+import { ALIASES, judge } from "./verdicts.js";
 import { LABELS, address, causeText } from "./words.js";
 
 export const FIELDS = ["text", "level", "status", "zone", "tag"];
@@ -23,10 +23,12 @@ function textOf(instance) {
 
 export const wordsOf = (text) => (text ?? "").toLowerCase().split(/\s+/).filter(Boolean);
 
+export const statusOf = (query) => ALIASES.get(query.get("status")) ?? query.get("status") ?? "";
+
 // query: URLSearchParams of the address. Returns a function for instances, or null if everything matches.
 export function filterOf(query) {
   const words = wordsOf(query.get("text"));
-  const [status, zone, tag] = ["status", "zone", "tag"].map((field) => query.get(field));
+  const status = statusOf(query), zone = query.get("zone"), tag = query.get("tag");
   if (!words.length && !status && !zone && !tag) return null;
   return (instance) =>
     (!status || judge(instance)[1] === status)

@@ -12,7 +12,7 @@ const LEVELS = {
   healthy: "ok", unhealthy: "bad", starting: "calm", draining: "calm", "": "warn",
   "breaker:open": "bad", "breaker:half_open": "warn", "breaker:forced_open": "warn", "breaker:closed": "ok",
 };
-const WORDS = { "": "gone", "breaker:disabled": "breaker forced closed", "breaker:monitor": "breaker would open" };
+const WORDS = { "": "gone", draining: "drained", "breaker:disabled": "breaker forced closed", "breaker:monitor": "breaker would open" };
 
 // [level, new state, cause] of a line of the history. The cause of a policy change ("policy replaced") already names the new state.
 export function changeOf({ to, cause }) {

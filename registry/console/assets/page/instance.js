@@ -55,9 +55,10 @@ const endOf = ({ at, limit_seconds: seconds }) => new Date(Date.parse(at) + seco
 const Body = ({ probe }) => probe?.body && html`<div class="dim">The start of the last failed response:</div><pre class="answered">${probe.body}</pre>`;
 
 const CHECK_LEVELS = { passing: "ok", warning: "warn", failing: "bad" };
+const CHECK_WORDS = { passing: "passes", warning: "warns", failing: "fails" };
 
 export const NamedCheck = ({ one: { name, kind, state, output, since }, probe }) => html`
-  <${Mark} level=${CHECK_LEVELS[state]}>${state}<//> ${output}${" "}
+  <${Mark} level=${CHECK_LEVELS[state]}>${CHECK_WORDS[state] ?? state}<//> ${output}${" "}
   <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>
   ${probe && html`<div class="dim">${capitalized(planText(probe))}</div><${Body} probe=${probe} />`}`;
 

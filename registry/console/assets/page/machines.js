@@ -38,19 +38,21 @@ export function FailureSummary({ failures: { body, refused } }) {
 }
 
 // isWhole: this page sees all services, so it can tell that nothing on a host works.
-function stateOf({ record, total, listed, failing, lost }, isWhole) {
+function stateOf({ record, total, listed, unhealthy, cutOff, lost }, isWhole) {
   if (RECORD_STATES[record?.status]) return RECORD_STATES[record.status];
-  if (failing || lost) return listed ? ["warn", "degraded"] : ["bad", !isWhole ? "has failures" : total ? "failing" : "all lost"];
+  if (unhealthy || cutOff || lost) return listed ? ["warn", "degraded"] : ["bad", !isWhole ? "has failures" : total ? "none listed" : "all lost"];
   if (!total) return record?.instance_count ? ["ok", "healthy"] : ["calm", "no instances"];
   return listed < total ? ["calm", "not all listed"] : ["ok", "healthy"];
 }
+
+const failureCount = (row) => row.unhealthy + row.cutOff + row.lost;
 
 // One row for each machine, problems first.
 function machinesOf(services, records, failingHosts, isWhole) {
   const byHost = new Map();
   const machine = (name) => {
     const key = name.toLowerCase();
-    if (!byHost.has(key)) byHost.set(key, { name, total: 0, listed: 0, failing: 0, lost: 0, zones: new Set(), services: new Set() });
+    if (!byHost.has(key)) byHost.set(key, { name, total: 0, listed: 0, unhealthy: 0, cutOff: 0, lost: 0, zones: new Set(), services: new Set() });
     return byHost.get(key);
   };
   for (const record of records) machine(record.name).record = record;
@@ -60,10 +62,11 @@ function machinesOf(services, records, failingHosts, isWhole) {
   }
   for (const instances of services.values()) {
     for (const one of instances.values()) {
-      const row = machine(one.host), [level] = judge(one);
+      const row = machine(one.host), [, word] = judge(one);
       row.total += 1;
       if (one.listed) row.listed += 1;
-      if (level === "bad" || (level === "warn" && one.breaker !== "forced_open")) row.failing += 1;
+      if (word === "unhealthy") row.unhealthy += 1;
+      if (word === "cut off" && one.breaker !== "forced_open") row.cutOff += 1;
       if (one.zone) row.zones.add(one.zone);
       row.services.add(one.service_name);
     }
@@ -77,7 +80,7 @@ function machinesOf(services, records, failingHosts, isWhole) {
   return [...new Set(byHost.values())].map((row) => {
     const [level, word] = stateOf(row, isWhole);
     return { ...row, level, word, zones: [...row.zones].sort(), services: [...row.services].sort() };
-  }).sort((a, b) => byLevel(a.level, b.level) || b.failing + b.lost - a.failing - a.lost || naturally(a.name, b.name));
+  }).sort((a, b) => byLevel(a.level, b.level) || failureCount(b) - failureCount(a) || naturally(a.name, b.name));
 }
 
 const noteOf = ({ name, record }) => record
@@ -94,7 +97,8 @@ const COLUMNS = [
   { ...STATE, width: "9.5rem", draw: (row) => html`<${Mark} level=${row.level}>${row.word}<//>` },
   { id: "instances", title: "Instances", width: "8rem", isCount: true, sortKey: (row) => row.total,
     draw: (row) => row.total > 0 && html`<span>${row.listed} of ${row.total} listed</span>` },
-  countColumn("failing", "Failing"),
+  { ...countColumn("unhealthy", "Unhealthy"), id: "failing", width: "5.5rem" }, // the id is in shared links
+  countColumn("cutOff", "Cut off"),
   countColumn("lost", "Lost"),
   listColumn("zone", "Zone", "7rem", (row) => row.zones, 1),
   listColumn("services", "Services", "minmax(0, .7fr)", (row) => row.services),

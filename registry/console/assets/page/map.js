@@ -1,5 +1,5 @@
 // The map of who calls whom: all services while they fit, and otherwise the neighbours of one (#/map/NAME).
-// A node is { id, label, level, words, href, traffic }; an edge is { from, to, traffic }, with the ids of two nodes.
+// A node is { id, label, level, words, details, href, traffic }; an edge is { from, to, traffic }, with the ids of two nodes.
 
 import { useAnswer } from "./answer.js";
 import { ASK_EACH_MS, Notes, alphabetically, hasManyErrors, healthOf, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
@@ -21,9 +21,10 @@ const around = (name) => link(["map", name]);
 
 // -- nodes and edges
 
-function namedNode(name, state) {
-  const [level, words] = healthOf(name, state);
-  return { id: `name ${name}`, label: name, level, words, isUnknown: state === "unknown" && !catalog.verdict(name), href: isServiceName(name) ? around(name) : undefined };
+// told: see healthOf().
+function namedNode(name, told) {
+  const [level, words, details] = healthOf(name, told);
+  return { id: `name ${name}`, label: name, level, words, details, isUnknown: words === "unknown name", href: isServiceName(name) ? around(name) : undefined };
 }
 
 // One node for all callers that are known only by their address.
@@ -35,11 +36,11 @@ function unnamedNode(callers) {
 
 // Sorted by id, so that the layout does not depend on the order of the answer.
 function graphOf(dependencies) {
-  const states = new Map(dependencies.map((one) => [one.service_name, one.state]));
+  const states = new Map(dependencies.map((one) => [one.service_name, one.health ?? null]));
   const unnamed = unnamedNode(dependencies.map((one) => one.caller).filter(isUnnamed));
   const nodes = new Map(), edges = new Map();
-  for (const { service_name: name, state, caller } of dependencies) {
-    const from = isUnnamed(caller) ? unnamed : namedNode(caller.name, states.get(caller.name)), to = namedNode(name, state);
+  for (const { service_name: name, caller } of dependencies) {
+    const from = isUnnamed(caller) ? unnamed : namedNode(caller.name, states.get(caller.name)), to = namedNode(name, states.get(name));
     if (from.id === to.id) continue;
     nodes.set(from.id, from).set(to.id, to);
     const id = `${from.id}\n${to.id}`;
@@ -74,7 +75,7 @@ function Drawing({ nodes, edges, place, titles }) {
   const active = !titles && byId.has(pointedAt) ? pointedAt : null;
   const touches = (edge) => edge.from === active || edge.to === active;
   const near = new Set(edges.filter(touches).flatMap((edge) => [edge.from, edge.to]));
-  // On a narrow screen, start at the chosen or failing service and its callers.
+  // On a narrow screen, start at the chosen service, or one that is down, and its callers.
   useEffect(() => {
     const box = frame.current.querySelector("[aria-current]") ?? frame.current.querySelector("[data-level=bad]");
     if (box) frame.current.scrollLeft = box.offsetLeft + box.offsetWidth + 16 - frame.current.clientWidth;
@@ -100,7 +101,7 @@ function Drawing({ nodes, edges, place, titles }) {
         style=${{ left: `${x}px`, top: `${y - size.height / 2}px`, width: `${size.width}px`, height: `${size.height}px` }}
         onMouseEnter=${on} onMouseLeave=${off} onFocus=${on} onBlur=${off}>
         <b>${node.label}</b>
-        <small class="health"><span aria-hidden="true">${signOf(node)}</span>${node.words}</small>
+        <small class="health" title=${node.details || undefined}><span aria-hidden="true">${signOf(node)}</span>${node.words}${titles && node.details && `: ${node.details}`}</small>
         ${node.traffic && html`<small class=${hasManyErrors(node.traffic) ? "refused" : "dim"}>${trafficText(node.traffic)}</small>`}
         ${called.length > 0 && html`<span class="spoken">calls ${called.join(", ")}</span>`}
       </a>`;
@@ -157,10 +158,10 @@ function Neighbours({ name }) {
   const href = link(["services", name]);
   const count = usage.callers.length + usage.hidden_callers;
   const isOnlyCaller = usage.state === "unknown" && !count && usage.calls.length > 0;
-  const centre = { ...namedNode(name, isOnlyCaller ? undefined : usage.state), href, traffic: usage.traffic, isCentre: true };
+  const centre = { ...namedNode(name, isOnlyCaller ? undefined : usage.health ?? null), href, traffic: usage.traffic, isCentre: true };
   const callers = side("caller", usage.callers.filter((one) => !isUnnamed(one)).map((one) => ({ ...namedNode(one.name), traffic: one.traffic })), href);
   if (usage.callers.some(isUnnamed)) callers.push({ ...unnamedNode(usage.callers.filter(isUnnamed)), href });
-  const calls = side("call", usage.calls.map((one) => ({ ...namedNode(one.service_name, one.state), traffic: one.traffic })), href);
+  const calls = side("call", usage.calls.map((one) => ({ ...namedNode(one.service_name, one.health ?? null), traffic: one.traffic })), href);
   const columns = [callers, [centre], calls];
   const edges = [
     ...callers.map(({ id, traffic }) => ({ from: id, to: centre.id, traffic })),
@@ -180,11 +181,11 @@ function Neighbours({ name }) {
 
 // -- all services
 
-// A failing service, or else the one with the most callers.
+// A service that is down, or else the one with the most callers.
 function mostUrgent(dependencies) {
   const counts = new Map(catalog.sorted().map((name) => [name, 0]));
   for (const { service_name: name } of dependencies) counts.set(name, (counts.get(name) ?? 0) + 1);
-  const states = new Map(dependencies.map((one) => [one.service_name, one.state]));
+  const states = new Map(dependencies.map((one) => [one.service_name, one.health ?? null]));
   const isBad = (name) => healthOf(name, states.get(name))[0] === "bad";
   return [...counts.keys()].sort((a, b) => isBad(b) - isBad(a) || counts.get(b) - counts.get(a))[0];
 }
@@ -224,7 +225,7 @@ function AllServices() {
   if (!body) return html`<${Status} ...${answer} />`;
   const graph = graphOf(body.dependencies);
   if (body.total > MAX_DEPENDENCIES || graph.nodes.length > MAX_NODES || graph.edges.length > MAX_EDGES) {
-    const isLoading = catalog.isFollowing && !catalog.picture.isKnown && !catalog.picture.trouble;
+    const isLoading = (catalog.isFollowing && !catalog.picture.isKnown && !catalog.picture.trouble) || (!catalog.knowsStates && !catalog.trouble);
     return isLoading ? html`<${Loading} />` : html`<${TooLarge} ...${body} />`;
   }
   return html`<${Status} ...${answer} />${graph.edges.length ? html`<${Whole} ...${graph} />` : html`<${Empty} />`}`;
@@ -249,16 +250,18 @@ function Chooser({ names }) {
 
 export function MapPage({ name }) {
   const names = useCatalog().sorted();
-  const bad = names.filter((one) => healthOf(one)[0] === "bad").map((one) => namedNode(one));
+  const { knowsStates, trouble } = catalog;
+  const nodesOf = (health) => names.filter((one) => catalog.health(one, knowsStates) === health).map((one) => namedNode(one));
   return html`
     <div class="map-page">
       ${name && html`<nav class="up" aria-label="Up"><a href=${link(["map"])}>Map</a></nav>`}
       <div class="title">
         <h1 tabindex="-1">${name ? `Neighbours of ${name}` : "Map"}</h1>
-        <${Links} title="Down" nodes=${bad.filter((node) => node.words === "down")} />
-        <${Links} title="Failing" nodes=${bad.filter((node) => node.words !== "down")} />
+        <${Links} title="Down" nodes=${nodesOf("down")} />
+        <${Links} title="Degraded" nodes=${nodesOf("degraded")} />
         <${Chooser} names=${names} />
       </div>
+      ${trouble && html`<p class="banner">The states of the services are unknown: ${trouble}.</p>`}
       ${!may("discover") && html`<p class="dim">The map leaves out the services and callers that your token may not see.</p>`}
       ${name ? html`<${Neighbours} key=${name} name=${name} />` : html`<${AllServices} />`}
     </div>`;

@@ -1,60 +1,49 @@
-// The services that are down, and the unknown names that callers ask for: a live copy of GET /outages.
-// The catalog owns it, so useCatalog() draws a view again when it changes.
+// A live copy of GET /outages, for what GET /states does not give: the unknown names that callers ask for, and the
+// alarm of a hidden tab. It goes on while the tab is hidden, because the replica need not judge all services for it.
 
 import { Question } from "./answer.js";
 
-const ASK_EACH_MS = 3_000; // callers and dismissals cause no events
-const LEAST_MS = 500;
-const PATH = "outages?limit=1000"; // the registry's limit
-const MS_PER_OUTAGE = 10; // long answers are fetched less often
-
-function troubleOf(refused) {
-  if (refused.code === "upgrade_pending") return "outages are recorded only after the upgrade is finalized";
-  return refused.status === 404 ? "a replica of an older version has answered" : refused.message;
-}
+const ASK_EACH_MS = 5_000;
+const HIDDEN_EACH_MS = 20_000;
+const MAX_OUTAGES = 1_000; // the registry's limit
 
 class Outages {
-  down = new Map(); // name -> outage, newest first
-  moreDown = 0; // beyond the limit of an answer
+  downCount = 0;
+  firstDown = ""; // a name
   unknownNames = [];
   moreUnknown = 0;
-  trouble = ""; // why the last request failed; the former answer stays
-  askedAt = -1; // when the request for the last answer began, by performance.now()
-  outdatedAt = 0;
+  failure = null; // of the last request; the former answer stays
+  heardAt = 0;
   question = null;
 
-  // False while a service may be down that is not in `down`.
-  get isCurrent() {
-    return !this.trouble && this.askedAt >= this.outdatedAt;
+  // False during an upgrade from a version without outages: a service that is gone then counts as idle.
+  get areRecorded() {
+    return this.failure?.code !== "upgrade_pending";
   }
 
   // names: only these services; none: all that the token may discover. tell() is called when there is news.
   follow(names, tell) {
     const isShown = (one) => !names.length || names.includes(one.service_name);
-    this.question ??= new Question(PATH, ASK_EACH_MS, ({ body, refused, askedAt }) => {
-      this.trouble = refused ? troubleOf(refused) : "";
+    const take = ({ body, refused, at }) => {
+      this.failure = refused;
+      this.question.everyMs = document.hidden ? HIDDEN_EACH_MS : ASK_EACH_MS;
       if (body) {
-        this.askedAt = askedAt;
-        this.down = new Map(body.down.filter(isShown).map((one) => [one.service_name, one]));
+        const down = body.down.filter(isShown);
+        this.heardAt = at;
+        this.downCount = names.length ? down.length : body.down_count;
+        this.firstDown = down[0]?.service_name;
         this.unknownNames = body.unknown_names.filter(isShown);
-        const more = body.down_count - body.down.length;
-        this.moreDown = names.length ? 0 : more;
         this.moreUnknown = names.length ? 0 : body.unknown_count - body.unknown_names.length;
-        if (names.length && more) this.trouble = "too many services are down to list them all";
-        this.question.leastMs = Math.max(LEAST_MS, body.down.length * MS_PER_OUTAGE);
-        this.question.everyMs = Math.max(ASK_EACH_MS, this.question.leastMs);
       }
       tell();
-    });
-    this.refresh();
+    };
+    const path = `outages?limit=${names.length ? MAX_OUTAGES : 1}`;
+    this.question ??= new Question(path, ASK_EACH_MS, take, { isCostly: true, goesOnHidden: true });
+    this.question.soon();
   }
 
-  // Call this when the answer may have changed, such as after a dismissal.
-  // index: of that change. Behind a load balancer, the replica that answers may not have applied it yet.
-  refresh(index) {
-    if (index && this.question) this.question.path = `${PATH}&min_index=${index}`;
-    this.outdatedAt = performance.now();
-    this.question?.soon();
+  refresh({ atOnce = false } = {}) {
+    this.question?.soon(atOnce);
   }
 }
 

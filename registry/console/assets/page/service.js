@@ -14,11 +14,12 @@ import { History } from "./history.js";
 import { Policy } from "./policy.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
+import { Expectation, Headline, StateCard, useServiceState } from "./servicestate.js";
 import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
 import { byLevel, hasBreakerCause, judge, reason } from "./verdicts.js";
 import { LongList, useNarrow } from "./virtual.js";
-import { LABELS, Mark, Since, address, capitalized, causeText, duration, localTime, plural } from "./words.js";
+import { LABELS, Mark, Since, address, capitalized, duration, plural } from "./words.js";
 
 const NONE = new Map();
 // Heartbeats cause no events, so we poll their times.
@@ -122,28 +123,7 @@ function Register({ name, isMain }) {
       onClick=${() => go(["register"], { name })}>Register an instance</button>`;
 }
 
-const REASONS = {
-  ended: "Its last instance crashed or stopped sending heartbeats.",
-  failing: "Its instances are registered, but none is healthy.",
-  missed: "Callers have asked for it and got no instance.",
-};
-
-// usage, here and below: the answer of GET /services/NAME/callers.
-function Outage({ usage }) {
-  const { service_name: name, outage } = usage, isDown = usage.state === "down";
-  return html`
-    <section class="card service-notice" data-level=${isDown ? "bad" : "calm"} aria-label="Outage">
-      <h2>${isDown ? html`${name} has been down for <${Since} time=${outage.since} />` : `The outage of ${name} was dismissed`}</h2>
-      ${isDown && html`<${DismissButton} name=${name} />`}
-      <p>${REASONS[outage.reason]}</p>
-      <dl class="known">
-        <dt>Since</dt><dd>${localTime(outage.since)}</dd>
-        ${outage.cause && html`<dt>Cause</dt><dd>${causeText(outage.cause)}${outage.address && html` <span class="dim">(${outage.address})</span>`}</dd>`}
-        <dt>Callers</dt><dd><${CallerNames} usage=${usage} hasLinks /></dd>
-      </dl>
-    </section>`;
-}
-
+// usage: the answer of GET /services/NAME/callers.
 function UnknownName({ usage }) {
   const { service_name: name, nearest } = usage;
   return html`
@@ -184,35 +164,36 @@ export function Service({ name, query }) {
   const catalog = useCatalog();
   const instances = catalog.picture.services.get(name) ?? NONE;
   const state = stateOf(instances), refusal = forbidden(catalog, name);
-  const { body: usage, refused } = useCallers(!refusal && name, `${state} ${catalog.verdict(name)?.outage?.since}`);
+  const told = useServiceState(!refusal && name, state), health = told.state?.health;
+  const { body: usage, refused } = useCallers(!refusal && name, `${state} ${catalog.writes}`);
   const hindrance = refusal ?? (catalog.picture.isKnown ? null : html`<p role="status">Loading …</p>`);
   if (hindrance) return html`<${Up} /><h1 tabindex="-1">${name}</h1>${hindrance}`;
-  const verdict = instances.size > 0 && catalog.verdict(name);
-  // The stream of instances is newer than the polled answer.
-  const hasOutage = Boolean(usage?.outage) && !verdict.listed;
-  const isUnknown = !verdict && usage?.state === "unknown" && usage.callers.length + usage.hidden_callers > 0;
+  const hasInstances = instances.size > 0;
+  const isUnknown = !hasInstances && usage?.state === "unknown" && usage.callers.length + usage.hidden_callers > 0;
   const isTypo = isUnknown && Boolean(usage.nearest);
-  const shownElsewhere = ["down", "asked_for", ...(hasOutage ? ["dismissed", "gone"] : []), ...(verdict ? ["gone", "expired", "draining"] : ["none_left"])];
+  // Without a state, as from an older replica, the findings say that the service is down.
+  const onCard = told.trouble ? [] : ["down", "dismissed", ...(health === "down" || told.state?.last_change ? ["gone"] : [])];
+  const shownElsewhere = ["asked_for", ...onCard, ...(hasInstances ? ["gone", "expired", "draining"] : ["none_left"])];
   const kept = new URLSearchParams(FIELDS.filter((field) => query.get(field)).map((field) => [field, query.get(field)]));
   return html`
     <${Up} />
     <div class="title">
       <h1 tabindex="-1">${name}</h1>
-      ${hasOutage && usage.state === "down" && html`<${Mark} level="bad">down<//>`}
-      ${verdict && html`<${Mark} level=${verdict.level}>${verdict.listed} of ${verdict.total} listed<//>`}
+      <${Headline} ...${told} />
       ${usage?.callers.length + usage?.calls.length > 0 && html`<a class="to-map" href=${link(["map", name])}>Show on the map</a>`}
-      ${verdict && html`<${Register} name=${name} />`}
+      ${hasInstances && html`<${Register} name=${name} />`}
     </div>
-    ${hasOutage && html`<${Outage} usage=${usage} />`}
-    ${!verdict && !hasOutage && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
+    <${StateCard} name=${name} told=${told} />
+    ${!hasInstances && health !== "down" && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
     ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${state} without=${shownElsewhere} />`}
+    ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
     ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
-    ${verdict && html`<${Instances} name=${name} instances=${instances} query=${kept} />`}
-    ${verdict && html`<${Sharing} key=${name} name=${name} state=${state} />`}
+    ${hasInstances && html`<${Instances} name=${name} instances=${instances} query=${kept} />`}
+    ${hasInstances && html`<${Sharing} key=${name} name=${name} state=${state} />`}
     <${Callers} usage=${usage} refused=${refused} />
     ${usage?.calls.length > 0 && html`<${Calls} usage=${usage} />`}
     ${!isTypo && html`
-      ${!verdict && html`<${HowToRegister} name=${name} />`}
+      ${!hasInstances && html`<${HowToRegister} name=${name} />`}
       <${History} name=${name} state=${state} />
       <${Policy} name=${name} />`}`;
 }

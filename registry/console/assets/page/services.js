@@ -4,26 +4,22 @@ import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
-import { DownFor, OutagesTrouble, UnmatchedDown, calledBy } from "./down.js";
 import { Explanation } from "./explanation.js";
-import { FIELDS, choices, filterOf, wordsOf } from "./filter.js";
+import { FIELDS, choices, filterOf, statusOf, wordsOf } from "./filter.js";
 import { outages } from "./outages.js";
+import { StateMark, Together, Unmatched, calledBy, lastChangeText, problemText } from "./problems.js";
 import { go, link, replace } from "./router.js";
+import { isTroubled, levelOf, states } from "./states.js";
 import { STATE, Table, listColumn } from "./table.js";
-import { SERVICE_WORDS } from "./verdicts.js";
-import { Mark, capitalized, plural } from "./words.js";
+import { countsText } from "./verdicts.js";
+import { Mark, plural } from "./words.js";
 
-// The health of a whole service; `level` in the address.
-const STATES = {
-  bad: "down or failing: no healthy instance",
-  warn: "degraded: some instances are not listed",
-  calm: "some instances are starting or draining",
-  ok: "healthy: all instances are listed",
-};
+// The state of a whole service; `level` in the address.
+const STATES = { bad: "down", warn: "degraded", calm: "idle or dismissed", ok: "healthy" };
 
 // The fields of the filter; changed(query) puts them into the address.
 export function Filter({ query, services, changed }) {
-  const now = Object.fromEntries(FIELDS.map((field) => [field, query.get(field) ?? ""]));
+  const now = Object.fromEntries(FIELDS.map((field) => [field, field === "status" ? statusOf(query) : query.get(field) ?? ""]));
   const [, look] = useState({}); // redraws on focus, as the choices may have changed
   const isSet = FIELDS.some((field) => now[field]);
   const field = (name, label, options, more = 0) => html`
@@ -44,26 +40,44 @@ export function Filter({ query, services, changed }) {
     </div>`;
 }
 
-function Name({ name, why, outage }) {
-  const text = outage ? `${capitalized(why)}. ${calledBy(outage).join("")}` : why;
-  return html`<b title=${name}>${name}</b><span class="why" title=${text}>${text}</span>`;
+// A row is { name, health, level, state, instances, found }. state: from GET /states, if that names the service.
+// instances: see describe(). found: how many of them match the filter.
+
+function whyOf({ state, health, note }) {
+  if (!state) return note ?? "";
+  if (!state.problems.length) return state.last_change ? lastChangeText(state.last_change) : "";
+  const text = `${state.problems.map(problemText).join(" ")} ${calledBy(state).join("")}${state.owner && ` Owner: ${state.owner}.`}`;
+  return health === "unknown" ? `Last known as ${state.health}: ${text}` : text;
+}
+
+const Name = (row) => html`<b title=${row.name}>${row.name}</b><span class="why" title=${whyOf(row)}>${whyOf(row)}</span>`;
+
+function Instances({ health, state, instances, found }) {
+  const text = state && health !== "unknown" ? state.summary : instances.total > 0 && countsText(instances);
+  return text && html`<span title=${text}>${text}</span>${found > 0 && found < instances.total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}`;
 }
 
 const COLUMNS = [
   { id: "name", title: "Service", width: "minmax(0, 1fr)", sortKey: (row) => row.name, draw: Name },
-  { ...STATE, width: "9.5rem", draw: ({ outage, level, word }) => outage
-    ? html`<${DownFor} outage=${outage} />` : html`<${Mark} level=${level}>${word ?? SERVICE_WORDS[level]}<//>` },
-  { id: "instances", title: "Instances", width: "11.5rem", isCount: true, sortKey: (row) => row.total, draw: ({ found, listed, total }) => total > 0 && html`
-    <span>${listed} of ${total} listed${found > 0 && found < total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}</span>` },
-  listColumn("version", "Versions", "7.5rem", (row) => row.versions),
-  listColumn("tag", "Tags", "minmax(0, .75fr)", (row) => row.tags),
-  listColumn("source", "Source", "minmax(0, .45fr)", (row) => row.sources, 1),
+  { ...STATE, width: "9.5rem", draw: ({ state, health, level }) => health === "down"
+    ? html`<${StateMark} state=${state} />` : html`<${Mark} level=${level}>${health}<//>` },
+  { id: "instances", title: "Instances", width: "15rem", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
+  listColumn("version", "Versions", "7.5rem", (row) => row.instances.versions),
+  listColumn("tag", "Tags", "minmax(0, .75fr)", (row) => row.instances.tags),
+  listColumn("source", "Source", "minmax(0, .45fr)", (row) => row.instances.sources, 1),
 ];
 
-const unknownRow = (one) => ({
-  name: one.service_name, level: "warn", word: "never registered", total: 0, versions: [], tags: [], sources: [],
-  why: calledBy(one).join("") + (one.nearest ? ` This may be a typo for ${one.nearest}.` : ""),
+const unknownRow = (catalog, one) => ({
+  name: one.service_name, health: "never registered", level: "warn", instances: catalog.instancesOf(one.service_name),
+  note: calledBy(one).join("") + (one.nearest ? ` This may be a typo for ${one.nearest}.` : ""),
 });
+
+// What the list cannot show; empty if it is complete.
+function gapOf(catalog) {
+  if (catalog.trouble) return `The states of the services are unknown: ${catalog.trouble}.`;
+  if (states.leftOut) return `Too many services have problems: ${states.leftOut.toLocaleString("en")} of them are left out. So the state of each service without a listed problem is unknown here; its page shows it.`;
+  return outages.areRecorded ? "" : "Services that are down may be missing here: outages are recorded only after the upgrade is finalized.";
+}
 
 // Beyond so many matches in the page, the registry's answer would be too long.
 const MAX_ASKED = 1_000;
@@ -89,26 +103,30 @@ export function Services({ query }) {
   const text = query.toString();
   const matches = useMemo(() => filterOf(query), [text]);
   const { level, sort, ...kept } = Object.fromEntries(query);
-  const names = catalog.sorted(), all = [];
+  const names = catalog.sorted(), all = [], { knowsStates } = catalog;
   for (const name of names) {
-    if (level && catalog.verdict(name).level !== level) continue;
+    const health = catalog.health(name, knowsStates), state = states.unwell.get(name);
+    // A service stays in a filtered list while its state is unknown.
+    if (level && levelOf(state?.health ?? "healthy") !== level) continue;
     const instances = services.get(name) ?? new Map();
     let found = instances.size;
     if (matches) {
       found = 0;
       for (const instance of instances.values()) if (matches(instance)) found += 1;
     }
-    all.push({ name, found, ...catalog.verdict(name) });
+    all.push({ name, health, level: levelOf(health), state, instances: catalog.instancesOf(name), found });
   }
   const isFew = isKnown && all.reduce((sum, row) => sum + row.found, 0) <= MAX_ASKED;
   const others = useAllMatching(catalog, query, matches, isFew && !query.get("status"));
   // A row without instances has no status, zone or tag.
   const hasText = (own) => !kept.status && !kept.zone && !kept.tag && wordsOf(kept.text).every((word) => own.toLowerCase().includes(word));
-  const isMatch = (row) => row.found || others.has(row.name) || (row.outage && hasText(`${row.name} down ${row.why}`));
+  const hasProblem = (row) => isTroubled(row.state?.health);
+  const isMatch = (row) => row.found || others.has(row.name) || (hasProblem(row) && hasText(`${row.name} ${row.health} ${whyOf(row)} owner=${row.state.owner}`));
   const rows = all.filter(isMatch);
-  const unmatched = all.filter((row) => row.outage && (!row.total || row.outage.reason === "ended") && !isMatch(row));
-  const unknown = level ? [] : catalog.unknownNames().map(unknownRow).filter((row) => hasText(row.name));
-  const shown = [...rows.filter((row) => row.outage), ...unknown, ...rows.filter((row) => !row.outage)];
+  const unmatched = all.filter((row) => isTroubled(row.health) && (!row.instances.total || row.state.lost || row.state.problems[0].code === "lost") && !isMatch(row));
+  const unknown = level ? [] : catalog.unknownNames().map((one) => unknownRow(catalog, one)).filter((row) => hasText(row.name));
+  const shown = [...rows.filter(hasProblem), ...unknown, ...rows.filter((row) => !hasProblem(row))];
+  const gap = gapOf(catalog);
   const isFiltered = matches || level;
   const why = OBSTACLES.registerAny();
   return html`
@@ -120,8 +138,9 @@ export function Services({ query }) {
         onClick=${() => go(["register"])}>Register an instance</button>
     </div>
     <${Filter} query=${query} services=${services} changed=${(next) => replace(["services"], { ...next, sort })} />
-    <${OutagesTrouble} trouble=${outages.trouble || (outages.moreDown > 0 && `${outages.moreDown.toLocaleString("en")} older outages are not shown`)} />
-    <${UnmatchedDown} names=${unmatched.map((row) => row.name)} />
+    <${Together} isCurrent=${knowsStates} />
+    ${gap && html`<p class="banner" id="gap">${gap}</p>`}
+    ${["down", "degraded"].map((health) => html`<${Unmatched} health=${health} names=${unmatched.filter((row) => row.health === health).map((row) => row.name)} />`)}
     <${Table} label="Services" columns=${COLUMNS} rows=${shown} linkOf=${(row) => link(["services", row.name], kept)}
       sort=${sort} sorted=${(next) => replace(["services"], { ...kept, level, sort: next })} />
     ${isKnown && !shown.length && (isFiltered

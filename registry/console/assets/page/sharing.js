@@ -11,7 +11,8 @@ const PAGE = 50;
 
 // One registration, with a link to its view.
 export function Registered({ one }) {
-  const [level, word] = judge({ status: one.status });
+  // The breaker of a registration is not known here, so a healthy one need not be listed.
+  const [level, word] = one.status === "healthy" ? ["ok", "healthy"] : judge(one);
   const notes = [one.client_id && `client's id ${one.client_id}`, one.tags?.join(", "), one.registrations > 1 && `one instance with ${plural(one.registrations - 1, "other")}`];
   return html`
     <li>

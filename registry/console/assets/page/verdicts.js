@@ -1,23 +1,32 @@
-// The health of an instance or a service, in words and as one of four levels.
+// The state of an instance, in words and as one of four levels. The state of a service is in states.js.
 
-import { address, causeText, naturally } from "./words.js";
+import { causeText, naturally } from "./words.js";
 
 export const LEVELS = ["bad", "warn", "calm", "ok"];
-// What the levels of a service mean.
-export const SERVICE_WORDS = { bad: "failing", warn: "degraded", calm: "starting or draining", ok: "healthy" };
 const PROTOCOLS = { consul: "Consul", eureka: "Eureka" };
 const ORDER = Object.fromEntries(LEVELS.map((level, place) => [level, place]));
 
 // A breaker that is disabled or only monitors does not cut the instance off.
 const isCut = (instance) => instance.breaker && instance.breaker !== "disabled" && instance.breaker !== "monitor";
 
-// [level, word]. The words are also the values of `status` in shared links, so they must not change.
+// The words for an instance with their levels, the worst first.
+export const WORDS = { unhealthy: "bad", "listed, breaker open": "bad", "cut off": "warn", starting: "calm", drained: "calm", listed: "ok" };
+// Other values of `status` that shared links may have.
+export const ALIASES = new Map([["healthy", "listed"], ["draining", "drained"], ["failing, in use", "listed, breaker open"]]);
+// A sync copies an instance that is starting or ending at its source as unhealthy.
+const AT_SOURCE = { starting_at_source: "starting", ending_at_source: "drained" };
+
+function wordOf(instance) {
+  if (instance.status === "draining") return "drained";
+  if (instance.status !== "healthy") return AT_SOURCE[instance.cause_kind] ?? instance.status;
+  if (isCut(instance)) return instance.listed ? "listed, breaker open" : "cut off";
+  return "listed";
+}
+
+// [level, word]. The words are also the values of `status` in shared links, so a former word needs an alias.
 export function judge(instance) {
-  if (instance.status === "draining") return ["calm", "draining"];
-  if (instance.status === "starting") return ["calm", "starting"];
-  if (instance.status !== "healthy") return ["bad", instance.status];
-  if (isCut(instance)) return [instance.listed ? "bad" : "warn", instance.listed ? "failing, in use" : "cut off"];
-  return ["ok", "healthy"];
+  const word = wordOf(instance);
+  return [WORDS[word] ?? "bad", word];
 }
 
 // True if the breaker, not the status, explains the state of an instance.
@@ -28,31 +37,25 @@ export function reason(instance) {
   return (instance.breaker === "half_open" ? "half open: " : "") + causeText(instance.breaker_cause);
 }
 
-// One service: how many instances callers get, its level, the cause of its worst instance, and its versions, tags and sources.
-export function judgeService(instances) {
+// The instances of one service: their number, how many have each word, and their versions, tags and sources.
+export function describe(instances) {
   const words = {}, versions = new Set(), tags = new Set(), sources = new Set();
-  let listed = 0, level = "ok", worst = null;
+  let listed = 0;
   for (const instance of instances.values()) {
     if (instance.listed) listed += 1;
     if (instance.version) versions.add(instance.version);
     for (const tag of instance.tags ?? []) tags.add(tag);
     sources.add(instance.sync ? `sync ${instance.sync}` : PROTOCOLS[instance.protocol] ?? "API");
-    const [found, word] = judge(instance);
+    const word = wordOf(instance);
     words[word] = (words[word] ?? 0) + 1;
-    if (ORDER[found] < ORDER[level]) [level, worst] = [found, instance];
   }
-  const told = { total: instances.size, listed, words, versions: [...versions].sort(naturally), tags: [...tags].sort(), sources: [...sources].sort() };
-  if (!listed) return { ...told, level: "bad", why: `no instance is listed: ${reason(worst)}` };
-  const panics = worst?.listed && level === "bad";
-  if (level === "bad" && !panics) level = "warn";
-  return { ...told, level, why: worst ? `${address(worst)} · ${reason(worst)}` : "" };
+  return { total: instances.size, listed, words, versions: [...versions].sort(naturally), tags: [...tags].sort(), sources: [...sources].sort() };
 }
 
-// Why a service is down, for an outage of GET /outages.
-export function outageText({ reason: kind, cause, address: at }) {
-  const last = [at, causeText(cause)].filter(Boolean).join(", ");
-  const what = { ended: "its last instance was lost", failing: "no instance is healthy" }[kind] ?? "callers have asked for it and got no instance";
-  return last ? `${what} (${last})` : what;
+// "2 listed, 1 drained", for the result of describe().
+export function countsText({ listed, words }) {
+  const others = Object.entries(words).filter(([word]) => !word.startsWith("listed"));
+  return [[listed || "none", "listed"], ...others.map(([word, count]) => [count, word])].map(([count, word]) => `${count.toLocaleString("en")} ${word}`).join(", ");
 }
 
 export const byLevel = (a, b) => ORDER[a] - ORDER[b];

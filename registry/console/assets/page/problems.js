@@ -1,0 +1,129 @@
+// The overview's cards of the services that are down or degraded, and of the unknown names that callers ask for.
+// `state` is one service of GET /states.
+
+import { DismissButton } from "./actions.js";
+import { andMore, CallerName, callerText } from "./callers.js";
+import { html, useState } from "./dom.js";
+import { clock } from "./graph.js";
+import { outages } from "./outages.js";
+import { link } from "./router.js";
+import { levelOf, states } from "./states.js";
+import { capitalized, causeText, Mark, plural, Since } from "./words.js";
+
+const MAX_DESCRIBED = 5; // services on a card
+const MAX_LINKS = 50; // further services on a card, and in a line
+const FIRST_UNKNOWN = 3;
+const MAX_CALLERS = 5;
+const MAX_NAMED = 10; // by the registry; if it names fewer callers, the others are hidden
+
+const serviceLink = (name) => html`<a key=${name} href=${link(["services", name])}>${name}</a>`;
+const serviceLinks = (names) => names.flatMap((name, place) => (place ? [", ", serviceLink(name)] : serviceLink(name)));
+
+// "Called by shop, mail and 3 more." draw(caller) returns what is shown for a caller; the result is a list of parts.
+export function calledBy({ callers, caller_count: count }, draw = callerText) {
+  if (!callers.length)
+    return [count ? `It has ${plural(count, "caller")} that your token may not see.` : "No caller is known."];
+  const shown = callers.slice(0, MAX_CALLERS);
+  const hidden = callers.length < MAX_NAMED ? count - callers.length : 0;
+  const names = shown.flatMap((one, place) => [place ? ", " : "Called by ", draw(one)]);
+  return [...names, andMore(count - shown.length - hidden, hidden), "."];
+}
+
+export const CalledBy = ({ of }) => calledBy(of, (one) => html`<${CallerName} caller=${one} hasLink />`);
+
+// "Its last instance was lost (10.0.0.7:80, crashed: exit code 3)."
+export function problemText({ text, address, cause }) {
+  const last = [address, causeText(cause)].filter(Boolean).join(", ");
+  return `${capitalized(text)}${last && ` (${last})`}.`;
+}
+
+// "Last change: 10.0.0.7:80, maintenance: new disk."
+export const lastChangeText = ({ address, cause }) =>
+  `Last change: ${[address, causeText(cause)].filter(Boolean).join(", ")}.`;
+
+// "down for 3 min", "degraded"
+export const StateMark = ({ state: { health, since } }) =>
+  health === "down"
+    ? html`<${Mark} level="down">down${since && html` for <${Since} time=${since} />`}<//>`
+    : html`<${Mark} level=${levelOf(health)}>${health}<//>`;
+
+// The registry gives `runbook_url` only for http and https. Any other runbook stays text.
+export function Contact({ state: { owner, runbook, runbook_url: url } }) {
+  if (!owner && !runbook) return null;
+  const book = url ? html`<a href=${url} target="_blank" rel="noreferrer noopener">${runbook}</a>` : runbook;
+  return html`
+    <p class="contact">
+      ${owner && html`<span><span class="dim">Owner:</span> ${owner}</span>`}${" "}
+      ${runbook && html`<span><span class="dim">Runbook:</span> ${book}</span>`}
+    </p>`;
+}
+
+export const Together = ({ isCurrent }) =>
+  isCurrent &&
+  states.together &&
+  html`<p class="banner" id="together"><b>${capitalized(states.together.text)}.</b></p>`;
+
+// A filter sees only registered instances. Without this line, a team's bookmark would hide exactly its problems.
+export function Unmatched({ health, names }) {
+  if (!names.length) return null;
+  return html`
+    <p class="banner unmatched" data-level=${levelOf(health)}>
+      <b>${capitalized(health)}: ${serviceLinks(names.slice(0, MAX_LINKS))}${andMore(names.length - MAX_LINKS)}.</b>${" "}
+      The filter cannot judge instances that are gone, so ${names.length === 1 ? "this service" : "these services"} may belong in this list.
+    </p>`;
+}
+
+function Troubled({ state, isCurrent }) {
+  const { service_name: name, health, summary } = state;
+  const mark = isCurrent ? html`<${StateMark} state=${state} />` : html`<${Mark} level="calm">unknown<//>`;
+  return html`
+    <li>
+      <div><b>${serviceLink(name)}</b> ${mark} ${(health !== "down" || state.listed > 0) && summary}</div>
+      <p>${state.problems.map(problemText).join(" ")} <${CalledBy} of=${state} /></p>
+      <${Contact} state=${state} />
+      ${isCurrent && state.can_dismiss && html`<${DismissButton} name=${name} state=${state} />`}
+    </li>`;
+}
+
+// The services in one state: the first in full, the next by name. count: all, also those beyond the registry's answer.
+// If the states are not current, the card stays, in grey and with its time: the last news may be all that there is.
+export function Problems({ health, count, isCurrent }) {
+  if (!count) return null;
+  const all = [...states.unwell.values()].filter((one) => one.health === health);
+  const named = all.slice(MAX_DESCRIBED, MAX_DESCRIBED + MAX_LINKS).map((one) => one.service_name);
+  const more = count - Math.min(all.length, MAX_DESCRIBED) - named.length;
+  const level = levelOf(health);
+  return html`
+    <section class="card state" data-level=${isCurrent ? level : "calm"} aria-label=${`Services that are ${health}`} id=${health}>
+      <h2>${isCurrent ? capitalized(health) : `Last known as ${health}, at ${clock(states.heardAt)}`}</h2>
+      <ul class="outages">
+        ${all.slice(0, MAX_DESCRIBED).map((one) => html`<${Troubled} key=${one.service_name} state=${one} isCurrent=${isCurrent} />`)}
+      </ul>
+      ${
+        named.length + more > 0 &&
+        html`
+          <p class="others">
+            <span>${named.length ? ["Also: ", serviceLinks(named), andMore(more)] : `${plural(more, "service")} left out`}.</span>${" "}
+            ${isCurrent && html`<a href=${link(["services"], { level })}>Show the list</a>`}
+          </p>`
+      }
+    </section>`;
+}
+
+export function UnknownNames({ names }) {
+  const [isWhole, setWhole] = useState(false);
+  if (!names.length) return null;
+  const item = (one) => html`
+    <li key=${one.service_name}>
+      <div><b>${serviceLink(one.service_name)}</b> <${Mark} level="warn">asked for <${Since} time=${one.last_seen} /> ago<//></div>
+      <p>${one.nearest && html`This may be a typo for ${serviceLink(one.nearest)}. `}<${CalledBy} of=${one} /></p>
+      <${DismissButton} name=${one.service_name} />
+    </li>`;
+  return html`
+    <section class="card state" data-level="warn" aria-label="Unknown names" id="unknown-names">
+      <h2>Asked for, but never registered</h2>
+      <ul class="outages">${names.slice(0, isWhole ? undefined : FIRST_UNKNOWN).map(item)}</ul>
+      ${isWhole && outages.moreUnknown > 0 && html`<p class="dim">Callers ask for ${plural(outages.moreUnknown, "more unknown name")}.</p>`}
+      ${names.length > FIRST_UNKNOWN && html`<button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : "Show more"}</button>`}
+    </section>`;
+}

@@ -1,0 +1,73 @@
+// The states of the services: a live copy of GET /states. The registry judges services; this page never does.
+// The catalog owns the copy, so useCatalog() draws a view again when it changes.
+
+import { Question } from "./answer.js";
+
+const MAX_STATES = 1_000;
+const PATH = `states?limit=${MAX_STATES}`;
+const ASK_EACH_MS = 3_000; // calls, policies, dismissals and expectations cause no events
+const LEAST_MS = 500;
+
+// The colour of each state, the worst first. The levels are also the values of `level` in shared links.
+const LEVELS = { down: "bad", degraded: "warn", idle: "calm", dismissed: "calm", healthy: "ok" };
+export const HEALTHS = Object.keys(LEVELS);
+export const levelOf = (health) => LEVELS[health] ?? "calm";
+export const isTroubled = (health) => health === "down" || health === "degraded";
+
+// Why the last request for states gave no current answer; empty if it did.
+export function troubleOf({ refused, headers }) {
+  if (refused) return refused.status === 404 ? "a replica of an older version has answered" : refused.message;
+  return headers?.has("X-Registry-Stale") ? "this replica has lost contact with the leader" : "";
+}
+
+class States {
+  unwell = new Map(); // name -> state, the worst first; it stays if a request fails
+  counts = null; // of all services that the token may see; null until the first answer
+  leftOut = 0; // services with a problem beyond the limit of an answer
+  together = null;
+  failure = "";
+  heardAt = 0; // when the last current answer came
+  askedAt = -1; // when its request began, by performance.now()
+  question = null;
+
+  // Why the copy must not be shown as current; empty if it may be, or if the first answer is awaited.
+  get trouble() {
+    return this.failure || (this.counts && this.question.isOverdue ? "waiting for a new answer from this replica" : "");
+  }
+
+  get isCurrent() {
+    return Boolean(this.counts) && !this.trouble;
+  }
+
+  // names: only these services; none: all that the token may discover. tell() is called when there is news.
+  follow(names, tell) {
+    const take = (heard) => {
+      this.failure = troubleOf(heard);
+      if (!this.failure) this.take(heard, names);
+      tell();
+    };
+    this.question ??= new Question(PATH, ASK_EACH_MS, take, { leastMs: LEAST_MS, isCostly: true, whenOverdue: tell });
+    this.question.soon();
+  }
+
+  take({ body, at, askedAt }, names) {
+    const { services, counts } = body;
+    const shown = services.filter((one) => !names.length || names.includes(one.service_name));
+    this.unwell = new Map(shown.map((one) => [one.service_name, one]));
+    this.counts = counts;
+    this.leftOut = body.left_out && Math.max(0, counts.down + counts.degraded - services.length);
+    this.together = body.together;
+    this.heardAt = at;
+    this.askedAt = askedAt;
+  }
+
+  // Call this when the answer may have changed.
+  // index: of that change. Behind a load balancer, the replica that answers may not have applied it yet.
+  refresh(index, { atOnce = false } = {}) {
+    if (!this.question) return;
+    if (index) this.question.path = `${PATH}&min_index=${index}`;
+    this.question.soon(atOnce);
+  }
+}
+
+export const states = new States();
