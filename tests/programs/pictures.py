@@ -58,9 +58,9 @@ HOSTS = 10
 FAILING_HOST = "10.0.1.2"
 # File -> address, a text to wait for, width and height.
 VIEWS = {
-    "console": ("", "biling", 1200, 1270),
+    "console": ("", "biling", 1200, 1580),
     "map": ("map", "asks for an unknown name", 1200, 840),
-    "service": ("services/shop", "What it calls", 1200, 1120),
+    "service": ("services/shop", "What it calls", 1200, 1350),
     "machines": ("machines", FAILING_HOST, 1200, 840),
 }
 
@@ -111,6 +111,10 @@ async def _register(harness: Harness) -> None:
                 "zone": f"eu-{1 + host % 2}",
                 "version": "2.1.0" if number == count else "2.0.4",
                 "tags": ["http"],
+                "metadata": {
+                    "owner": f"team-{name}",
+                    "runbook": f"https://wiki.example/{name}",
+                },
             }
             assert (await harness.register(instance)).status == 200
             if instance["host"] == FAILING_HOST:

@@ -9,6 +9,7 @@ import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./d
 import { layered, threeColumns } from "./maplayout.js";
 import { go, link } from "./router.js";
 import { may } from "./session.js";
+import { states } from "./states.js";
 import { byLevel } from "./verdicts.js";
 import { Mark, plural, some } from "./words.js";
 
@@ -36,11 +37,11 @@ function unnamedNode(callers) {
 
 // Sorted by id, so that the layout does not depend on the order of the answer.
 function graphOf(dependencies) {
-  const states = new Map(dependencies.map((one) => [one.service_name, one.health ?? null]));
+  const told = new Map(dependencies.map((one) => [one.service_name, one.health ?? null]));
   const unnamed = unnamedNode(dependencies.map((one) => one.caller).filter(isUnnamed));
   const nodes = new Map(), edges = new Map();
   for (const { service_name: name, caller } of dependencies) {
-    const from = isUnnamed(caller) ? unnamed : namedNode(caller.name, states.get(caller.name)), to = namedNode(name, states.get(name));
+    const from = isUnnamed(caller) ? unnamed : namedNode(caller.name, told.get(caller.name)), to = namedNode(name, told.get(name));
     if (from.id === to.id) continue;
     nodes.set(from.id, from).set(to.id, to);
     const id = `${from.id}\n${to.id}`;
@@ -123,11 +124,11 @@ function Drawing({ nodes, edges, place, titles }) {
     </section>`;
 }
 
-function Links({ title, nodes }) {
-  return nodes.length > 0 && html`
+function Links({ title, names }) {
+  return names.length > 0 && html`
     <p class="map-links"><span class="dim">${title}</span>
-      ${nodes.slice(0, MAX_LINKS).map((node) => html`<a key=${node.id} href=${node.href}><${Mark} level=${node.level}>${node.label}<//></a>`)}
-      ${nodes.length > MAX_LINKS && html`<a href=${link(["services"])}>and ${(nodes.length - MAX_LINKS).toLocaleString("en")} more</a>`}</p>`;
+      ${names.slice(0, MAX_LINKS).map((name) => html`<a key=${name} href=${around(name)}><${Mark} level=${healthOf(name)[0]}>${name}<//></a>`)}
+      ${names.length > MAX_LINKS && html`<a href=${link(["services"])}>and ${(names.length - MAX_LINKS).toLocaleString("en")} more</a>`}</p>`;
 }
 
 const Loading = () => html`<p role="status">Loading …</p>`;
@@ -185,8 +186,8 @@ function Neighbours({ name }) {
 function mostUrgent(dependencies) {
   const counts = new Map(catalog.sorted().map((name) => [name, 0]));
   for (const { service_name: name } of dependencies) counts.set(name, (counts.get(name) ?? 0) + 1);
-  const states = new Map(dependencies.map((one) => [one.service_name, one.health ?? null]));
-  const isBad = (name) => healthOf(name, states.get(name))[0] === "bad";
+  const down = new Set(dependencies.filter((one) => one.health === "down").map((one) => one.service_name));
+  const isBad = (name) => down.has(name) || states.unwell.get(name)?.health === "down";
   return [...counts.keys()].sort((a, b) => isBad(b) - isBad(a) || counts.get(b) - counts.get(a))[0];
 }
 
@@ -206,10 +207,10 @@ function Whole({ nodes, edges }) {
   const place = useMemo(() => dagre && layered(dagre, nodes, edges), [dagre, edges.flatMap(({ from, to }) => [from, to]).join("\n")]);
   if (error) return html`<p class="refused">The map could not be loaded. Reload this page.</p>`;
   if (!place) return html`<${Loading} />`;
-  const drawn = new Set(nodes.map((node) => node.id));
+  const drawn = new Set(nodes.map((node) => node.label));
   return html`
     <${Drawing} nodes=${nodes} edges=${edges} place=${place} />
-    <${Links} title="No known callers or calls" nodes=${catalog.sorted().map((name) => namedNode(name)).filter((node) => !drawn.has(node.id))} />`;
+    <${Links} title="No known callers or calls" names=${catalog.sorted().filter((name) => !drawn.has(name))} />`;
 }
 
 const Empty = () => html`
@@ -251,14 +252,14 @@ function Chooser({ names }) {
 export function MapPage({ name }) {
   const names = useCatalog().sorted();
   const { knowsStates, trouble } = catalog;
-  const nodesOf = (health) => names.filter((one) => catalog.health(one, knowsStates) === health).map((one) => namedNode(one));
+  const namesOf = (health) => names.filter((one) => catalog.health(one, knowsStates) === health);
   return html`
     <div class="map-page">
       ${name && html`<nav class="up" aria-label="Up"><a href=${link(["map"])}>Map</a></nav>`}
       <div class="title">
         <h1 tabindex="-1">${name ? `Neighbours of ${name}` : "Map"}</h1>
-        <${Links} title="Down" nodes=${nodesOf("down")} />
-        <${Links} title="Degraded" nodes=${nodesOf("degraded")} />
+        <${Links} title="Down" names=${namesOf("down")} />
+        <${Links} title="Degraded" names=${namesOf("degraded")} />
         <${Chooser} names=${names} />
       </div>
       ${trouble && html`<p class="banner">The states of the services are unknown: ${trouble}.</p>`}

@@ -13,7 +13,6 @@ class Outages {
   unknownNames = [];
   moreUnknown = 0;
   failure = null; // of the last request; the former answer stays
-  heardAt = 0;
   question = null;
 
   // False during an upgrade from a version without outages: a service that is gone then counts as idle.
@@ -24,12 +23,11 @@ class Outages {
   // names: only these services; none: all that the token may discover. tell() is called when there is news.
   follow(names, tell) {
     const isShown = (one) => !names.length || names.includes(one.service_name);
-    const take = ({ body, refused, at }) => {
+    const take = ({ body, refused }) => {
       this.failure = refused;
       this.question.everyMs = document.hidden ? HIDDEN_EACH_MS : ASK_EACH_MS;
       if (body) {
         const down = body.down.filter(isShown);
-        this.heardAt = at;
         this.downCount = names.length ? down.length : body.down_count;
         this.firstDown = down[0]?.service_name;
         this.unknownNames = body.unknown_names.filter(isShown);

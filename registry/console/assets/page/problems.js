@@ -78,7 +78,7 @@ function Troubled({ state, isCurrent }) {
   const mark = isCurrent ? html`<${StateMark} state=${state} />` : html`<${Mark} level="calm">unknown<//>`;
   return html`
     <li>
-      <div><b>${serviceLink(name)}</b> ${mark} ${(health !== "down" || state.listed > 0) && summary}</div>
+      <div><b>${serviceLink(name)}</b> ${mark} ${(health !== "down" || state.listed > 0) && html`<span>${summary}</span>`}</div>
       <p>${state.problems.map(problemText).join(" ")} <${CalledBy} of=${state} /></p>
       <${Contact} state=${state} />
       ${isCurrent && state.can_dismiss && html`<${DismissButton} name=${name} state=${state} />`}

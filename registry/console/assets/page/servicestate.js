@@ -6,6 +6,7 @@ import { path } from "./api.js";
 import { catalog } from "./catalog.js";
 import { html } from "./dom.js";
 import { clock } from "./graph.js";
+import { outages } from "./outages.js";
 import { CalledBy, Contact, lastChangeText, problemText } from "./problems.js";
 import { isTroubled, levelOf, troubleOf } from "./states.js";
 import { Advice, capitalized, localTime, Mark, plural, Since } from "./words.js";
@@ -56,7 +57,7 @@ function Quiet({ state: { service_name: name, health, last_change: last } }) {
   return html`
     <h2>${health === "dismissed" ? `The outage of ${name} was dismissed` : `${name} is idle`}</h2>
     <div class="told">
-      <p>It lists no instance, and that is no outage.</p>
+      <p>It lists no instance${outages.areRecorded ? ", and that is no outage" : ". Outages are recorded only after the upgrade is finalized"}.</p>
       ${last && html`<p>${lastChangeText(last)} <span class="dim"><${Since} time=${last.at} /> ago</span></p>`}
     </div>`;
 }
