@@ -105,14 +105,15 @@ async def test_many_outages_get_one_line_and_leave_room_for_the_rest():
         assert await page.tell(_has("#down .others", "and 5 more"))
         assert await page.tell("document.documentElement.scrollWidth") <= 390
 
-        # The focus stays on a service that moves in the list.
-        await page.tell("document.querySelector('#down button').focus()")
+        # The focus stays on a service that moves in the list, also in older browsers.
+        await page.tell("delete Element.prototype.moveBefore")
+        await page.tell("document.querySelectorAll('#down button')[4].focus()")
         focused = await page.tell("document.activeElement.ariaLabel")
         names = "[...document.querySelectorAll('#down li b')].map(b => b.textContent)"
-        first, *others = await page.tell(names)
-        await note_callers(at.api, [("web", name) for name in others])
+        *_, last = await page.tell(names)
+        await note_callers(at.api, [("web", last)])
         await page.tell(STATES % "states.refresh()")
-        await page.until(f"{names}.at(-1) == {first!r}")
+        await page.until(f"{names}[0] == {last!r}")
         assert await page.tell("document.activeElement.ariaLabel") == focused
 
 

@@ -18,7 +18,7 @@ export function useListener(listeners) {
   }, []);
 }
 
-// A browser takes the focus from an element that moves in its list, so give it back.
+// A browser without moveBefore() takes the focus from an element that moves in its list, so give it back.
 options.debounceRendering = (draw) => queueMicrotask(() => {
   const focused = document.activeElement;
   draw();
