@@ -30,6 +30,10 @@ REWORDINGS: tuple[Rewording, ...] = (
     # A running drain whose reason begins with "time limit reached" keeps its text.
     (rf"({texts.TIME_IS_OVER} .)", "$1"),
     *_CODES,
+    (
+        rf"{texts.FAILING_TOO_LONG} (\S+ s): ",
+        "deregistered after $1 without a pass of the check ",
+    ),
     (texts.DISPLACED, "removed: too many registrations share this address"),
     (texts.ELSEWHERE, "its id was registered again with another address or service"),
     (
@@ -61,6 +65,11 @@ REWORDINGS: tuple[Rewording, ...] = (
 def cause_text(cause: object) -> str:
     """Return a cause for a terminal, in the words of the console."""
     return _reworded(str(cause or ""), REWORDINGS)
+
+
+def cause_after_status(cause: object) -> str:
+    """Like ``cause_text``, for a sentence that has said "drained" already."""
+    return cause_text(cause).removeprefix(f"{texts.DRAINED}: ")
 
 
 def without_codes(cause: str) -> str:

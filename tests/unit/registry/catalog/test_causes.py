@@ -124,6 +124,10 @@ def test_words_that_look_like_a_cause_change_no_kind():
         ("waiting: ttl: $1 \\1", "waiting for check ttl: $1 \\1"),
         ("crashed: lease_expired", "crashed: lease_expired"),
         (
+            "deregistered: failing for 60 s: ttl",
+            "deregistered after 60 s without a pass of the check ttl",
+        ),
+        (
             "the same address as ::a (web)",
             "merged with ::a, which is the same address written differently (web)",
         ),
