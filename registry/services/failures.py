@@ -70,7 +70,8 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
     hosts, zones = _Places(), _Places()
     async for keys in lane.slices(catalog.keys()):
         for instance in filter(None, map(catalog.shown, keys)):
-            r, has_failed = instance.registration, _has_failed(instance)
+            r = instance.registration
+            has_failed = _has_failed(instance) and not _is_excused(catalog, r.name)
             if sees(r.name):
                 hosts.add(r.host, has_failed=has_failed)
                 zones.add(r.zone, has_failed=has_failed)
@@ -120,13 +121,18 @@ async def _lost(context: ReplicaContext) -> list[Registration]:
     return list(lost.values())
 
 
-def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
-    """True if an operator has planned or dismissed the end of a registration."""
-    name = gone.registration.name
+def _is_excused(catalog: Catalog, name: str) -> bool:
+    """True if a service is dismissed, or may be empty."""
     expectation = catalog.expectation(name)
     if expectation is not None and not expectation.instances:
         return True
-    return catalog.state_of(name) is ServiceState.DISMISSED or any(
+    return catalog.state_of(name) is ServiceState.DISMISSED
+
+
+def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
+    """True if an operator has planned or dismissed the end of a registration."""
+    name = gone.registration.name
+    return _is_excused(catalog, name) or any(
         (line.position, line.service_id)
         == (gone.position, gone.registration.service_id)
         for line in catalog.history(name)

@@ -16,6 +16,7 @@ from registry.catalog.cause_kinds import (
     kind_of,
     mentions_check,
 )
+from registry.catalog.cause_wording import cause_text
 from registry.catalog.named_checks import awaits_probe, awaits_report, is_overdue
 from registry.health.plan import CheckSettings, plan_of, plans_of
 from registry.health.probes.causes import ProbeFailure, failure_in
@@ -273,7 +274,7 @@ def _of_machine(
             yield finding("machine_draining", text, machine=name)
         for check, result in _checks_not_passing(record.shown):
             state = result.state.value
-            text = f"machine {machine.name}: {cause_texts.of_check(state, result)}"
+            text = f"machine {machine.name}: {_check_text(check, result)}"
             advice = ADVICE["machine_check"].format(machine=name)
             if result.state is CheckState.WARNING or not check.is_reported:
                 advice = _advice_on_check(r, check, result, known, settings)
@@ -323,9 +324,17 @@ def _of_instance(
     yield Finding(status.value, text, advice)
     for check, result in not_passing:
         state = result.state.value
-        text = f"{address}: {cause_texts.of_check(state, result)}"
+        text = f"{address}: {_check_text(check, result)}"
         advice = _advice_on_check(r, check, result, known, settings)
         yield Finding(f"check_{state}", text, advice)
+
+
+def _check_text(check: NamedCheck, result: CheckResult) -> str:
+    if result.state is not CheckState.FAILING:
+        return cause_texts.of_check(result.state.value, result)
+    is_new = check.is_reported and awaits_report(result)
+    beginning = cause_texts.WAITING if is_new else cause_texts.CHECK_FAILED
+    return cause_text(cause_texts.of_check(beginning, result))
 
 
 def _checks_not_passing(instance: Instance) -> list[tuple[NamedCheck, CheckResult]]:

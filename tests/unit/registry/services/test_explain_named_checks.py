@@ -116,7 +116,7 @@ async def test_every_check_in_trouble_is_named() -> None:
 
     assert "db: connect refused (1 of 1) | is it listening on web-1:5432" in first
     assert "warning: alive: slow" in second
-    assert "failing: name-denied: 503 | admin:81/up must answer" in third
+    assert "check failed: name-denied: 503 | admin:81/up must answer" in third
 
 
 async def test_maintenance_is_told_from_a_drain() -> None:
