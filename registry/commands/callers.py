@@ -1,4 +1,4 @@
-"""`registry callers` and `dismiss`: who depends on a service, and ending an outage."""
+"""`registry callers` and `dismiss`: who depends on a service, and ending a problem."""
 
 from collections.abc import Iterator
 
@@ -7,7 +7,7 @@ import click
 from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
-from registry.commands.known_names import called_names, down_names
+from registry.commands.known_names import called_names, dismissable_names
 from registry.commands.outages import (
     Called,
     Caller,
@@ -30,6 +30,7 @@ from registry.commands.output import (
     wide_option,
 )
 from registry.commands.replicas import parse_urls, target_options
+from registry.commands.states import DEGRADED, Problem, State, say_state, state_of
 from registry.texts.wording import ago
 
 STATES = {
@@ -58,10 +59,12 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         print_json(answer.body)
         return
     found = parsed(answer, ServiceCallers)
-    if found.outage:  # The table names the callers.
-        say_problem(found.outage_lines()[:-1], err=False)
-    else:
-        say(f"{name} {STATES.get(found.state, f'is {found.state}')}{_meant(found)}")
+    state = None if found.state == "unknown" else state_of(urls, name)
+    # The table names the callers. A pipe keeps its first line, which may say "up".
+    if state and (is_terminal() or state.health == DEGRADED):
+        say_state(state, with_callers=False)
+    if not (state and is_terminal()):
+        _say_released_state(name, found)
     if found.traffic:
         say(f"  last minute: {_traffic_text(found.traffic)}")
     if not found.count:
@@ -73,7 +76,8 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         for one in found.callers
     ]
     outgoing = [
-        {"it calls": one.service_name, "state": one.state} | _use(one, exact=exact)
+        {"it calls": one.service_name, "state": _state_word(one)}
+        | _use(one, exact=exact)
         for one in found.calls
     ]
     for rows in filter(None, (incoming, outgoing)):
@@ -81,6 +85,17 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
     if notes := [f"- {text}" for text in _notes(found)]:
         note("", *notes)
+
+
+def _say_released_state(name: str, found: ServiceCallers) -> None:
+    if found.outage:
+        say_problem(found.outage_lines()[:-1], err=False)
+    else:
+        say(f"{name} {STATES.get(found.state, f'is {found.state}')}{_meant(found)}")
+
+
+def _state_word(one: Called) -> str:
+    return one.health if one.health and is_terminal() else one.state
 
 
 def _meant(found: ServiceCallers) -> str:
@@ -136,35 +151,63 @@ def _notes(found: ServiceCallers) -> Iterator[str]:
 
 @click.command()
 @click.argument(
-    "names", metavar="NAME...", nargs=-1, required=True, shell_complete=down_names
+    "names",
+    metavar="NAME...",
+    nargs=-1,
+    required=True,
+    shell_complete=dismissable_names,
 )
 @target_options
 def dismiss(names: tuple[str, ...], url: str, output: str) -> None:
-    """Stop reporting a service as down.
+    """Accept that a service or its instances are gone.
 
     Use it for a service that is gone on purpose, or for an unknown name that callers
-    ask for. It holds until an instance is listed again.
+    ask for. It holds until an instance is listed again. For a service that lists
+    instances, it ends the report of lost instances and of crashes so far.
+
+    A service that is often empty needs `registry expect NAME 0` instead.
 
     If one NAME is refused, the others are still dismissed, and the exit code is 1.
     """
     if "" in names:
         raise WrongSetting("NAME is empty; is a shell variable unset?")
     urls = parse_urls(url)
-    done: list[str] = []
+    # The codes of the problems that have ended, by service.
+    ended: dict[str, list[str]] = {}
     refused: dict[str, CommandFailed] = {}
     try:
         for name in dict.fromkeys(names):
+            before = state_of(urls, name, consistent=True)
             if error := _dismiss(urls, name):
                 refused[name] = error
-            else:
-                done.append(name)
+                continue
+            after = state_of(urls, name, consistent=True) if before else None
+            problems = _ended(before, after)
+            ended[name] = [one.code for one in problems]
+            if output != "json":
+                _say_dismissed(name, problems, after)
     finally:
-        lines = (f"{name} dismissed, until an instance is listed" for name in done)
-        print_result(output, {"dismissed": done}, *lines)
+        print_result(output, {"dismissed": list(ended), "ended": ended})
     if refused:
         text = "\n  ".join(dict.fromkeys(one.message for one in refused.values()))
         first = next(iter(refused.values()))
         raise CommandFailed(text, first.problem, refused=list(refused))
+
+
+def _ended(before: State | None, after: State | None) -> list[Problem]:
+    if before is None or after is None:
+        return []
+    left = {one.code for one in after.problems}
+    return [one for one in before.problems if one.code not in left]
+
+
+def _say_dismissed(name: str, ended: list[Problem], after: State | None) -> None:
+    if after and after.listed:
+        say(f"{name} dismissed; it is {after.health}: {after.summary}")
+    else:
+        say(f"{name} dismissed, until an instance is listed")
+    note(*(f"  ended: {one.text}" for one in ended))
+    note(*(f"  remains: {one.text}" for one in (after.problems if after else ())))
 
 
 def _dismiss(urls: list[str], name: str) -> CommandFailed | None:

@@ -30,8 +30,8 @@ from registry.commands.dev_cluster import (
 )
 from registry.commands.failures import CommandFailed
 from registry.commands.live_view import Frame, fitted_table, show
-from registry.commands.outages import down_headline
 from registry.commands.output import plain, say
+from registry.commands.states import NO_HEADLINE, Headline, Headlines
 from registry.config.rules import state_directory
 
 REFRESH_S = 0.5
@@ -145,11 +145,12 @@ def _views(
 ) -> Iterator[Frame]:
     """Look at the cluster until a signal comes or all replicas have ended."""
     before: tuple[MemberState, ...] = ()
+    headlines = Headlines(POLL_TIMEOUT_S)
     while not stop.is_set():
         now = cluster.states()
         leaders = [state.member.url for state in now if state.phase == "leader"]
-        down = down_headline(leaders, POLL_TIMEOUT_S) if leaders else None
-        yield DevView(now, before, directory.path, directory.log_tail, down or "")
+        services = headlines.ask(leaders)
+        yield DevView(now, before, directory.path, directory.log_tail, services)
         if len(_ended(now)) == len(now):
             return
         before = now
@@ -164,8 +165,7 @@ class DevView:
     before: Sequence[MemberState]
     data_dir: Path
     log_tail: LogTail
-    # The line that names the services that are down.
-    down: str = ""
+    services: Headline = NO_HEADLINE
 
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the cluster, and commands to copy.
@@ -180,8 +180,8 @@ class DevView:
             Text(""),
             headline(self.now),
         ]
-        if self.down:
-            above.append(Text(self.down, "red", no_wrap=True, overflow="ellipsis"))
+        if self.services.text:
+            above.append(Text(*self.services, no_wrap=True, overflow="ellipsis"))
         if _ended(self.now):
             above.append(Text(RESTART, style="yellow", overflow="fold"))
         # A copied command must go to a replica that can answer.

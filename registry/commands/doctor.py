@@ -26,7 +26,7 @@ from registry.commands.findings import (
 )
 from registry.commands.findings.outages import OutageReport, outage_report
 from registry.commands.findings.services import ServiceNote, Services, services_of
-from registry.commands.output import plain, print_json, say
+from registry.commands.output import is_terminal, plain, print_json, say
 from registry.commands.replicas import parse_urls, target_options
 from registry.services.advice import Finding
 from registry.services.client_troubles import CODES
@@ -76,10 +76,11 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     """Say what is wrong with the cluster, and what to do.
 
     It asks every replica for its own state and for how it sees the others. It also
-    names services that are down or have no healthy instance; `registry why` says more
-    about them. And it names unknown names that callers ask for, a host or zone with
-    most of the failures, Consul clients that keep doing something wrong, and syncs that
-    are stale or gone. It does not look at your backups (`registry snapshot inspect`).
+    names services that are down, degraded or have no healthy instance; `registry why`
+    says more about them. And it names unknown names that callers ask for, a host or
+    zone with most of the failures, Consul clients that keep doing something wrong, and
+    syncs that are stale or gone. It does not look at your backups (`registry snapshot
+    inspect`).
 
     Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
     checked, 3 if no replica answers. Services and syncs do not change the exit code.
@@ -104,13 +105,15 @@ def doctor(context: click.Context, url: str, output: str) -> None:
                 "replicas": {r.node_id: r.reason or "ok" for r in state.replicas},
                 "unchecked": unchecked(state),
                 "findings": [_fields(finding) for finding in findings],
-                "services": services_of(state, urls).fields(),
+                "services": services_of(state, urls, excused=report.excused).fields(),
                 **report.fields(),
             }
         )
     else:
-        down = set(report.outages.names if report.outages else ())
-        say(*_lines(state, findings, services_of(state, urls, down), report))
+        services = services_of(
+            state, urls, report.troubled, report.excused, for_people=is_terminal()
+        )
+        say(*_lines(state, findings, services, report))
     if not is_well:
         context.exit(FOUND)
 
@@ -133,8 +136,7 @@ def _lines(
         last.append(ServiceNote("outages_unknown", report.unknown))
     if verdict == WELL and (first or last or any(f.code in beyond for f in findings)):
         verdict = CLUSTER_WELL
-    if report.outages and report.outages.down:
-        count = report.outages.count_text
+    if count := report.count_text:
         is_well = verdict == CLUSTER_WELL
         verdict = f"{verdict}, but {count}" if is_well else f"{verdict}, and {count}"
     lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]

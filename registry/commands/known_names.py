@@ -18,6 +18,7 @@ from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
 from registry.client.asking.plain_http import FAILURES
 from registry.commands.outages import MAX_OUTAGES, Outages
 from registry.commands.replicas import authorization_for, parse_urls, request
+from registry.commands.states import States
 
 # More than anybody reads.
 MAX_SHOWN = 100
@@ -50,6 +51,14 @@ class _Machines(msgspec.Struct):
     machines: list[_Machine]
 
 
+class _Expectation(msgspec.Struct):
+    service_name: str
+
+
+class _Expectations(msgspec.Struct):
+    expectations: list[_Expectation] = []
+
+
 class _Target(msgspec.Struct):
     targets: list[str]
     labels: dict[str, str]
@@ -80,6 +89,26 @@ def down_names(
     return _some((*found.names, *unknown), incomplete)
 
 
+def dismissable_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest ``down_names``, and services that have lost instances."""
+    states = _if_known(context, path_of("states", limit=MAX_OUTAGES), States).services
+    names = {*down_names(context, parameter, incomplete)}
+    names.update(one.service_name for one in states if one.can_dismiss)
+    names.difference_update(one.service_name for one in states if not one.can_dismiss)
+    return _some(names, incomplete)
+
+
+def expected_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest services, also those that have nothing but an expectation."""
+    found = _if_known(context, "/expectations", _Expectations).expectations
+    names = _some((one.service_name for one in found), incomplete)
+    return sorted({*names, *service_names(context, parameter, incomplete)})
+
+
 def called_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
@@ -89,11 +118,15 @@ def called_names(
 
 
 def _outages(context: click.Context) -> Outages:
-    """Older replicas know no outages, which must not cost the other suggestions."""
+    return _if_known(context, path_of("outages", limit=MAX_OUTAGES), Outages)
+
+
+def _if_known(context: click.Context, path: str, wanted: type[T]) -> T:
+    """Older replicas lack some paths, which must not cost the other suggestions."""
     try:
-        return _ask(context, path_of("outages", limit=MAX_OUTAGES), Outages)
+        return _ask(context, path, wanted)
     except (*FAILURES, msgspec.MsgspecError):
-        return Outages()
+        return wanted()
 
 
 def _registered(context: click.Context, incomplete: str) -> list[str]:

@@ -10,6 +10,7 @@ from registry.commands.failures import WrongSetting
 from registry.commands.known_names import machine_names
 from registry.commands.options import reason_option
 from registry.commands.output import (
+    is_terminal,
     note,
     plain,
     print_json,
@@ -19,7 +20,7 @@ from registry.commands.output import (
 )
 from registry.commands.registrations import say_warnings, to_copy
 from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
-from registry.commands.why import machine_line, probe_lines
+from registry.commands.why import check_words, machine_line, probe_lines
 
 COLUMNS = ("name", "addresses", "status", "instances", "taken off", "cause")
 INSTANCE_COLUMNS = ("service", "service_id", "address", "status", "cause")
@@ -70,8 +71,11 @@ def _lines(answer: JsonAnswer) -> Iterator[str]:
         whose = f"for {plain(one.get('services'))} since {plain(one.get('since'))}"
         yield f"maintenance {whose}: {plain(one.get('reason'))}"
     for check in objects_in(answer.field("checks")):
-        state = f"{plain(check.get('state'))} since {plain(check.get('since'))}"
-        yield f"check {plain(check.get('id'))} is {state}: {plain(check.get('output'))}"
+        words = (
+            check_words(check) if is_terminal() else f"is {plain(check.get('state'))}"
+        )
+        state = f"{words} since {plain(check.get('since'))}"
+        yield f"check {plain(check.get('id'))} {state}: {plain(check.get('output'))}"
         if "interval_seconds" in check:
             yield from probe_lines(check)
 

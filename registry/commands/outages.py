@@ -28,8 +28,8 @@ MAX_NAMED = 5
 # An outage lists so many callers at most.
 MAX_LISTED_CALLERS = 10
 UNKNOWN = "it is unknown whether a service is down"
-TOO_OLD = "this replica is too old to know outages and callers"
-NOT_FINALIZED = "outages and callers are known only after `registry upgrade finalize`"
+TOO_OLD = "this replica is too old to know {}"
+NOT_FINALIZED = "{} are known only after `registry upgrade finalize`"
 
 T = TypeVar("T")
 
@@ -67,16 +67,20 @@ class Outage(Struct, frozen=True):
     instances: int = 0
     callers: tuple[Caller, ...] = ()
     caller_count: int = 0
+    # Empty from an older replica.
+    problem: str = ""
 
     def lines(self, *, is_dismissed: bool = False) -> list[str]:
         """Say since when, why, and which callers it hits; the callers come last."""
         since = f"since {self.since} ({plain(ago(self.since))})"
         cause = without_codes(self.cause) or "nothing is listed"
         where = f"{self.address}: " if self.address else ""
-        missed = ", but callers have asked for it" if self.reason == "missed" else ""
+        is_missed = (self.problem or self.reason) == "missed"
+        missed = ", but callers have asked for it" if is_missed else ""
+        again = "; it keeps crashing" if self.problem == "crashing" else ""
         return [
             f"{self.service_name} is down {since}{', and dismissed' * is_dismissed}",
-            f"  cause: {where}{cause}{missed}",
+            f"  cause: {where}{cause}{missed}{again}",
             f"  callers: {caller_names(self.callers, self.caller_count)}",
         ]
 
@@ -100,6 +104,14 @@ class UnknownName(Struct, frozen=True):
         ]
 
 
+class Together(Struct, frozen=True):
+    """Many services that went down within one minute."""
+
+    count: int
+    since: str
+    text: str
+
+
 class Outages(Struct, frozen=True):
     """The answer to ``GET /outages``."""
 
@@ -107,6 +119,7 @@ class Outages(Struct, frozen=True):
     down_count: int = 0
     unknown_names: tuple[UnknownName, ...] = ()
     unknown_count: int = 0
+    together: Together | None = None
 
     @property
     def names(self) -> list[str]:
@@ -116,8 +129,7 @@ class Outages(Struct, frozen=True):
     @property
     def count_text(self) -> str:
         """Such as "2 services are down"."""
-        are = "service is" if self.down_count == 1 else "services are"
-        return f"{self.down_count} {are} down"
+        return services_are(self.down_count, "down")
 
     @property
     def headline(self) -> str:
@@ -134,6 +146,7 @@ class Outages(Struct, frozen=True):
             self.down_count - len(self.down) + len(down),
             unknown,
             self.unknown_count - len(self.unknown_names) + len(unknown),
+            self.together if down else None,
         )
 
 
@@ -145,6 +158,8 @@ class Called(Struct, frozen=True):
     ways: tuple[str, ...] = ()
     last_seen: str = ""
     traffic: Traffic | None = None
+    # Empty from an older replica.
+    health: str = ""
 
 
 class ServiceCallers(Struct, frozen=True):
@@ -176,18 +191,22 @@ class ServiceCallers(Struct, frozen=True):
 
 
 def ask_upgraded(
-    urls: list[str], method: str, path: str, *, has: str, timeout_s: float
-) -> JsonAnswer:
+    urls: list[str], method: str, path: str, body: object = None,
+    *, has: str, timeout_s: float, subject: str = "outages and callers",
+) -> JsonAnswer:  # fmt: skip
     """Like `ask`, for a path that older replicas lack. Raises CommandFailed."""
     missing = HTTPStatus.NOT_FOUND
     try:
-        answer = ask(urls, method, path, absent=missing, has=has, timeout_s=timeout_s)
+        answer = ask(
+            urls, method, path, body, absent=missing, has=has, timeout_s=timeout_s
+        )
     except CommandFailed as error:
         if "(upgrade_pending)" in error.message:
-            raise CommandFailed(NOT_FINALIZED, error.problem) from None
+            raise CommandFailed(NOT_FINALIZED.format(subject), error.problem) from None
         raise
     if answer.status == missing:
-        raise CommandFailed(TOO_OLD, answer.document(), detail=TOO_OLD)
+        text = TOO_OLD.format(subject)
+        raise CommandFailed(text, answer.document(), detail=text)
     return answer
 
 
@@ -206,16 +225,6 @@ def outages_of(
     path = path_of("outages", limit=limit)
     answer = ask_upgraded(urls, "GET", path, has="down", timeout_s=timeout_s)
     return parsed(answer, Outages)
-
-
-def down_headline(urls: list[str], timeout_s: float) -> str | None:
-    """Name the services that are down in a line; None if the replica refuses."""
-    try:
-        return outages_of(urls, MAX_NAMED, timeout_s).headline
-    except Unavailable:
-        return UNKNOWN
-    except CommandFailed:
-        return None
 
 
 def callers_of(
@@ -237,6 +246,11 @@ def unknown_text(error: CommandFailed) -> str:
     """Say why `outages_of` has failed."""
     reason = error.message.partition("\n")[0]
     return f"{UNKNOWN}: {reason}"
+
+
+def services_are(count: int, state: str) -> str:
+    """Such as "2 services are down"."""
+    return f"{count} {'service is' if count == 1 else 'services are'} {state}"
 
 
 def some_of(names: Sequence[str], count: int, max_named: int = MAX_NAMED) -> str:

@@ -21,6 +21,7 @@ COMMANDS = {
     "dismiss": "callers:dismiss",
     "doctor": "doctor:doctor",
     "drain": "registrations:drain",
+    "expect": "expect:expect",
     "hana": "hana:hana",
     "history": "services:history",
     "import": "importing:import_",

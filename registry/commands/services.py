@@ -5,7 +5,6 @@ released, and outages go to stderr; only a terminal gets the tables made for peo
 """
 
 from collections.abc import Mapping
-from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import partial
 
@@ -17,14 +16,10 @@ from registry.client.asking.addresses import path_of
 from registry.commands.failures import CommandFailed
 from registry.commands.known_names import service_names
 from registry.commands.outages import (
-    MAX_OUTAGES,
-    Outages,
     ServiceCallers,
     caller_names,
     callers_of,
-    outages_of,
     say_problem,
-    unknown_text,
 )
 from registry.commands.output import (
     address_of,
@@ -37,12 +32,13 @@ from registry.commands.output import (
     say,
     wide_option,
 )
-from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
+from registry.commands.replicas import ask, parse_urls, target_options
+from registry.commands.service_list import list_services
+from registry.commands.states import DEGRADED, DOWN, say_state, state_of, status_word
 from registry.labels import LABEL_NAMES, PLAIN_NAMES
 from registry.model import CUT_OFF, Status
 from registry.texts.wording import ago, state_text
 
-SERVICE_COLUMNS = ("service", "instances", "healthy")
 INSTANCE_COLUMNS = (
     "service_id", "address", "status", "zone", "weight", *PLAIN_NAMES, "tags",
     "last heartbeat",
@@ -50,8 +46,6 @@ INSTANCE_COLUMNS = (
 OPTIONAL_COLUMNS = (*LABEL_NAMES, "tags", "heartbeat", "weight", "service_id")
 HISTORY_COLUMNS = ("at", "service_id", "address", "from", "to", "cause")
 NOTHING_REGISTERED = "nothing is registered under this name"
-# How many outages, and how many unknown names, stand above an unfiltered list.
-MAX_DESCRIBED = 10
 
 _Object = Mapping[str, object]
 
@@ -59,7 +53,11 @@ _Object = Mapping[str, object]
 @click.command()
 @click.argument("name", required=False, shell_complete=service_names)
 @click.option(
-    "--all", "every", is_flag=True, help="Include instances that get no calls."
+    "--all",
+    "every",
+    is_flag=True,
+    help="Include instances that get no calls. Without NAME: list all healthy"
+    " services, even if they push the problems off the screen.",
 )
 @click.option(
     "--filter",
@@ -72,8 +70,8 @@ _Object = Mapping[str, object]
 @click.option(
     "--troubled",
     is_flag=True,
-    help="Only services that are down, or have instances that get no calls. With NAME:"
-    " only those instances.",
+    help="Only services that are down or degraded, or have instances that get no calls."
+    " With NAME: only those instances.",
 )
 @wide_option
 @target_options
@@ -83,11 +81,15 @@ def services(
 ) -> None:  # fmt: skip
     """List the services, or the instances of one.
 
-    Services that are down come first, and then unknown names that callers ask for.
+    A terminal shows the state of each service: down, degraded, healthy, idle or
+    dismissed. Problems come first, and unknown names that callers ask for.
     """
     urls = parse_urls(url)
     if name is None:
-        _list_services(urls, pattern, output, troubled=troubled)
+        list_services(
+            urls, partial(_matches, pattern), output,
+            is_filtered=bool(pattern), troubled=troubled, every=every, wide=wide,
+        )  # fmt: skip
         return
     every = every or troubled
     path = path_of("services", name, status="all" if every else None)
@@ -98,14 +100,23 @@ def services(
         for one in found
         if _matches(pattern, *_texts(one)) and not (troubled and _gets_calls(one))
     ]
-    known = ServiceCallers() if any(map(_gets_calls, found)) else callers_of(urls, name)
+    state = state_of(urls, name)
+    health = state.health if state else None
+    is_up = health != DOWN and any(map(_gets_calls, found))
+    known = ServiceCallers() if is_up else callers_of(urls, name)
     if output == "json":
         fields = answer.fields() | {"instances": instances}
+        if health:
+            fields["health"] = health
         if known.outage:
             fields |= {"state": known.state, "outage": known.outage}
         print_json(msgspec.to_builtins(fields))
         return
-    say_problem(known.outage_lines())
+    is_told = is_terminal() and health not in (None, "unknown")
+    if state and (is_told or health == DEGRADED):
+        say_state(state)
+    else:
+        say_problem(known.outage_lines())
     if instances and is_terminal():
         rows = [_instance_row(one, wide=wide) for one in instances]
         print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
@@ -115,7 +126,11 @@ def services(
         say(f"no instance {'matches' if pattern else 'is troubled'}", err=True)
     if any(one.get("separate") for one in instances):
         _explain_shared(urls, name)
-    if not found or not every:
+    if is_told:  # Its first line has counted the instances.
+        if state and (state.problems or state.others):
+            more = "--all shows all instances, and " * bool(state.others and not every)
+            note(f"{more}`registry why {name}` says what to do")
+    elif not found or not every:
         _explain_missing(urls, name, known, listed=len(found), every=every)
 
 
@@ -125,72 +140,6 @@ def _matches(pattern: str, *texts: object) -> bool:
     # A bracket belongs to an IPv6 address.
     glob = wanted.replace("[", "[[]")
     return not wanted or any(wanted in one or fnmatchcase(one, glob) for one in folded)
-
-
-# -- all services
-
-
-def _list_services(
-    urls: list[str], pattern: str, output: str, *, troubled: bool
-) -> None:
-    is_wanted = partial(_matches, pattern)
-    limit = MAX_OUTAGES if pattern or troubled else MAX_DESCRIBED
-    try:
-        listed = [s for s in ask_pages(urls, "services") if is_wanted(_name(s))]
-    except CommandFailed as error:
-        # A token for some services may not list all, but it may ask for its outages.
-        if error.problem.get("code") == "not_permitted" and output != "json":
-            with suppress(CommandFailed):
-                _say_outages(outages_of(urls).only(is_wanted), limit)
-        raise
-    if troubled:
-        breakers = ask_pages(urls, "breakers")
-        cut_off = {str(b.get("service")) for b in breakers if b.get("state") in CUT_OFF}
-        listed = [
-            one
-            for one in listed
-            if one.get("healthy") != one.get("instances") or _name(one) in cut_off
-        ]
-    try:
-        outages, unknown = outages_of(urls).only(is_wanted), ""
-    except CommandFailed as error:
-        outages, unknown = Outages(), unknown_text(error)
-    if output == "json":
-        fields = None if unknown else msgspec.to_builtins(outages)
-        print_json({"services": listed, "outages": fields})
-        return
-    if unknown:
-        say(f"registry: {unknown}", err=True)
-    _say_outages(outages, limit)
-    has_outages = bool(outages.down_count or outages.unknown_count)
-    if is_terminal():
-        described = set(outages.names[:limit])
-        listed = [one for one in listed if _name(one) not in described]
-        if listed and has_outages:
-            say("")
-    if listed or not is_terminal():
-        print_objects(SERVICE_COLUMNS, listed, service="service_name")
-    if not listed and not has_outages:
-        nothing = (
-            "no registered service is troubled" if troubled else "nothing is registered"
-        )
-        say("no service matches" if pattern else nothing, err=True)
-
-
-def _name(service: _Object) -> str:
-    return str(service.get("service_name"))
-
-
-def _say_outages(outages: Outages, limit: int) -> None:
-    hint = "; --troubled shows more" if limit < MAX_OUTAGES else ""
-    for shown, count, what, colour in (
-        (outages.down[:limit], outages.down_count, "down", "red"),
-        (outages.unknown_names[:limit], outages.unknown_count, "unknown", "yellow"),
-    ):
-        for one in shown:
-            say_problem(one.lines(), colour)
-        if count > len(shown):
-            say_problem([f"and {count - len(shown)} more {what}{hint}"], colour)
 
 
 # -- one service
@@ -216,7 +165,7 @@ def _instance_row(one: _Object, *, wide: bool) -> _Object:
     is_healthy = status == Status.HEALTHY
     return {
         "address": address_of(one),
-        "status": "cut off" if is_healthy and not _gets_calls(one) else status,
+        "status": status_word(one),
         **{name: one.get(name) for name in (*LABEL_NAMES, "weight", "tags")},
         "heartbeat": heartbeat if wide else ago(heartbeat),
         "service_id": one.get("service_id"),
@@ -253,7 +202,7 @@ def _explain_missing(
     elif known.outage or known.state == "idle":
         say(f"{name}: no instance is left; see `registry history {name}`")
     else:
-        meant = _similar(urls, name) or known.nearest
+        meant = similar_names(urls, name) or known.nearest
         nothing = f"{NOTHING_REGISTERED}; `registry services` lists all"
         say(f"{name}: unknown; {f'did you mean {meant}?' if meant else nothing}")
         if known.count:
@@ -269,7 +218,7 @@ def is_known(urls: list[str], service: str) -> bool:
         return True
 
 
-def _similar(urls: list[str], name: str) -> str:
+def similar_names(urls: list[str], name: str) -> str:
     """Return known names like this one; empty if there are none that we may know of."""
     try:
         answer = ask(urls, "GET", path_of("why", q=name, stale=1))

@@ -21,7 +21,6 @@ from registry.commands.doctor import NOTES, findings_of
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.findings.services import current_urls
 from registry.commands.live_view import Frame, show, whole_table
-from registry.commands.outages import down_headline
 from registry.commands.output import is_terminal, plain, print_json, print_table, say
 from registry.commands.replicas import (
     ask,
@@ -29,6 +28,7 @@ from registry.commands.replicas import (
     parse_urls,
     target_options,
 )
+from registry.commands.states import NO_HEADLINE, Headline, Headlines
 from registry.texts.wording import age
 
 COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
@@ -70,8 +70,8 @@ def status(url: str, output: str, *, watch: bool) -> None:
         raise CommandFailed(detail, code=LEADER_SILENT)
     if answer.field("caught_up") is False:
         raise CommandFailed("this replica has not caught up yet", code="not_caught_up")
-    if output != "json" and (down := down_headline(parse_urls(url), REFRESH_S)):
-        say(f"{down}; see `registry services`", err=True, colour="red")
+    if output != "json" and (line := Headlines(REFRESH_S).ask(parse_urls(url))).text:
+        say(f"{line.text}; see `registry services`", err=True, colour=line.colour)
 
 
 # -- once
@@ -128,8 +128,7 @@ class Moment:
     metrics: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     before: "Moment | None" = None
     as_json: bool = False
-    # The line that names the services that are down.
-    down: str = ""
+    services: Headline = NO_HEADLINE
 
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the table, and below it what the doctor finds."""
@@ -140,7 +139,7 @@ class Moment:
         style = "green" if self.state.leader and not problems else "yellow"
         return Group(
             Text(self.headline(), style=style),
-            *([Text(self.down, style="red")] if self.down else []),
+            *([Text(*self.services)] if self.services.text else []),
             whole_table(WATCH_COLUMNS, rows, width),
             *(Text(f"- {plain(one.text)}", style="yellow") for one in problems),
             Text("ctrl-C ends this", style="dim"),
@@ -218,13 +217,10 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
     now = _moment(urls)
     # From now on ask all members, as the replica that --url names may stop.
     urls = [replica.url for replica in now.state.replicas if replica.url]
-    # None: not shown, or refused. A refusal each second would fill the replica's log.
-    down = "" if is_terminal() and not as_json else None
+    headlines, is_shown = Headlines(REFRESH_S), is_terminal() and not as_json
     while True:
-        if down is not None:
-            current = current_urls(now.state, urls)[:1]
-            down = down_headline(current, REFRESH_S) if current else ""
-        yield replace(now, as_json=as_json, down=down or "")
+        current = current_urls(now.state, urls)[:1] if is_shown else []
+        yield replace(now, as_json=as_json, services=headlines.ask(current))
         time.sleep(max(0.0, now.at_s + REFRESH_S - time.monotonic()))
         before = replace(now, before=None)  # Else all moments would stay in memory.
         try:

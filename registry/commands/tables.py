@@ -41,6 +41,8 @@ STATUS_STYLES = {
     "cut off": "red",
     "up": "green",
     "down": "red",
+    "degraded": "yellow",
+    "drained": "yellow",
     "leader": "bold green",
     "candidate": "yellow",
     "yes": "green",

@@ -25,6 +25,7 @@ from registry.commands.output import (
     texts_of,
 )
 from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.states import State, state_of
 from registry.commands.tables import compact_lines
 from registry.labels import (
     PLAIN_NAMES,
@@ -39,7 +40,7 @@ OPTIONAL_COLUMNS = (*COLUMNS[2:], "service_id")
 # From this age on, the screen says how old the list is.
 OLD_S = 1.0
 REFRESH_S = 0.25
-# How often the screen asks why a service has no instance.
+# How often the screen asks for the state of the service.
 OUTAGE_REFRESH_S = 1.0
 
 
@@ -119,8 +120,9 @@ class ServiceView:
 
     instances: "tuple[Instance, ...]"
     age_s: float
-    # The lines that describe its outage.
-    outage: Sequence[str] = ()
+    # The lines that describe its problems, or why it lists nothing.
+    problems: Sequence[str] = ()
+    colour: str = "red"
 
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the list, with its age if the registry cannot be reached."""
@@ -132,8 +134,8 @@ class ServiceView:
         if self.age_s >= OLD_S:
             warning = f"{count}, as of {self.age_s:.0f} s ago: no changes arrive"
             summary = Text(warning, style="yellow")
-        outage = [Text(plain(line), style="red") for line in self.outage]
-        return Group(*(outage or table), summary)
+        above = [Text(plain(line), style=self.colour) for line in self.problems]
+        return Group(*above, *(table if rows or not above else ()), summary)
 
     def lines(self) -> Iterable[str]:
         """Return a line per instance."""
@@ -142,16 +144,23 @@ class ServiceView:
 
 def _frames(view: "BlockingView", urls: list[str], name: str) -> Iterator[Frame]:
     """Return the list again and again: its age grows even if it does not change."""
-    outage: list[str] = []
-    ask_at_s = 0.0
+    state: State | None = None
+    lines: list[str] = []
+    # Older replicas know only outages.
+    has_states, ask_at_s = state_of(urls, name) is not None, 0.0
     while True:
         instances = view.instances
-        if instances:
-            outage = []
-        elif view.age_s < OLD_S and time.monotonic() >= ask_at_s:
-            outage = callers_of(urls, name, OUTAGE_REFRESH_S).outage_lines()
+        if view.age_s < OLD_S and time.monotonic() >= ask_at_s:
+            state = state_of(urls, name, OUTAGE_REFRESH_S) if has_states else None
+            lines = []
+            if state and (state.problems or not instances):
+                lines = state.lines()
+            elif not instances:
+                lines = callers_of(urls, name, OUTAGE_REFRESH_S).outage_lines()
             ask_at_s = time.monotonic() + OUTAGE_REFRESH_S
-        yield ServiceView(instances, view.age_s, outage)
+        yield ServiceView(
+            instances, view.age_s, lines, state.colour if state else "red"
+        )
         time.sleep(REFRESH_S)
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import asdict
 
+from registry.catalog.cause_wording import cause_after_status
 from registry.commands.all_replicas import ClusterState
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed
@@ -18,6 +19,7 @@ from registry.commands.outages import READ_TIMEOUT_S
 from registry.commands.output import address_of, plain
 from registry.commands.replicas import ask, ask_pages
 from registry.commands.service_state import ServiceState, service_state
+from registry.commands.states import status_word
 from registry.commands.why import machine_line
 from registry.model import CUT_OFF, Status
 from registry.services.advice import ADVICE, Finding
@@ -75,11 +77,17 @@ def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
 
 
 def services_of(
-    state: ClusterState, named: Sequence[str], reported: Container[str] = ()
+    state: ClusterState,
+    named: Sequence[str],
+    reported: Container[str] = (),
+    excused: Container[str] = (),
+    *,
+    for_people: bool = False,
 ) -> Services:
     """Ask a replica whose list is up to date; ``named`` are the user's addresses.
 
-    The notes leave out the services that are ``reported`` as down already.
+    The notes leave out the services that are ``reported`` with their states already.
+    The ``excused`` ones need no healthy instance.
     """
     urls = current_urls(state, named)
     if not urls:
@@ -91,11 +99,14 @@ def services_of(
     except CommandFailed as error:
         return _unknown(error.message.partition("\n")[0])
     healthy = {str(one.get("service_name")): one.get("healthy") for one in found}
-    none_healthy = tuple(name for name, count in healthy.items() if count == 0)
-    others = {name: count for name, count in healthy.items() if name not in reported}
+    needed = {name: count for name, count in healthy.items() if name not in excused}
+    none_healthy = tuple(name for name, count in needed.items() if count == 0)
+    others = {name: count for name, count in needed.items() if name not in reported}
     total = f"{len(others)}{' other' * (len(others) < len(healthy))}"
     notes = (
-        *_without_healthy(urls, [n for n in none_healthy if n in others], total),
+        *_without_healthy(
+            urls, [n for n in none_healthy if n in others], total, for_people=for_people
+        ),
         *_all_cut_off(urls, others, breakers),
         *_barred([str(one.get("service_name")) for one in found if one.get("barred")]),
         *_machines(urls),
@@ -109,7 +120,7 @@ def _unknown(reason: str) -> Services:
 
 
 def _without_healthy(
-    urls: list[str], names: Sequence[str], total: str
+    urls: list[str], names: Sequence[str], total: str, *, for_people: bool
 ) -> Iterator[ServiceNote]:
     if not names:
         return
@@ -117,7 +128,7 @@ def _without_healthy(
     states.sort(key=_since, reverse=True)
     states.sort(key=_urgency)
     described = states[:MAX_DESCRIBED]
-    lines = [_describe(state) for state in described]
+    lines = [_describe(state, for_people=for_people) for state in described]
     known = {state.name for state in described}
     others = [plain(name) for name in names if name not in known]
     if others:
@@ -197,9 +208,12 @@ def _urgency(state: ServiceState) -> int:
     return URGENCY.index(status) if status in URGENCY else len(URGENCY)
 
 
-def _describe(state: ServiceState) -> str:
+def _describe(state: ServiceState, *, for_people: bool) -> str:
     latest = state.latest or {}
     others = f", the last of {state.instances}," if state.instances > 1 else ""
     since = f" since {plain(latest['since'])}" if latest.get("since") else ""
-    what = f"{address_of(latest)}{others} is {plain(latest.get('status'))}{since}"
-    return f"{plain(state.name)}: {what}: {plain(latest.get('cause'))}"
+    status, cause = latest.get("status"), latest.get("cause")
+    if for_people:
+        status, cause = status_word(latest), cause_after_status(cause)
+    what = f"{address_of(latest)}{others} is {plain(status)}{since}"
+    return f"{plain(state.name)}: {what}: {plain(cause)}"

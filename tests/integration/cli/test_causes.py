@@ -109,7 +109,8 @@ def test_a_command_waits_if_its_token_permits_few_requests(
 ) -> None:
     monkeypatch.setattr(replicas, "PAUSE_S", 0.01)
     busy = (429, '{"detail": "few", "code": "too_many_requests"}')
-    answers = [busy, (200, '{"services": []}'), (200, '{"down": []}'), *[busy] * 4]
+    answers = [busy, (200, '{"services": []}'), (200, '{"down": []}')]
+    answers += [(200, '{"counts": {}}'), *[busy] * 4]
     with web_server(lambda *_: answers.pop(0)) as url:
         waited, refused = run(url, "services"), run(url, "services")
 

@@ -7,7 +7,12 @@ from collections.abc import Iterator
 import click
 import pytest
 
-from registry.commands.known_names import down_names, service_names
+from registry.commands.known_names import (
+    dismissable_names,
+    down_names,
+    expected_names,
+    service_names,
+)
 from registry.commands.why import answer_lines
 from tests.support.command_line import run
 from tests.support.fakes.canned_server import CannedServer, canned_server
@@ -29,6 +34,10 @@ INSTANCES = [
     {"service_id": "b", "status": "healthy", "breaker": "open"},
     {"service_id": "c", "status": "draining", "metadata": {"team": "x"}},
 ]
+LOST = {
+    "service_name": "shop", "health": "degraded", "can_dismiss": True,
+    "problems": [{"code": "lost", "text": "1 instance is lost"}],
+}  # fmt: skip
 OUTAGES = "GET /outages?limit=1000"
 DOWN = {
     "down": [CHECKOUT, CHECKOUT | {"service_name": "mail", "reason": "failing"}],
@@ -190,6 +199,38 @@ def test_completion_knows_down_services(server: CannedServer) -> None:
     assert down_names(context, name, "") == ["checkout", "mail", "shpo"]
     del server.answers[OUTAGES]
     assert service_names(context, name, "") == ["mail", "search", "shop"]
+
+
+def test_completion_knows_states_and_expectations(server: CannedServer) -> None:
+    context, name = click.Context(click.Command("x")), click.Argument(["name"])
+    context.params["url"] = server.url
+    states = {"services": [LOST], "counts": {}}
+    server.answers["GET /states?limit=1000"] = (200, json.dumps(states))
+    declared = {"expectations": [{"service_name": "cron"}]}
+    server.answers["GET /expectations"] = (200, json.dumps(declared))
+
+    assert dismissable_names(context, name, "s") == ["shop", "shpo"]
+    assert expected_names(context, name, "") == [
+        "checkout",
+        "cron",
+        "mail",
+        "search",
+        "shop",
+    ]
+
+
+def test_a_degraded_service_does_not_change_an_exit_code(server: CannedServer) -> None:
+    states = json.dumps({"services": [LOST], "counts": {"degraded": 1}})
+    for limit in (10, 5_000):
+        server.answers[f"GET /states?limit={limit}"] = (200, states)
+    server.answers[OUTAGES] = (200, '{"down": []}')
+    doctor, status = run(server.url, "doctor"), run(server.url, "status")
+    said = json.loads(run(server.url, "doctor", "--output", "json").stdout)
+
+    assert doctor.stdout.startswith("the cluster is well, but 1 service is degraded:")
+    assert status.stderr.startswith("1 service is degraded: shop;")
+    assert (doctor.exit_code, status.exit_code, said["well"]) == (0, 0, True)
+    assert said["states"]["services"][0]["health"] == "degraded"
 
 
 def test_a_token_that_may_not_list_sees_its_outages(server: CannedServer) -> None:
