@@ -96,6 +96,7 @@ class SyncsApi(Endpoints):
                 "port": r.port,
                 "origin": r.copy.origin,
                 "digest": r.copy.digest,
+                "trouble": r.copy.trouble,
             }
             for r in map(catalog.registration, ids)
             if r and r.copy

@@ -783,6 +783,7 @@ class Copy(Struct):
     port: int
     origin: str
     digest: str
+    trouble: str
 
 
 class Copies(Struct):
