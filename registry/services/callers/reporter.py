@@ -109,6 +109,8 @@ class CallerReporter:
         self._taken_ms = self._clock.wall_ms()
         self._taken_s = self._round_s = self._clock.now_s()
         self._watches_s = self._renewal_s = -inf
+        # Since when each service that lists nothing has had an open watch.
+        self._watched_s: dict[str, float] = {}
         # The indexes at the last looks at the watches. The first is a grace period old.
         looks = 1 + int(WATCH_GRACE_S / WATCHES_EACH_S)
         self._watch_indexes = deque([0] * looks, maxlen=looks)
@@ -147,7 +149,9 @@ class CallerReporter:
         if now_s >= self._watches_s + WATCHES_EACH_S:
             self._watches_s = now_s
             self._watch_indexes.append(index)
-            await self._take((seen, index) for seen in self._lookups.watches())
+            watches = ((seen, index) for seen in self._lookups.watches())
+            empty = await self._take(watches)
+            self._watched_s = {one: self._watched_s.get(one, now_s) for one in empty}
         if now_s >= self._renewal_s + MISS_EACH_S:
             self._renewal_s, self._renewal_index = now_s, index
         if is_round:
@@ -161,12 +165,16 @@ class CallerReporter:
         self._reports.append((now_s, self._catalog.index))
         return len(taken)
 
-    async def _take(self, taken: Iterable[tuple[Seen, int]]) -> None:
-        naming = Naming(self._catalog)
+    async def _take(self, taken: Iterable[tuple[Seen, int]]) -> set[str]:
+        """Return the services among them that list nothing."""
+        naming, empty = Naming(self._catalog), set()
         async for part in self._spreader.steps(taken):
             for ((service, way, said, token), address), index in part:
-                began_by = self._watch_indexes[0] if way == WATCH else index
-                outage = self._catalog.missed_outage(service, began_by)
+                if outage := self._catalog.missed_outage(service, index):
+                    empty.add(service)
+                if outage and way == WATCH:
+                    began_by = self._watch_indexes[0]
+                    outage = self._catalog.missed_outage(service, began_by)
                 # Any caller keeps the outage of a lost service from lapsing.
                 if outage and (
                     outage.reason is Reason.ENDED or not way.startswith(FOUND)
@@ -174,13 +182,16 @@ class CallerReporter:
                     self._note_miss(ServiceName(service), outage, way, index)
                 key = naming.key(service, (said, token, address), is_direct=way != DNS)
                 self._see(key, way.removeprefix(FOUND), address)
+        return empty
 
     def _note_miss(
         self, name: ServiceName, outage: Outage, way: str, index: int
     ) -> None:
-        """An open watch keeps asking by itself. The catalog counts other look-ups."""
+        """A watch that stays open keeps asking. The catalog counts other look-ups."""
         is_known = outage.was_missed or outage.reason is Reason.ENDED
-        if way == WATCH or is_known or not self._catalog.rules.service_states:
+        watched_s = self._watches_s - self._watched_s.get(name, inf)
+        stays = way == WATCH and watched_s >= WATCH_GRACE_S
+        if stays or is_known or not self._catalog.rules.service_states:
             self._missed[name] = max(index, self._missed.get(name, 0))
             return
         last = self._catalog.setbacks.looks.get(name)
