@@ -14,6 +14,7 @@ import msgspec
 
 from registry.addresses import is_wildcard
 from registry.catalog import limits
+from registry.catalog.declarations import EXPECT, OWNER, RUNBOOK
 from registry.http.reading.hosts import is_host
 from registry.labels import LABEL_NAMES
 from registry.texts import scalars
@@ -79,7 +80,10 @@ _FIELDS: dict[str, tuple[Callable[[str], object], str]] = {
     **dict.fromkeys(("interval", "timeout"), (scalars.seconds, "a time such as 5s")),
 }
 _NAMES = Names(_FIELDS, {"interval_seconds": "interval", "timeout_seconds": "timeout"})
-_METADATA = re.compile(r"((?:[^.]+\.)??)metadata\.(.+)")
+# The keys that the registry itself reads need no "metadata." before them.
+_METADATA = re.compile(
+    rf"((?:[^.]+\.)??)(?:metadata\.(.+)|({EXPECT}|{OWNER}|{RUNBOOK}))"
+)
 
 
 def asks_for_sync(labels: Mapping[str, str]) -> bool:
@@ -105,7 +109,7 @@ def services_of(labels: Mapping[str, str]) -> list[Service]:
         rest, text = label.removeprefix(PREFIX), labels[label].strip()
         if found := _METADATA.fullmatch(rest):
             fields = groups.setdefault(PREFIX + found[1], {})
-            fields.setdefault("metadata", {})[found[2]] = text
+            fields.setdefault("metadata", {})[found[2] or found[3]] = text
             continue
         word = rest.rpartition(".")[2]
         prefix, field = label.removesuffix(word), _NAMES.meant(word)
@@ -119,6 +123,9 @@ def services_of(labels: Mapping[str, str]) -> list[Service]:
             raise ValueError(f"the label {label}{shown} must be {rule}")
         if groups.setdefault(prefix, {}).setdefault(field, value) != value:
             raise ValueError(f"the label {prefix}{field} is given in two spellings")
+    if expected := labels.get(EXPECT, "").strip():
+        for fields in groups.values():
+            fields.setdefault("metadata", {}).setdefault(EXPECT, expected)
     return [_service(prefix, fields) for prefix, fields in groups.items()]
 
 

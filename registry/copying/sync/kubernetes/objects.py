@@ -4,6 +4,8 @@ import re
 
 import msgspec
 
+from registry.catalog.declarations import EXPECT
+
 PREFIX = "service-registry/"
 # Also what people write instead of the prefix, so that they can be told.
 LIKE_PREFIX = re.compile(r"service[-_.]?registry(\.io)?[/.](?!.*/)", re.I)
@@ -43,7 +45,7 @@ def _ours(given: dict[str, str]) -> dict[str, str]:
     return {
         key: value
         for key, value in given.items()
-        if key in (SERVICE_NAME, MANAGED_BY) or LIKE_PREFIX.match(key)
+        if key in (SERVICE_NAME, MANAGED_BY, EXPECT) or LIKE_PREFIX.match(key)
     }
 
 

@@ -8,6 +8,7 @@ from typing import TypeVar
 import msgspec
 
 from registry.catalog import limits
+from registry.catalog.declarations import EXPECT, OWNER, RUNBOOK
 from registry.copying.sync.kubernetes.objects import LIKE_PREFIX, PREFIX, Service
 from registry.texts.scalars import flag, whole_number
 from registry.texts.spelling import Names
@@ -16,6 +17,11 @@ _ESSENTIAL = ("sync", "from", "name", "port")
 _KEYS = (*_ESSENTIAL, "tags", "version", "weight")
 _NAMES = Names(_KEYS, {"enable": "sync", "enabled": "sync", "service-name": "name"})
 _METADATA = "metadata."
+# Other spellings of the keys of metadata that the registry itself reads.
+_SHORT = {
+    EXPECT: f"{PREFIX}{_METADATA}{EXPECT}",
+    **{PREFIX + key: f"{PREFIX}{_METADATA}{key}" for key in (EXPECT, OWNER, RUNBOOK)},
+}
 # The Helm chart puts this label on a Service of the replicas.
 _OF_CHART = f"{PREFIX}replicas-of"
 # The other half is for what the sync adds.
@@ -56,7 +62,8 @@ def read(service: Service) -> Reading:
     """Return the settings of a Service, or its mistakes."""
     reading, given, meant = Reading(), dict[str, str](), set[str | None]()
     about = service.metadata
-    for key, value in (*about.labels.items(), *about.annotations.items()):
+    for written, value in (*about.labels.items(), *about.annotations.items()):
+        key = _SHORT.get(written, written)
         if key == _OF_CHART or not (prefix := LIKE_PREFIX.match(key)):
             continue
         word = key[prefix.end() :]
@@ -68,7 +75,7 @@ def read(service: Service) -> Reading:
             reading.problems.append(f"{key} is unknown: {advice}")
         elif given.setdefault(word, value.strip()) != value.strip():
             meant.add(known)
-            reading.problems.append(f"the label and the annotation {key} differ")
+            reading.problems.append(f"the label and the annotation {written} differ")
     if "from" in given or flag(given.get("sync", "false")) is not False:
         try:
             settings = _settings(service, given, reading)

@@ -14,6 +14,7 @@ import orjson
 
 from registry.addresses import is_wildcard
 from registry.catalog import limits
+from registry.catalog.declarations import EXPECT, OWNER, RUNBOOK
 from registry.errors import InvalidField
 from registry.fields import FLAG, invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
@@ -35,6 +36,8 @@ PROBE_ID = "healthCheckUrl"
 # With "false" here it neither ends other services at its address, nor is ended by them.
 EXCLUSIVE_KEY = "registry.exclusive"
 _CONSULS_KEY = "registry-exclusive"
+# The other keys of ours have a dot here, so people will write this one with a dot, too.
+_DOTTED_EXPECT = EXPECT.replace("-", ".")
 DEFAULT_WEIGHT = 1
 
 
@@ -48,6 +51,8 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
     for field, url in original.urls.items():
         if redact_url(url) != url:
             warn(f"{field} has a login or a secret parameter, which callers do not get")
+    if _DOTTED_EXPECT in metadata and EXPECT not in metadata:
+        warn(f"metadata.{_DOTTED_EXPECT} has no effect: the key is {EXPECT}")
     return RegistrationRequest(
         name=stored.names_of(original)[0],
         host=address.host,
@@ -88,8 +93,7 @@ def _split(
         cause = error.detail
     fitting: dict[str, str] = {}
     free_bytes = limits.MAX_METADATA_BYTES
-    # Our own keys come first, such as the mark of `registry import`.
-    for key in sorted(metadata, key=lambda key: not key.startswith("registry")):
+    for key in sorted(metadata, key=_is_ours, reverse=True):
         if len(fitting) == limits.MAX_METADATA_KEYS:
             break
         entry = {key: metadata[key]}
@@ -100,6 +104,11 @@ def _split(
     more = {key: value for key, value in metadata.items() if key not in fitting}
     warn(f"{cause}, so only Eureka's callers get {', '.join(map(shown, more))}")
     return fitting, more
+
+
+def _is_ours(key: str) -> bool:
+    """True for the keys that the registry reads, such as the mark of an import."""
+    return key.startswith("registry") or key in (OWNER, RUNBOOK)
 
 
 def _host(original: Original) -> str:
