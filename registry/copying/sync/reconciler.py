@@ -114,6 +114,7 @@ class Reconciler:
     async def read_copies(self) -> None:
         """Learn which copies the registry has."""
         self.known = await self._target.copies(self._source.name)
+        self._source.recall(self.known.values())
 
     async def retry_refused(self) -> None:
         """Ask whether some refused copies would be taken now. This writes nothing."""

@@ -3,9 +3,10 @@
 import asyncio
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Iterable
 
 from registry.copying.sync.source_listing import SourceListing
-from registry.copying.sync.target_registry import TargetRegistry
+from registry.copying.sync.target_registry import Known, TargetRegistry
 
 NOT_READ = "the first list is not complete yet"
 
@@ -40,6 +41,10 @@ class Source(ABC):
     @abstractmethod
     def listing(self) -> SourceListing:
         """Return the present list, without I/O. One call may follow many changes."""
+
+    def recall(self, copies: Iterable[Known]) -> None:
+        """Take the copies that the registry has, perhaps from an earlier process."""
+        return
 
     async def while_writing(self, target: TargetRegistry) -> None:
         """Do further work of the one process that writes, until cancelled."""

@@ -37,13 +37,16 @@ class Known(msgspec.Struct, frozen=True, gc=False):
     service_name: str
     host: str
     port: int
+    # Its ``health_problem``; None from a replica of 0.3.0.
+    trouble: str | None = None
 
     @classmethod
     def of(cls, wanted: Wanted) -> "Known":
         """Return what the registry has once it has taken this."""
         name, host, port = map(wanted.body.get, ("name", "host", "port"))
         where = (str(name), str(host), scalars.whole_number(port) or 0)
-        return cls(wanted.service_id, wanted.origin, wanted.digest, *where)
+        known = (wanted.service_id, wanted.origin, wanted.digest)
+        return cls(*known, *where, wanted.health_problem)
 
 
 class Held(msgspec.Struct, frozen=True):

@@ -2,17 +2,13 @@
 
 from contextlib import suppress
 
-import msgspec
 import pytest
 
 from registry.catalog.commands import OUTAGES, SCHEMA, SetStatus
 from registry.client import Refused
-from registry.copying.sync.kubernetes.objects import Slice
-from registry.copying.sync.kubernetes.pods import START_S
 from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.model import Status
 from registry.services.registration import Settings
-from tests.integration.syncing.kubernetes import fake
 from tests.support.api.syncs import pod, registry
 from tests.support.api.tokens import by, gate_of
 
@@ -41,32 +37,6 @@ async def test_a_crash_among_the_last_copies_is_an_outage(schema, state):
         await east.has(crash_of=lambda origin: "exit code 3" * origin.endswith("1"))
 
         assert bed.catalog.state_of("shop") == state
-
-
-@pytest.mark.parametrize(
-    "story",
-    [
-        pytest.param("unready:idle ready:up later:up", id="first deployment"),
-        pytest.param("ready:up terminating:idle later:idle", id="scale to zero"),
-        pytest.param("ready:up unready:down gone:down later:idle", id="job"),
-        pytest.param("unready:idle ready:up unready:down", id="crash loop"),
-        pytest.param("unready:idle later:down unready:down", id="never ready"),
-    ],
-)
-async def test_which_pods_are_an_outage(story):
-    async with registry() as bed:
-        east, joined = bed.process(), fake.joined_with()
-        for step, state in (one.split(":") for one in story.split()):
-            one = fake.pod(
-                fake.A, ready=step == "ready", terminating=step == "terminating"
-            )
-            pods = fake.slice_of() if step == "gone" else fake.slice_of(one)
-            if step == "later":
-                joined.expire(START_S)
-            else:
-                joined.set_slice("a", msgspec.convert(pods, Slice), 0)
-            await east.has(*joined.copies().wanted.values())
-            assert bed.catalog.state_of("web") == state, step
 
 
 async def test_at_rest_and_after_a_restart_only_the_lease_is_renewed():

@@ -5,17 +5,17 @@ label, and slices inherit a new label only after a while.
 """
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from registry.copying.sync.kubernetes.api import Api, path_of
 from registry.copying.sync.kubernetes.exporter import Exporter
 from registry.copying.sync.kubernetes.objects import PREFIX, Key, Service, Slice
-from registry.copying.sync.kubernetes.pods import Joined
+from registry.copying.sync.kubernetes.pods import Joined, service_in
 from registry.copying.sync.kubernetes.settings import Reading
 from registry.copying.sync.kubernetes.watch import Watch
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.source_listing import SourceListing, Wanted
-from registry.copying.sync.target_registry import TargetRegistry
+from registry.copying.sync.target_registry import Known, TargetRegistry
 
 ALL = ""
 
@@ -40,6 +40,8 @@ class KubernetesSource(Source):
         self._joined: dict[Key, Joined] = {}
         # The Services among them that have a label or an annotation of ours.
         self._marked: dict[Key, Service] = {}
+        # The registry's copies by their Services, until their namespace can be read.
+        self._recalled: dict[Key, list[Known]] = {}
         self._watches = {one: self._watches_of(one) for one in namespaces or (ALL,)}
         self._exporter = Exporter(api, name, self._is_readable, self._announce)
 
@@ -65,8 +67,22 @@ class KubernetesSource(Source):
         """Write the slices of the Services that ask for them."""
         await self._exporter.run(target)
 
+    def recall(self, copies: Iterable[Known]) -> None:
+        """See Source."""
+        self._recalled = {}
+        for copy in copies:
+            self._recalled.setdefault(service_in(copy.origin), []).append(copy)
+
+    def _hand_over_recalled(self) -> None:
+        errors = self._errors()
+        for key in [key for key in self._recalled if key[0] not in errors]:
+            copies, joined = self._recalled.pop(key), self._joined.get(key)
+            if joined is not None and joined.listed_name:
+                joined.recall(copies, asyncio.get_running_loop().time())
+
     def listing(self) -> SourceListing:
         """See Source."""
+        self._hand_over_recalled()
         errors = self._errors()
         problems = [
             f"namespace {name}: its copies may be outdated: {error}"
@@ -74,6 +90,7 @@ class KubernetesSource(Source):
         ]
         wanted, warnings, kept = list[Wanted](), list[str](), set[str]()
         owners: dict[str, Service] = {}
+        losses: dict[str, str] = {}
         for service in sorted(self._marked.values(), key=_age):
             namespace, _ = key = service.metadata.key
             joined = self._joined[key]
@@ -92,6 +109,8 @@ class KubernetesSource(Source):
                     wanted += copies.wanted.values()
                     kept |= copies.kept
                     unusual += copies.warnings
+                    if not service.metadata.deletion_timestamp:
+                        losses |= joined.losses
             elif joined.settings and namespace not in self._writable:
                 wrong.append(
                     f"{PREFIX}from needs --write-slices {namespace}"
@@ -113,6 +132,7 @@ class KubernetesSource(Source):
             lambda origin: origin in kept or origin.startswith(unknown),
             warnings,
             owner_of=lambda origin: origin.partition("/")[0],
+            crash_of=lambda origin: losses.get(origin, ""),
         )
 
     def _errors(self) -> dict[str, str]:

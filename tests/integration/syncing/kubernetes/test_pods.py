@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from registry.copying.sync.kubernetes.objects import Slice
-from registry.copying.sync.kubernetes.pods import START_S
+from registry.copying.sync.target_registry import Known
 from tests.integration.syncing.kubernetes.fake import (
     A,
     B,
@@ -144,7 +144,7 @@ def test_mistake_is_told_and_loses_no_ready_pod_and_keeps_no_ended_one(notes, to
         assert joined.listed_name
     assert dict(health(running)) == {A: True, C: False}
     if notes.keys() & {"colour", "weight", "tags"}:
-        restarted.expire(START_S)
+        restarted.recall(map(Known.of, wanted(running)), 0)
         assert wanted(restarted) == wanted(running)
     else:
         assert (wanted(restarted), restarted.copies().kept) == ([], {origin})
