@@ -287,7 +287,7 @@ def test_an_orderly_deployment_leaves_nothing_that_must_lapse():
         Story().tell("up up:b starting:c pass:c fail leave fail:b leave:b").catalog
     )
 
-    assert [catalog.oldest_of(term) for term in Term] == [0, 0, 0, 0]
+    assert not any(map(catalog.oldest_of, Term))
 
 
 def test_expectations_are_bounded():
