@@ -4,7 +4,7 @@ Each command is a msgpack map with its ``type`` and the ``schema`` that it needs
 older version would not see a new field, so a command that uses one must need a newer
 schema: see ``BRINGS`` and ``needing``. The exception is a field that the handler
 ignores until its schema is agreed. Wall times are for people. They only decide
-whether a lost instance has a successor; see ``setbacks``.
+how many instances count as lost; see ``setbacks``.
 """
 
 from typing import get_args

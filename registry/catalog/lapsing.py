@@ -18,6 +18,7 @@ class Term(IntEnum):
     # It does not lapse.
     HELD = 0
     MINUTES = 180
+    TEN_MINUTES = 600
     HOUR = 3_600
     WEEK = 604_800
 

@@ -9,13 +9,14 @@
    failed. Since schema 12 neither has a drained instance, however it ends, and a
    service that may be empty is never down.
 3. Programs often turn unhealthy while they shut down. So if the last instance then
-   deregisters, and no caller has missed it, the service is idle again.
+   deregisters, and no caller has missed it, the service is idle again. Since schema
+   12 drained instances may remain.
 4. A full map drops its oldest record. Each has its own limit, so that finished jobs
    cannot push out an outage or a dismissal.
 """
 
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import StrEnum
 
 import msgspec
@@ -129,7 +130,20 @@ class Outages:
         former = self._all.get(service.name)
         if service.lists_any:
             self.drop(service.name)
-        elif (outage := _after(line, former, service)) is not None:
+        elif outage := _after(line, former, service, is_last=not service.shown):
+            self.put(service.name, outage)
+
+    def follow_end(self, service: Service, line: Transition) -> None:
+        """Like ``follow``, for the end of an instance that was not drained.
+
+        The loss of the last unhealthy instance is an outage until one is listed, even
+        if others remain that are starting or drained.
+        """
+        former, is_last = self._all.get(service.name), False
+        if former is not None and former.reason is Reason.FAILING:
+            is_lost = kind_of(line.cause) in LOSSES
+            is_last = not _has(service, _is_ill if is_lost else _is_undrained)
+        if outage := _after(line, former, service, is_last=is_last):
             self.put(service.name, outage)
 
     def follow_drained(self, service: Service, line: Transition) -> None:
@@ -138,7 +152,7 @@ class Outages:
         The cause of ``line`` must be that of the drain.
         """
         former = self.down.get(service.name)
-        if former is None or former.reason is not Reason.FAILING or _first_ill(service):
+        if not former or former.reason is not Reason.FAILING or _has(service, _is_ill):
             self.follow(service, line)
         elif former.was_missed:
             said = idle_since(line)
@@ -205,11 +219,31 @@ def fails(status: str, cause: str) -> bool:
 
 
 def _first_ill(service: Service) -> Instance | None:
-    return next((i for i in service.shown.values() if fails(i.status, i.cause)), None)
+    return next(filter(_is_ill, service.shown.values()), None)
 
 
-def _after(line: Transition, former: Outage | None, service: Service) -> Outage | None:
-    """Return the new record of a service that lists nothing; None: no change."""
+def _is_ill(instance: Instance) -> bool:
+    return fails(instance.status, instance.cause)
+
+
+def _is_undrained(instance: Instance) -> bool:
+    return instance.status is not Status.DRAINING
+
+
+def _has(service: Service, test: Callable[[Instance], bool]) -> bool:
+    """Search from both ends, as many instances mostly change in the order of age."""
+    instances = service.shown.values()
+    pairs = zip(instances, reversed(instances), strict=True)
+    return any(test(older) or test(newer) for older, newer in pairs)
+
+
+def _after(
+    line: Transition, former: Outage | None, service: Service, *, is_last: bool
+) -> Outage | None:
+    """Return the new record of a service that lists nothing; None: no change.
+
+    ``is_last``: no instance remains that keeps an outage by unhealthy ones as it is.
+    """
     new, reason, kind = idle_since(line), None, kind_of(line.cause)
     # A copy that fails to start changes only its cause.
     is_change = line.after != line.before or kind in BY_SOURCE
@@ -229,7 +263,7 @@ def _after(line: Transition, former: Outage | None, service: Service) -> Outage 
         if reason is None:
             return None
         new = replace(former, cause=new.cause, address=new.address)
-    elif service.shown:
+    elif not is_last:
         return None
     elif kind is CauseKind.CRASHED:
         new = replace(former, cause=new.cause, address=new.address)

@@ -8,6 +8,7 @@
 These are facts. ``registry.services.states.verdict`` says what they mean.
 """
 
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
@@ -15,14 +16,15 @@ from msgspec.structs import replace
 
 from registry.addresses import host_port
 from registry.catalog.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.catalog.history import History
 from registry.catalog.lapsing import Lapsing, Term
-from registry.catalog.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.outages import Outage, Reason, fails
 from registry.catalog.records import Service
 from registry.model import Instance, ServiceName, Status, Transition
 
 # A deployment starts the new instance first, and may then kill the old one. So a lost
 # instance counts as replaced by one that came at most so long before it failed, ...
-SUCCESSOR_WITHIN_MS = 600_000
+SUCCESSOR_WITHIN_MS = Term.TEN_MINUTES * 1_000
 # ... unless the two began within this time of each other.
 SIBLINGS_WITHIN_MS = 60_000
 MAX_ADDRESSES = 16
@@ -44,11 +46,14 @@ class Losses(_Stored, frozen=True, gc=False):
     at_ms: int
     address: str
     cause: str
+    # So many of them had happened by ``old_ms``. They are the last to be replaced.
+    old: int
+    old_ms: int
 
     @property
     def term(self) -> Term:
         """The level outlasts the losses, so that a successor replaces only one."""
-        return Term.HOUR if self.count else Term.MINUTES
+        return Term.HOUR if self.count else Term.TEN_MINUTES
 
 
 class Failures(_Stored, frozen=True, gc=False):
@@ -95,7 +100,8 @@ class Looks(_Stored, frozen=True, gc=False):
 class Setbacks:
     """The four maps, by the name of the service."""
 
-    def __init__(self, max_of_term: int) -> None:
+    def __init__(self, max_of_term: int, history: History) -> None:
+        self._history = history
         self.losses = Lapsing[Losses](max_of_term)
         self.failures = Lapsing[Failures](max_of_term)
         self.relapses = Lapsing[Relapses](max_of_term)
@@ -130,15 +136,21 @@ class Setbacks:
             self._pardon(name, _address(line))
 
     def _lose(self, service: Service, line: Transition, lost: Instance) -> None:
-        left = len(service.shown)
-        if (former := self.losses.get(service.name)) is None:
-            count, level = 1, left - _successors(service, lost, line.at_ms)
+        former, left = self.losses.get(service.name), len(service.shown)
+        after_ms = _successors_after_ms(lost, line.at_ms)
+        newest = next(reversed(service.shown.values()), None)
+        if newest is None or _began_ms(newest) <= after_ms:
+            level = left
+        elif former is None:  # Only the first of many losses reads all instances.
+            lines = self._history.of(service.name)
+            level = left - _successors(service, line, lines, after_ms)
         else:
-            count, level = former.count + 1, min(former.level - 1, left)
-        losses = Losses(
-            line.position, count, level, line.at_ms, _address(line), line.cause
+            level = min(former.level - 1, left)
+        count, old, old_ms = _carried(former, line.at_ms) if former else (0, 0, 0)
+        last = (line.at_ms, _address(line), line.cause)
+        self.losses.put(
+            service.name, Losses(line.position, count + 1, level, *last, old, old_ms)
         )
-        self.losses.put(service.name, losses)
 
     def _pardon(self, name: ServiceName, address: str) -> None:
         """Forget the failures of an address: many programs fail as they shut down."""
@@ -160,11 +172,13 @@ class Setbacks:
                 losses = replace(losses, position=position)
             self.losses.put(service.name, losses)
 
-    def follow_return(self, name: ServiceName, outage: Outage, position: int) -> None:
-        """Note that a service lists an instance again."""
+    def follow_listed(
+        self, name: ServiceName, outage: Outage | None, position: int
+    ) -> None:
+        """Note that a service lists an instance. ``outage``: it was down until now."""
         self.looks.drop(name)
         former = self.relapses.get(name)
-        if outage.state is ServiceState.DOWN and outage.reason is not Reason.MISSED:
+        if outage is not None and outage.reason is not Reason.MISSED:
             count = former.count + 1 if former else 1
             since_ms = former.since_ms if former else outage.since_ms
             self.relapses.put(name, Relapses(position, count, since_ms, outage))
@@ -190,13 +204,39 @@ class Setbacks:
         return sum(map(len, self.maps))
 
 
-def _successors(service: Service, lost: Instance, at_ms: int) -> int:
-    """Count the instances that have come to replace one, before it was lost."""
+def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
+    """Return ``count``, ``old`` and ``old_ms`` of the losses before a new one.
+
+    Each loss begins the term again. So the old ones end here, or a large service that
+    loses and replaces an instance twice an hour would keep them for ever.
+    """
+    count, old = former.count, min(former.old, former.count)
+    if old and at_ms - former.old_ms < Term.HOUR * 1_000:
+        return count, old, former.old_ms
+    return count - old, count - old, former.at_ms
+
+
+def _successors_after_ms(lost: Instance, at_ms: int) -> int:
+    """Return the time after which the successor of a lost instance must have begun."""
     failed_ms = lost.since_ms if lost.status is Status.UNHEALTHY else at_ms
-    after_ms = max(
-        _began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - SUCCESSOR_WITHIN_MS
-    )
-    return sum([_began_ms(one) > after_ms for one in service.shown.values()])
+    return max(_began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - SUCCESSOR_WITHIN_MS)
+
+
+def _successors(
+    service: Service, loss: Transition, lines: Sequence[Transition], after_ms: int
+) -> int:
+    """Count the addresses that a service has gained since a time, before this loss.
+
+    An instance that has restarted, or has replaced one that left, is no gain.
+    """
+    first = {(t.host, t.port): t.before for t in lines[::-1] if t.at_ms > after_ms}
+    first.pop((loss.host, loss.port), None)
+    were_listed = {
+        (service.name, *at) for at, was in first.items() if was == Status.HEALTHY
+    }
+    new = {key for key, one in service.shown.items() if _began_ms(one) > after_ms}
+    gone = [key for key in were_listed if key not in service.shown]
+    return max(0, len(new - were_listed) - len(gone))
 
 
 def _began_ms(instance: Instance) -> int:

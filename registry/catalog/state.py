@@ -138,7 +138,6 @@ class State:
         self.machines = Machines()
         self.syncs = Syncs()
         self.outages = Outages(limits.outages)
-        self.setbacks = Setbacks(limits.setbacks)
         self.expectations = Expectations(limits.expectations)
         self.callers = Callers(limits)
         self.claims = NameClaims(limits)
@@ -153,6 +152,7 @@ class State:
         self.history = History(
             max_in_all=limits.history, max_of_service=limits.history_of_service
         )
+        self.setbacks = Setbacks(limits.setbacks, self.history)
         self.events = EventLog(max_events=limits.events)
         self.addresses = Addresses()
         self.substitutes = Substitutes()
@@ -587,9 +587,8 @@ class State:
             setbacks.follow_instance(service, line, before, is_job=is_job)
         setbacks.follow_size(service, line.position)
         if service.lists_any:
-            if (outage := outages.get(name)) is not None:
-                setbacks.follow_return(name, outage, line.position)
-                outages.drop(name)
+            setbacks.follow_listed(name, outages.down.get(name), line.position)
+            outages.drop(name)
             return
         is_drained = line.after == Status.DRAINING
         if before is not None and before.status is Status.DRAINING and not line.after:
@@ -598,6 +597,8 @@ class State:
             outages.follow_excused(service, line)
         elif is_drained:
             outages.follow_drained(service, line)
+        elif not line.after:
+            outages.follow_end(service, line)
         else:
             outages.follow(service, line)
 

@@ -8,6 +8,8 @@ from pathlib import Path
 import msgspec
 
 from registry.catalog import commands, outcomes, snapshot
+from registry.catalog.declarations import Contact
+from registry.catalog.lapsing import Term
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
@@ -19,11 +21,20 @@ FOLDER = Path(__file__).parent / "catalog_schema_12"
 LOG, SNAPSHOT = FOLDER / "log.msgpack", FOLDER / "snapshot.msgpack"
 FORMER = FOLDER.with_name("catalog_schema_11") / "snapshot.msgpack"
 AT_MS, FIRST_INDEX = 1_800_000_000_000, 500
+CRASH = "crashed: exit code 3"
 USUAL = {"host": "10.0.12.1", "at_ms": AT_MS, "ttl_seconds": 30.0}
 
 
-def _end(service_id):
-    return commands.Deregister(service_id=service_id, at_ms=AT_MS)
+def _end(service_id, crashed=""):
+    return commands.Deregister(service_id=service_id, crashed=crashed, at_ms=AT_MS)
+
+
+def _crashes(name, **fields):
+    crash = _end(name, "exit code 3")
+    return (
+        register_command(name, name, rights=(), **USUAL, **fields),
+        msgspec.structs.replace(crash, schema=commands.needing(crash)),
+    )
 
 
 def _report(expected, **fields):
@@ -92,6 +103,12 @@ AFTER = (
         finding=CheckFinding("ttl", CheckState.FAILING, "no report yet"),
         at_ms=AT_MS,
     ),
+    *_crashes("held") * 2,
+    commands.Lapse(term_seconds=180, before=1_000 << 8, at_ms=AT_MS),
+    *_crashes("flapping", metadata={"owner": "shop", "runbook": "wiki/shop"}) * 3,
+    *_crashes("nightly", metadata={"registry-expect": 0}),
+    commands.NoteLooks(looks=(("gone", 1_000),), at_ms=AT_MS),
+    commands.Expect(name="db", instances=3, at_ms=AT_MS),
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)
 
@@ -160,6 +177,28 @@ def test_the_stored_snapshot_keeps_its_meaning():
     assert list(catalog.syncs.copies_of("narrow")) == ["copy-kept"]
     assert "has had no right" in catalog.gone("copy-lost").cause
     assert catalog.instance("noted").cause == "check_failed: ttl: no report yet"
+
+
+def test_the_stored_setbacks_and_expectations_keep_their_meaning():
+    catalog = _restored(SNAPSHOT).catalog
+    setbacks = catalog.setbacks
+    losses, relapses = (
+        setbacks.losses.get("flapping"),
+        setbacks.relapses.get("flapping"),
+    )
+
+    assert (losses.count, losses.level, losses.term) == (1, 0, Term.HOUR)
+    assert (losses.address, losses.cause) == (relapses.last.address, CRASH)
+    assert setbacks.failures.get("flapping").addresses == (losses.address,) * 3
+    assert (relapses.count, relapses.term) == (2, Term.MINUTES)
+    assert setbacks.relapses.get("held").term is Term.HELD
+    assert setbacks.failures.get("held") is None
+    assert setbacks.looks.get("gone").count == 1
+    assert catalog.contact("flapping") == Contact("shop", "wiki/shop")
+    db, nightly = map(catalog.expectation, ("db", "nightly"))
+    assert (db.instances, db.is_by_operator) == (3, True)
+    assert (nightly.instances, nightly.term) == (0, Term.WEEK)
+    assert (catalog.state_of("nightly"), catalog.state_of("held")) == ("idle", "down")
 
 
 if __name__ == "__main__":

@@ -415,3 +415,29 @@ def test_stored_outages_and_dismissals_end_with_an_instance(
         assert send(url, request)["state"] == state
         register(url, f"{name}-{place}-2", "10.0.10.2")
         assert send(url, request)["state"] == "up"
+
+
+@pytest.mark.e2e
+@since_0_3
+@in_snapshot_and_log
+def test_stored_outages_follow_the_new_rules(url: str, place: str) -> None:
+    def said(name: str) -> list[str]:
+        state = send(url, f"GET /services/{name}-{place}/state").json
+        return [state["health"], *(problem["code"] for problem in state["problems"])]
+
+    assert said("team-crashed") == said("expired") == ["down", "lost"]
+    assert said("missed") == ["down", "missed"]
+    assert said("retired") == ["dismissed"]
+
+    send(url, f"PUT /services/missed-{place}/expectation", instances=0)
+    assert said("missed") == ["idle"]
+
+    # The stored outage is the first of three.
+    name = f"expired-{place}"
+    for status in ("healthy", "unhealthy", "healthy", "unhealthy"):
+        register(url, f"{name}-2", "10.0.10.2")
+        send(url, f"POST /heartbeat/{name}-2", status=status)
+    assert said("expired") == ["down", "crashing"]
+
+    send(url, f"POST /instances/{name}-2/drain", reason="new disk")
+    assert said("expired") == ["idle"]

@@ -19,6 +19,8 @@ from tests.support.releases import RELEASES, SCHEMAS
 
 LOGS, COMMANDS = 20, 300
 NEW_FIELDS = (b"origin", b"machine", b"is_separate", b"shares_address", b"bodies")
+# Metadata that has a meaning only since schema 12.
+NEW_KEYS = (b"registry-expect", b"owner", b"runbook")
 
 # Gets logs, each with our snapshot after it. Answers with its outcomes, its own
 # snapshot, and what it writes after it has read ours.
@@ -67,7 +69,7 @@ def test_a_release_follows_our_log_and_reads_our_snapshots(release, tmp_path):
     unpack(RELEASES[release], tree)
     ours = [history(seed, schema) for seed in range(LOGS)]
     sent = msgspec.msgpack.encode([(log, chunks) for log, _, chunks in ours])
-    assert all(field in sent for field in NEW_FIELDS)
+    assert all(field in sent for field in (*NEW_FIELDS, *NEW_KEYS))
 
     done = subprocess.run(
         (sys.executable, "-c", REPLAY, str(tree), str(schema)),

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from registry.catalog import commands
 from registry.catalog.commands import AnyCommand, Key, needing
+from registry.catalog.lapsing import Term
 from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.policy import Policy
@@ -33,6 +34,8 @@ LIMITS = Limits(
     history=30,
     history_of_service=12,
     outages=2,
+    setbacks=2,
+    expectations=2,
     dependencies=6,
     callers=2,
     unknown_dependencies=1,
@@ -51,6 +54,12 @@ CHECKS = (
     NamedCheck(REPORTED_KIND, id="told", initial_state=CheckState.PASSING),
     NamedCheck("http", "/health", id="api", remove_after_seconds=60.0),
     NamedCheck("tcp", id="port", initial_state=CheckState.PASSING),
+)
+METADATA = (
+    *({}, {}, {}, {}),
+    {"registry-expect": 0},
+    {"registry-expect": "2", "owner": "shop team"},
+    {"registry-expect": "many", "runbook": "https://wiki.example/web"},
 )
 OWN_STATUSES = (Status.HEALTHY, Status.HEALTHY, Status.STARTING, Status.UNHEALTHY)
 
@@ -84,6 +93,9 @@ class RandomCommands:
             self._tidy: 0.6,
             self._note_callers: 3,
             self._dismiss: 0.5,
+            self._note_looks: 2.5,
+            self._expect: 0.7,
+            self._lapse: 0.8,
         }
 
     def draw(self, schema: int) -> AnyCommand:
@@ -91,6 +103,8 @@ class RandomCommands:
         while True:
             (kind,) = self._random.choices([*self._kinds], [*self._kinds.values()])
             self._at_ms += self._pick((-1, 1, 2, 3))
+            # Long enough for an instance to be another one's successor.
+            self._at_ms += 200_000 * self._chance(0.05)
             command = kind()
             if (needed := needing(command)) <= schema:
                 return replace(command, schema=needed, at_ms=self._at_ms)
@@ -126,6 +140,7 @@ class RandomCommands:
             check=self._pick((None, Check(path="/health"))),
             initial_status=self._pick(OWN_STATUSES[:3]),
             origin=self._pick(("", "10.0.0.7")),
+            metadata=self._pick(METADATA),
         )
 
     def _register_separate(self) -> commands.Register:
@@ -298,9 +313,25 @@ class RandomCommands:
 
     def _dismiss(self) -> AnyCommand:
         name = self._pick((*NAMES, "wbe"))
-        outage = self._machine.state.outages.get(name)
-        expected = outage.position if outage and self._chance(0.9) else 0
-        return commands.Dismiss(name=name, expected=expected, at_ms=0)
+        state = self._machine.state
+        outage = state.outages.get(name)
+        seen = outage.position if outage else state.setbacks.last_failure(name)
+        return commands.Dismiss(name=name, expected=seen * self._chance(0.9), at_ms=0)
+
+    def _note_looks(self) -> AnyCommand:
+        state, pick = self._machine.state, self._pick
+        names = [pick((*NAMES, "wbe")), *(name for name, _ in state.outages.items())]
+        looks = tuple((name, state.index - pick((0, 0, 0, 5))) for name in names)
+        return commands.NoteLooks(looks=looks, at_ms=0)
+
+    def _expect(self) -> AnyCommand:
+        name, instances = self._pick((*NAMES, "wbe")), self._pick((None, None, 0, 2))
+        return commands.Expect(name=name, instances=instances, at_ms=0)
+
+    def _lapse(self) -> AnyCommand:
+        term = self._pick([term.value for term in Term if term])
+        before = self._machine.state.index * self._pick((200, 256))
+        return commands.Lapse(term_seconds=term, before=before, at_ms=0)
 
     def _tidy(self) -> AnyCommand:
         if self._chance(0.5):

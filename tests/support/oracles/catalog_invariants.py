@@ -15,9 +15,11 @@ from registry.catalog.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
 from registry.catalog.indexes import INDEXED, stands_for
+from registry.catalog.lapsing import Lapsing, Term
 from registry.catalog.name_claims import claims_of
 from registry.catalog.named_checks import shown_status
 from registry.catalog.records import POSITION_BITS, SeparateSlot, Service, Slot
+from registry.catalog.setbacks import MAX_ADDRESSES
 from registry.catalog.state import State
 from registry.catalog.syncs import checksum_of
 from registry.catalog.views import Catalog
@@ -47,6 +49,8 @@ def check(state: State) -> None:
     _check_services(state)
     _check_counters(state)
     _check_outages(state)
+    _check_setbacks(state)
+    _check_expectations(state)
     _check_callers(state)
     _check_claims(state)
     _check_breakers(state)
@@ -167,6 +171,50 @@ def _check_outages(state: State) -> None:
     renewed = [outage.renewed_at for outage in outages.down.values()]
     _demand(all(renewed) and renewed == sorted(renewed), "outages are out of order")
     _demand(len(renewed) <= state.limits.outages, "too many outages")
+
+
+def _check_lapsing(state: State, records: Lapsing, limit: int) -> None:
+    items = list(records.items())
+    is_same = len(items) == len(records) and dict(items) == records.entries
+    _demand(is_same, "the indexes of lapsing records differ", items)
+    _demand(state.rules.service_states or not items, "a record before its schema")
+    for term in Term if items else ():
+        positions = [record.position for _, record in items if record.term is term]
+        _demand(len(positions) <= limit, "too many records of a term", items)
+        _demand(all(positions), "a record that cannot lapse", items)
+        _demand(records.oldest(term) == [*positions, 0][0], "another oldest", items)
+        is_sorted = term is Term.HELD or positions == sorted(positions)
+        _demand(is_sorted, "lapsing records are out of order", items)
+
+
+def _check_setbacks(state: State) -> None:
+    setbacks = state.setbacks
+    for records in setbacks.maps:
+        _check_lapsing(state, records, state.limits.setbacks)
+    for name, losses in setbacks.losses.items():
+        size = len(state.services[name].shown) if name in state.services else 0
+        _demand(min(losses.count, losses.level) >= 0, "negative losses", losses)
+        _demand(not losses.count or size <= losses.level, "a loss is replaced", losses)
+    for failures in setbacks.failures.entries.values():
+        _demand(0 < len(failures.addresses) <= MAX_ADDRESSES, "addresses", failures)
+    held = [name for name, relapses in setbacks.relapses.items() if relapses.is_held]
+    for name in (*held, *setbacks.looks.entries):
+        is_up = name in state.services and state.services[name].lists_any
+        _demand(not is_up, "looks or held relapses of what is up", name)
+
+
+def _check_expectations(state: State) -> None:
+    own, left = state.expectations.by_operator, state.expectations.left
+    _check_lapsing(state, left, state.limits.expectations)
+    _demand(len(own) <= state.limits.expectations, "too many expectations")
+    for name, expectation in own.items():
+        _demand(expectation.is_by_operator, "an expectation of no operator", name)
+        is_down = name in state.outages.down
+        _demand(bool(expectation.instances) or not is_down, "it may be empty", name)
+    both = left.entries.keys() & state.services.keys()
+    _demand(not both, "an expectation outlives instances that are there", both)
+    for name in state.outages.contacts:
+        _demand(state.outages.get(name) is not None, "a contact of no outage", name)
 
 
 def _check_callers(state: State) -> None:

@@ -4,7 +4,7 @@ It keeps registrations in one list, oldest generation first, and works out what 
 see each time they ask. It shares only data types with the product: causes and numbers
 of schemas are literals here, so that a change of either makes the two disagree.
 
-It knows nothing of outages and callers.
+It knows nothing of outages, setbacks, expectations and callers.
 """
 
 from hashlib import sha256
@@ -20,12 +20,15 @@ from registry.catalog.commands import (
     Drain,
     EndCopies,
     EndSync,
+    Expect,
     Expire,
     ExpireChecks,
     Expiry,
     Forget,
     Key,
+    Lapse,
     NoteCallers,
+    NoteLooks,
     NoteTraffic,
     Opinion,
     Outcomes,
@@ -65,7 +68,7 @@ from tests.support.oracles.naive_upgrades import NaiveUpgrades
 FORGOTTEN_AT_ONCE = 1_000
 MESSAGES = (Suspect, Opinion, Outcomes, NoteTraffic)
 # Every other command needs a case in ``_carry_out``.
-CHANGE_NO_INSTANCE = (*MESSAGES, NoteCallers, Dismiss)
+CHANGE_NO_INSTANCE = (*MESSAGES, NoteCallers, Dismiss, NoteLooks, Expect, Lapse)
 
 
 class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
