@@ -8,11 +8,10 @@ from typing import NamedTuple
 
 from registry.addresses import host_port
 from registry.catalog.commands import Key
-from registry.catalog.policy import Policy
 from registry.catalog.views import Catalog
 from registry.model import BreakerState, ServiceName
 
-COMPARED = "instances, policies, drains, maintenance and forced breakers"
+COMPARED = "instances, policies, drains, maintenance, forced breakers and expectations"
 _FORCED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 
 
@@ -21,7 +20,7 @@ class Difference(NamedTuple):
 
     what: str
     service: ServiceName
-    # Empty for a policy.
+    # Empty for a policy or an expectation.
     address: str
     # What each catalog has there; None: nothing.
     first: object
@@ -37,11 +36,11 @@ def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
                 name, host, port = key
                 at = host_port(host, port)
                 yield Difference(what, name, at, ours.get(key), theirs.get(key))
-    ours_by_name, theirs_by_name = _policies(first), _policies(second)
-    for name in sorted(ours_by_name.keys() | theirs_by_name.keys()):
-        one, other = ours_by_name.get(name), theirs_by_name.get(name)
-        if one != other:
-            yield Difference("policy", name, "", one, other)
+    for what, by_name in _BY_SERVICE.items():
+        ones, others = by_name(first), by_name(second)
+        for name in sorted(ones.keys() | others.keys()):
+            if ones.get(name) != others.get(name):
+                yield Difference(what, name, "", ones.get(name), others.get(name))
 
 
 def _instances(catalog: Catalog) -> dict[Key, object]:
@@ -71,11 +70,18 @@ def _forced(catalog: Catalog) -> dict[Key, object]:
     return found
 
 
-def _policies(catalog: Catalog) -> dict[ServiceName, Policy]:
+def _policies(catalog: Catalog) -> dict[ServiceName, object]:
     records = {name: catalog.policy(name) for name in catalog.policies()}
     return {name: record.policy for name, record in records.items() if record}
 
 
+def _expectations(catalog: Catalog) -> dict[ServiceName, object]:
+    """Only those of operators: the others return with their instances."""
+    declared = catalog.expectations.by_operator
+    return {name: one.instances for name, one in declared.items()}
+
+
+_BY_SERVICE = {"policy": _policies, "expectation": _expectations}
 _BY_INSTANCE = {
     "instance": _instances,
     "drain": _drains,

@@ -1,6 +1,6 @@
 """What two catalogs do not have in common."""
 
-from registry.catalog.commands import SetMaintenance
+from registry.catalog.commands import Expect, SetMaintenance
 from registry.catalog.comparison import differences
 from registry.catalog.policy import Policy
 from registry.model import BreakerState, ServiceId, ServiceName
@@ -44,4 +44,15 @@ def test_what_people_and_services_have_set_is_compared() -> None:
         ("forced breaker", "web", "web-1:8500", False, True),
         ("policy", "api", "", False, True),
         ("policy", "web", "", True, True),
+    ]
+
+
+def test_the_expectations_of_operators_are_compared() -> None:
+    first, second = filled(), filled()
+    for log, name, count in ((first, "job", 0), (first, "web", 2), (second, "web", 3)):
+        log.apply(Expect(name=ServiceName(name), instances=count, at_ms=0))
+
+    assert list(differences(first.catalog, second.catalog)) == [
+        ("expectation", "job", "", 0, None),
+        ("expectation", "web", "", 2, 3),
     ]
