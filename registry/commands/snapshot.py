@@ -157,8 +157,9 @@ def newest(directory: Path) -> None:
 def compare(first: Path, second: Path, output: str) -> None:
     """Show what differs between two snapshots.
 
-    It compares the instances, policies, drains, maintenance and forced breakers. That
-    shows what you must set again if you keep one snapshot and discard the other.
+    It compares the instances, policies, drains, maintenance, forced breakers and
+    expectations. That shows what you must set again if you keep one snapshot and
+    discard the other.
     """
     from registry.catalog.comparison import COMPARED, differences
     from registry.replication import snapshot_files
@@ -182,8 +183,8 @@ def compare(first: Path, second: Path, output: str) -> None:
 
 
 def _brief(found: object) -> object:
-    """Return a text as it is; a policy is too long for a table."""
-    return found if found is None or isinstance(found, str) else "set"
+    """Return a text or a number as it is; a policy is too long for a table."""
+    return found if found is None or isinstance(found, str | int) else "set"
 
 
 def _choose_newest(directory: Path, command: str) -> "Newest":
