@@ -4,6 +4,7 @@ Each is a mistake that a developer could make, and that no unit test of a single
 would show. Runs until the judge of leases, of calls, or of the log has found it.
 """
 
+import asyncio
 import os
 import sys
 from collections.abc import Callable, Iterator
@@ -25,6 +26,7 @@ from registry.catalog import (
     handlers,
     machine,
     records,
+    state_handlers,
     sync_handlers,
     views,
 )
@@ -33,6 +35,7 @@ from registry.catalog.history import History as CatalogHistory
 from registry.catalog.name_claims import NameClaims
 from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
+from registry.catalog.setbacks import Setbacks
 from registry.catalog.state import State
 from registry.health.check_writes import CheckRenewals
 from registry.health.leases.clock import LeaseClock
@@ -41,7 +44,7 @@ from registry.health.leases.expiry_queue import ExpiryQueue, Term
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
-from registry.model import Breaker
+from registry.model import Breaker, Status
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
@@ -350,8 +353,43 @@ def _ends_syncs_by_wall_time() -> None:
 def _counts_former_misses() -> None:
     """A catalog that takes a look-up from before an outage for a miss."""
     right = caller_handlers.missed_outage
-    for module in (caller_handlers, views):
+    for module in (caller_handlers, state_handlers, views):
         _replace(module, "missed_outage", lambda s, name, _: right(s, name, s.index))
+
+
+def _pages_for_maintenance() -> None:
+    """A catalog that forgets, when an instance ends, that it was drained."""
+    right = State.follow_outage
+
+    def follow(own, service, line, before=None) -> None:
+        is_drained = before is not None and before.status is Status.DRAINING
+        right(own, service, line, None if is_drained else before)
+
+    _replace(State, "follow_outage", follow)
+
+
+def _pages_for_one_look() -> None:
+    """A reporter that takes every look-up for a caller that keeps asking."""
+
+    def note(own, name, _outage, _way, index) -> None:
+        own._missed[name] = index
+
+    _replace(CallerReporter, "_note_miss", note)
+
+
+def _counts_no_looks() -> None:
+    """A reporter that takes every look-up for a single one."""
+    _replace(CallerReporter, "_write_looks", lambda _: asyncio.sleep(0))
+
+
+def _forgets_relapses() -> None:
+    """A catalog for which each start ends the trouble."""
+    _replace(Setbacks, "follow_listed", lambda own, name, *_: own.looks.drop(name))
+
+
+def _forgets_losses() -> None:
+    """A catalog that only counts the instances that are left."""
+    _replace(Setbacks, "_lose", lambda *_: None)
 
 
 def _pulses_for_the_silent() -> None:
@@ -369,6 +407,11 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "admits-late-writes": (_admits_late_writes, "syncs"),
     "ends-syncs-by-wall-time": (_ends_syncs_by_wall_time, "syncs"),
     "counts-former-misses": (_counts_former_misses, "outages"),
+    "pages-for-maintenance": (_pages_for_maintenance, "outages"),
+    "pages-for-one-look": (_pages_for_one_look, "outages"),
+    "counts-no-looks": (_counts_no_looks, "outages"),
+    "forgets-relapses": (_forgets_relapses, "outages"),
+    "forgets-losses": (_forgets_losses, "outages"),
     "pulses-for-the-silent": (_pulses_for_the_silent, "outages"),
     "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),
     "batches-forget-history": (_batches_forget_history, "catalog"),

@@ -1,20 +1,31 @@
 """The workload of outages: small services that come and go, and their callers.
 
-Instances die, crash, turn unhealthy, are drained or end in order. Callers read or
-watch, often or seldom, at one replica or at any. Operators dismiss outages, sometimes
-late. Each replica runs the real reporter.
+Instances die, crash again and again, turn unhealthy, are drained, are switched off in a
+maintenance, or end in order. Callers read or watch, often or seldom, at one replica or
+at any, and a person has a look now and then. Operators set expectations, and dismiss
+trouble, sometimes late. Each replica runs the real reporter.
 
 ``outage_judge`` judges each command. When all is calm, every replica must show each
-caller and each miss within 30 s.
+caller within 30 s, and each miss. Some runs go on until the crashes have lapsed.
 """
 
 import asyncio
+import dataclasses
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from functools import partial
 
+from msgspec.structs import replace
+
 from registry.catalog.callers import ITSELF
-from registry.catalog.commands import Deregister, Dismiss, Drain, Register, SetStatus
+from registry.catalog.commands import (
+    Deregister,
+    Dismiss,
+    Drain,
+    Expect,
+    Register,
+    SetMaintenance,
+    SetStatus,
+)
 from registry.model import Status
 from registry.services.callers.lookups import READ, WATCH, Lookups, Seen
 from registry.services.callers.reporter import CallerReporter
@@ -22,14 +33,32 @@ from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.lease_calm import replica_of
 from tests.programs.simulation.lease_clients import LeaseWorkload
-from tests.programs.simulation.outage_judge import NAMES, TYPO, OutageJudge
+from tests.programs.simulation.outage_judge import (
+    CRASHES_LAPSE_S,
+    DECLARED,
+    NAMES,
+    TYPO,
+    OutageJudge,
+    health_of,
+)
 from tests.support.simulation.node import SimNode
 
 HOST, CALLERS_HOST = "10.2.0.1", "10.3.0.1"
 TTL_S = 2.0
 CALLERS = 8
 LATE_S = (0.0, 0.0, 2.0, 8.0)
-WITHIN_S, CALM_S = 30.0, 50
+PAUSES_S = (0.2, 1.0, 4.0, 8.0, 20.0)
+WITHIN_S, MISS_WITHIN_S, CALM_S = 30.0, 5.0, 50
+# The service of each port, from 1 on.
+INSTANCES = (*NAMES, "web", "web", "mail")
+
+
+def _register(name: str, port: int) -> Register:
+    metadata = {"registry-expect": DECLARED[name]} if name in DECLARED else {}
+    return Register(
+        name, HOST, port, service_id=f"id-{port}", at_ms=0, ttl_seconds=TTL_S,
+        metadata=metadata,
+    )  # fmt: skip
 
 
 class JudgedLookups(Lookups):
@@ -65,21 +94,23 @@ class OutageWorkload(LeaseWorkload):
 
     def __init__(self, caller: Caller) -> None:
         super().__init__(caller, make_judge=OutageJudge, count=0, also_watched=NAMES)
-        self.scene = replace(self.scene, tasks=(self._report,))
+        self.scene = dataclasses.replace(self.scene, tasks=(self._report,))
         self._lookups: dict[DutyReplica, JudgedLookups] = {}
-        self._has_wrong_clocks = self._random.random() < 0.5
-        # Wall time, service, caller and way of each look-up, and the gap that it met.
-        self._asked: list[tuple[int, str, str, str, object]] = []
+        self._has_wrong_clocks = self._random.random() < 0.3
+        self.lease_judge.has_wrong_clocks = self._has_wrong_clocks
+        # Wall time, service, caller and way of each look-up.
+        self._asked: list[tuple[int, str, str, str]] = []
 
     @property
     def kinds(self) -> Mapping[Ask, float]:
-        return {self._dismiss: 0.15, self._look: 1.0}
+        return {self._dismiss: 0.08, self._expect: 0.08, self._look: 1.0}
 
     async def live(self, *, ends_s: float) -> None:
-        for port, name in enumerate((*NAMES, NAMES[0]), 1):
+        for port, name in enumerate(INSTANCES, 1):
             self._go_on(self._come_and_go(name, port))
         for number in range(CALLERS):
             self._go_on(self._call(f"caller-{number}"))
+        self._go_on(self._have_a_look())
         await super().live(ends_s=ends_s)
         self._is_calm.set()
 
@@ -89,8 +120,12 @@ class OutageWorkload(LeaseWorkload):
         self.caller.judge.say("all is calm")
         await asyncio.sleep(2.0)  # Each reporter has noticed the upgrade by then.
         self._asked.clear()
+        self.lease_judge.calm_s = self.caller.now_s()
         for _ in range(CALM_S):
             await asyncio.sleep(1.0)
+            for node in nodes:
+                catalog = replica_of(node).catalog
+                self.lease_judge.demand_misses(node.node_id, catalog, MISS_WITHIN_S)
             while (
                 self._asked and self._asked[0][0] < self._wall_ms("") - WITHIN_S * 1e3
             ):
@@ -98,11 +133,20 @@ class OutageWorkload(LeaseWorkload):
         await self._watchers.check()
         for task in self._background:
             task.cancel()
+        if self._random.random() < 0.1:
+            await self._recover(nodes)
 
-    def _demand_shown(self, nodes, at_ms, name, caller, way, gap) -> None:
+    async def _recover(self, nodes: list[SimNode]) -> None:
+        """Start all but one instance for good: then the crashes must lapse."""
+        for port, name in enumerate(INSTANCES[:-1], 1):
+            await self.register(replace(_register(name, port), ttl_seconds=0.0))
+        await asyncio.sleep(CRASHES_LAPSE_S + 10.0)
+        for node in nodes:
+            self.lease_judge.demand_states(replica_of(node).catalog, "a long rest")
+
+    def _demand_shown(self, nodes, at_ms, name, caller, way) -> None:
         judge = self.caller.judge
         judge.counts["look-ups demanded"] += 1
-        is_missed = way == READ and gap and gap is self.lease_judge.gaps.get(name)
         for node in nodes:
             catalog = replica_of(node).catalog
             stored = catalog.callers.entries.get((name, ITSELF, caller))
@@ -115,32 +159,35 @@ class OutageWorkload(LeaseWorkload):
                     f"{caller} asked for {name} at {at_ms}, but {WITHIN_S:g} s later "
                     f"{node.node_id} shows {stored} with {catalog.callers.pulses}"
                 )
-            if is_missed and catalog.state_of(name) not in ("down", "dismissed"):
-                judge.violated(f"{node.node_id} hides that {caller} has missed {name}")
 
     async def _report(self, replica: DutyReplica) -> None:
         self._lookups[replica] = lookups = JudgedLookups(replica, self.lease_judge)
         await CallerReporter(replica.context, lookups).run()
 
     async def _come_and_go(self, name: str, port: int) -> None:
-        random, service_id, some = self._random, f"id-{port}", self.caller.some_node
+        random, service_id = self._random, f"id-{port}"
+        flaps = random.random() < 0.3
         while not self._is_calm.is_set():
             status = Status.STARTING if random.random() < 0.2 else Status.HEALTHY
-            command = Register(
-                name, HOST, port, service_id=service_id, at_ms=0, ttl_seconds=TTL_S,
-                initial_status=status,
-            )  # fmt: skip
+            command = replace(_register(name, port), initial_status=status)
             await self.register(command)
-            while random.random() > 0.12:
+            while random.random() > (0.4 if flaps else 0.12):
                 await asyncio.sleep(TTL_S / 4)
                 await self.heartbeat(service_id)
                 if random.random() < 0.1:
-                    await self._unlist(some(), command)
-            if random.random() < 0.7:  # Otherwise its lease ends.
-                how = random.choice(("", "", "", "exit code 3"))
-                end = Deregister(service_id=service_id, crashed=how, at_ms=0)
-                await self._write(some(), end)
-            await asyncio.sleep(random.choice((0.2, 1.0, 4.0, 8.0, 20.0)))
+                    await self._unlist(self.caller.some_node(), command)
+            await self._end(service_id, flaps=flaps)
+            await asyncio.sleep(random.choice(PAUSES_S[:2] if flaps else PAUSES_S))
+
+    async def _end(self, service_id: str, *, flaps: bool) -> None:
+        random, some = self._random, self.caller.some_node
+        if random.random() < 0.25:
+            switch = SetMaintenance(service_id=service_id, is_on=True, at_ms=0)
+            await self._write(some(), switch)
+        if random.random() < 0.7:  # Otherwise its lease ends.
+            how = "exit code 3" if flaps or random.random() < 0.25 else ""
+            end = Deregister(service_id=service_id, crashed=how, at_ms=0)
+            await self._write(some(), end)
 
     async def _unlist(self, node: SimNode, of: Register) -> None:
         keys = ((of.name, of.host, of.port),)
@@ -154,7 +201,8 @@ class OutageWorkload(LeaseWorkload):
         await self._write(node, command)
 
     async def _call(self, caller: str) -> None:
-        random, name = self._random, self._random.choice((*NAMES, TYPO))
+        # Only a person asks for the last of the names.
+        random, name = self._random, self._random.choice((*NAMES[:-1], TYPO))
         while True:
             way, each_s = random.choice((READ, WATCH)), random.choice((1, 4, 9, 15))
             home = self.caller.some_node() if random.random() < 0.7 else None
@@ -167,25 +215,40 @@ class OutageWorkload(LeaseWorkload):
                     lookups.open.pop(caller, None)
             await asyncio.sleep(random.choice((0.0, 10.0, 40.0)))
 
+    async def _have_a_look(self) -> None:
+        """A person looks at a service now and then, and sometimes reloads the page."""
+        random = self._random
+        while True:
+            await asyncio.sleep(random.choice((2.0, 10.0, 20.0)))
+            name = random.choice((*NAMES, *NAMES[-1:] * 4))
+            answer = partial(self._answer, ((name, READ, "person", ""), CALLERS_HOST))
+            for _ in range(random.choice((1, 1, 1, 5))):
+                await self._ask(self.caller.some_node(), answer)
+                await asyncio.sleep(0.6)
+
     async def _answer(self, seen: Seen, replica: DutyReplica, _: float) -> None:
         (name, way, caller, _token), lookups = seen[0], self._lookups[replica]
         lookups.note(*seen)
         if way == WATCH:
             lookups.open[caller] = seen
         self.lease_judge.asked(replica.catalog, name, is_watch=way == WATCH)
-        gap = self.lease_judge.gaps.get(name)
-        missed = gap if gap and gap.index <= replica.catalog.index else None
-        self._asked.append((self._wall_ms(""), name, caller, way, missed))
+        self._asked.append((self._wall_ms(""), name, caller, way))
 
     async def _dismiss(self, node: SimNode) -> None:
         name, seen_at = self._random.choice(NAMES), self.lease_judge.dismissals
-        outage = node.serving and replica_of(node).catalog.outages.down.get(name)
-        if not outage:
+        catalog = node.serving and replica_of(node).catalog
+        if not catalog or health_of(catalog, name) not in ("down", "degraded"):
             return
-        command = Dismiss(name=name, expected=outage.position, at_ms=len(seen_at))
-        seen_at[command.at_ms] = replica_of(node).catalog.index
-        await asyncio.sleep(self._random.choice(LATE_S))
-        await self._ask(node, lambda at, _: at.context.propose(command))
+        outage = catalog.outages.get(name)
+        if seen := outage.position if outage else catalog.setbacks.last_failure(name):
+            command = Dismiss(name=name, expected=seen, at_ms=len(seen_at))
+            seen_at[command.at_ms] = catalog.index
+            await asyncio.sleep(self._random.choice(LATE_S))
+            await self._ask(node, lambda at, _: at.context.propose(command))
+
+    async def _expect(self, node: SimNode) -> None:
+        name, number = map(self._random.choice, (NAMES, (None, None, None, 0, 1, 2)))
+        await self._write(node, Expect(name=name, instances=number, at_ms=0))
 
     async def _sing(self) -> None:
         """This judge needs no steady writes, and they would hide a log at rest."""
