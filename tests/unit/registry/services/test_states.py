@@ -1,156 +1,23 @@
 """The state of a service after each story of its instances."""
 
 import asyncio
-from types import SimpleNamespace
 
 import pytest
 
 from registry.catalog.commands import (
-    OUTAGES,
-    SCHEMA,
-    Dependency,
     Deregister,
-    Dismiss,
     Expect,
-    Lapse,
-    NoteCallers,
-    NoteLooks,
-    SetMaintenance,
 )
 from registry.catalog.lapsing import Term
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import Policy, Route, Share, Subset
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.lapses import EACH_S, Lapses
-from registry.model import BreakerState, Status
-from registry.services.callers.traffic import Calls
-from registry.services.states.verdict import verdict_of
-from tests.support.catalog_driver import T0_MS, CatalogDriver
-from tests.support.oracles import catalog_invariants
+from tests.support.catalog_driver import CatalogDriver
 from tests.support.simulation.virtual import virtually
+from tests.support.stories import CRASHING, Story
 from tests.unit.registry.services.callers.world import World
 
-V1, V2 = Subset(version="v1"), Subset(version="v2")
-
-
-class Story(CatalogDriver):
-    """Each step is a method, and takes what follows a colon: mostly an instance."""
-
-    now_ms, calls = T0_MS, Calls()
-
-    def tell(self, story):
-        for step in story.split():
-            verb, *words = step.split(":")
-            getattr(self, f"_{verb}")(*words)
-            catalog_invariants.check(self.machine.state)
-        return self
-
-    def verdict(self):
-        return verdict_of(
-            self.catalog, SimpleNamespace(failed=lambda _: self.calls), "web"
-        )
-
-    def said(self):
-        verdict = self.verdict()
-        return " ".join([verdict.health, *(one.code for one in verdict.problems)])
-
-    def _up(self, one="a", **more):
-        self.register(one, host=one, at_ms=self.now_ms, **{"version": "v2"} | more)
-
-    def _starting(self, one="a"):
-        self._up(one, initial_status=Status.STARTING)
-
-    def _v1(self, one):
-        self._up(one, version="v1")
-
-    def _declaring(self, number, one="a"):
-        self._up(one, metadata={"registry-expect": number})
-
-    def _leave(self, one="a"):
-        self.deregister(one, at_ms=self.now_ms)
-
-    def _expire(self, one="a"):
-        self.expire(one, at_ms=self.now_ms)
-
-    def _crash(self, one="a"):
-        self.apply(Deregister(service_id=one, crashed="code 3", at_ms=self.now_ms))
-
-    def _fail(self, one="a"):
-        self.checked(one, Status.UNHEALTHY, "check_failed: 503", at_ms=self.now_ms)
-
-    def _pass(self, one="a"):
-        self.checked(one, Status.HEALTHY, "check_passed", at_ms=self.now_ms)
-
-    def _drain(self, one="a"):
-        self.drain(("web", one, 8500))
-
-    def _undrain(self, one="a"):
-        self.undrain(("web", one, 8500))
-
-    def _maintain(self, one="a"):
-        self.apply(SetMaintenance(service_id=one, is_on=True, reason="disk", at_ms=1))
-
-    def _open(self, one="a"):
-        self.set_breaker(("web", one, 8500), BreakerState.OPEN)
-
-    def _force(self, one="a"):
-        self.set_breaker(("web", one, 8500), BreakerState.FORCED_OPEN)
-
-    def _look(self, times="1"):
-        for _ in range(int(times)):
-            self.apply(NoteLooks(looks=(("web", self.index),), at_ms=self.now_ms))
-
-    def _watch(self):
-        caller = Dependency(("web", "itself", "proxy"), "", ("watch",), 1)
-        self.apply(
-            NoteCallers(
-                replica="a", expected=0, steady_ms=0, dependencies=(caller,),
-                missed=(("web", self.index),), at_ms=1,
-            )
-        )  # fmt: skip
-
-    def _expect(self, number=None):
-        self.apply(Expect(name="web", instances=number and int(number), at_ms=1))
-
-    def dismissal(self):
-        outage = self.catalog.outages.get("web")
-        last = outage.position if outage else self.catalog.setbacks.last_failure("web")
-        return Dismiss(name="web", expected=last, at_ms=1)
-
-    def _dismiss(self):
-        self.apply(self.dismissal())
-
-    def _after(self, length):
-        self.now_ms += 1000 * Term[length.upper()]
-        for term in Term:
-            if 0 < term <= Term[length.upper()]:
-                self.apply(Lapse(term_seconds=term, before=self.position + 1, at_ms=1))
-
-    def _errors(self, errors, total):
-        self.calls = Calls(int(total), int(errors))
-
-    def _policy(self, kind):
-        routes = {
-            "canary": (Route({"beta": "1"}, V1), Route(subset=V2)),
-            "split": (Route(split=(Share(V1, 90), Share(V2, 10))),),
-        }.get(kind, (Route(subset=V1),))
-        self.set_policy("web", Policy(routes=routes, failover=("spare",)))
-
-    def _spare(self):
-        self.register("spare", "spare")
-
-    def _restore(self):
-        list(self.machine.restore(iter(self.snapshot())))
-
-    def _old(self):
-        self.machine.agreed(OUTAGES)
-
-    def _finalize(self):
-        self.machine.agreed(SCHEMA)
-
-
-CRASHING = "up crash up crash up crash"
 STORIES = {
     "": "unknown",
     "up": "healthy",
