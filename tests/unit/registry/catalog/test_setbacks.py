@@ -20,8 +20,8 @@ from registry.catalog.limits import Limits
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.lapses import EACH_S, Lapses
 from tests.support.simulation.virtual import virtually
+from tests.support.stories import CRASHING, Story
 from tests.unit.registry.services.callers.world import World
-from tests.unit.registry.services.test_states import CRASHING, Story
 
 
 class TimedStory(Story):
@@ -77,6 +77,15 @@ STORIES = {
 @pytest.mark.parametrize("story", STORIES)
 def test_the_state_of_a_service_follows_its_story(story):
     assert TimedStory().tell(story).said() == STORIES[story]
+
+
+def test_a_snapshot_after_each_step_leads_to_the_same_state():
+    held = f"{CRASHING} other minutes:5 look other up minutes:1 declaring:0 expire"
+    for story in (*STORIES, held):
+        plain, restored = TimedStory(setbacks=2), TimedStory(setbacks=2)
+        for step in story.split():
+            chunks = restored.tell(f"{step} restore").snapshot()
+            assert chunks == plain.tell(step).snapshot(), (story, step)
 
 
 def test_a_service_whose_outage_was_forgotten_does_not_crash_for_ever():
