@@ -218,7 +218,11 @@ def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
 
 def _successors_after_ms(lost: Instance, at_ms: int) -> int:
     """Return the time after which the successor of a lost instance must have begun."""
-    failed_ms = lost.since_ms if lost.status is Status.UNHEALTHY else at_ms
+    has_failed = lost.status is Status.UNHEALTHY
+    failed_ms = lost.since_ms if has_failed else at_ms
+    if has_failed and lost.registration.copy is not None:
+        # Its sync wrote it again when it failed, so its beginning is not known.
+        return failed_ms
     return max(_began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - SUCCESSOR_WITHIN_MS)
 
 
