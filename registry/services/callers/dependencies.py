@@ -29,7 +29,7 @@ from registry.services.hidden_names import cause_for
 from registry.services.machines import Sees
 from registry.services.states.survey import Together, down_of, together
 from registry.services.states.verdict import (
-    Health,
+    HealthState,
     ProblemCode,
     Verdict,
     problem_of,
@@ -114,7 +114,7 @@ class Called(Struct):
     ways: list[str]
     last_seen: datetime
     traffic: Traffic | None
-    health: Health
+    health: HealthState
 
 
 class ServiceCallers(Struct):
@@ -130,7 +130,7 @@ class ServiceCallers(Struct):
     fetch_everything: list[Caller]
     calls: list[Called]
     traffic: Traffic | None
-    health: Health
+    health: HealthState
     notes: tuple[str, ...] = NOTES
 
 
@@ -140,7 +140,7 @@ class Edge(Struct):
     service_name: str
     state: ServiceState
     caller: Caller
-    health: Health
+    health: HealthState
 
 
 class Edges(Struct):
@@ -234,7 +234,7 @@ class Dependencies:
             place = f" ({down.address})" if down.address else ""
             text = f"{name} is down since {since}. Cause: {cause}{place}."
             text += f" Callers: {_in_words(down.callers, down.caller_count)}"
-            if verdict.health is Health.DISMISSED:
+            if verdict.health is HealthState.DISMISSED:
                 text = f"{name} went down at {since}; an operator has dismissed this"
                 return Finding("dismissed", text)
             return Finding("down", text, self._advice(verdict))
@@ -271,7 +271,7 @@ class Dependencies:
 
     def _asked_ms(self, name: str) -> int:
         """Return when an unknown name was last asked for, or 0 if that is long ago."""
-        if self._verdict(name).health is not Health.UNKNOWN:
+        if self._verdict(name).health is not HealthState.UNKNOWN:
             return 0
         at_ms = max(map(self._seen_ms, self._of(name)), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
@@ -284,7 +284,7 @@ class Dependencies:
     def _down(self, verdict: Verdict) -> DownService | None:
         """Describe an outage, also one that is dismissed."""
         name, outage = verdict.name, verdict.outage
-        if verdict.health is Health.DOWN:
+        if verdict.health is HealthState.DOWN:
             problem = verdict.problems[0]
         elif outage is not None and outage.renewed_at:
             problem = problem_of(outage)

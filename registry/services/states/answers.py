@@ -17,7 +17,7 @@ from registry.services.machines import Sees
 from registry.services.states import wording
 from registry.services.states.survey import Together, since_ms, survey_of, together
 from registry.services.states.verdict import (
-    Health,
+    HealthState,
     Problem,
     ProblemCode,
     Verdict,
@@ -60,7 +60,7 @@ class ServiceHealth(Struct):
     """
 
     service_name: str
-    health: Health
+    health: HealthState
     summary: str
     since: datetime | None
     problems: list[ServiceProblem]
@@ -124,7 +124,7 @@ class States:
         first = self._context.pacer.lane("states").paced(found.unwell[:limit])
         services = [self._described(verdict) async for verdict in first]
         names = HealthCounts.__struct_fields__
-        counts = HealthCounts(*(found.counts[Health(name)] for name in names))
+        counts = HealthCounts(*(found.counts[HealthState(name)] for name in names))
         left_out = len(found.unwell) - len(services)
         return HealthList(services, left_out, counts, together(found.down))
 
@@ -176,7 +176,7 @@ class States:
 
     def _last_change(self, verdict: Verdict) -> LastChange | None:
         outage = verdict.outage
-        if outage is None or not outage.cause or verdict.health is Health.DOWN:
+        if outage is None or not outage.cause or verdict.health is HealthState.DOWN:
             return None
         at = datetime.fromtimestamp(outage.since_ms // 1000, UTC)
         cause = cause_for(outage.cause, self._sees)

@@ -24,7 +24,7 @@ from registry.services.states.survey import (
     survey_of,
     together,
 )
-from registry.services.states.verdict import Health, Verdict, verdict_of
+from registry.services.states.verdict import HealthState, Verdict, verdict_of
 
 # So many services that are down have series, and so many that have just come back.
 MAX_DOWN = 200
@@ -34,7 +34,7 @@ Samples = dict[str, dict[tuple[str, ...], float]]
 # A metric, its labels after the name of the service, and the value.
 _Sample = tuple[str, tuple[str, ...], float]
 
-_COUNTED = [health for health in Health if health is not Health.UNKNOWN]
+_COUNTED = [health for health in HealthState if health is not HealthState.UNKNOWN]
 
 
 class ServiceSeries:
@@ -49,7 +49,7 @@ class ServiceSeries:
         self._traffic = traffic
         self._max_others = max_others
         # The services that had series at the last scrape, by their state then.
-        self._shown: dict[Health, set[str]] = {}
+        self._shown: dict[HealthState, set[str]] = {}
 
     async def samples(self, *, with_contacts: bool) -> Samples:
         """Judge all services, with pauses."""
@@ -57,8 +57,8 @@ class ServiceSeries:
         if not self._context.view().caught_up:
             return {}
         survey = await survey_of(self._context, self._traffic, lambda _: True)
-        down = await self._first(survey, Health.DOWN, MAX_DOWN)
-        degraded = await self._first(survey, Health.DEGRADED, self._max_others)
+        down = await self._first(survey, HealthState.DOWN, MAX_DOWN)
+        degraded = await self._first(survey, HealthState.DEGRADED, self._max_others)
         back = await self._back(survey)
         shown: dict[str, Verdict] = {one.name: one for one in (*down, *degraded)}
         rest = await self._rest(back, shown, self._max_others - len(degraded))
@@ -76,7 +76,9 @@ class ServiceSeries:
                 found.setdefault(metric, {})[verdict.name, *labels] = value
         return found
 
-    async def _first(self, survey: Survey, health: Health, limit: int) -> list[Verdict]:
+    async def _first(
+        self, survey: Survey, health: HealthState, limit: int
+    ) -> list[Verdict]:
         """Choose those with callers, then those that had series, then the oldest."""
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
         ranked: list[tuple[bool, bool, int, str, Verdict]] = []
@@ -172,7 +174,7 @@ def _together(survey: Survey, shown: list[Verdict]) -> dict[tuple[str, ...], flo
     return {(one.name,): group.count for one in shown if since_ms(one) in within}
 
 
-def _by_state(counts: Counter[Health]) -> dict[tuple[str, ...], float]:
+def _by_state(counts: Counter[HealthState]) -> dict[tuple[str, ...], float]:
     return {(health.value,): counts[health] for health in _COUNTED}
 
 

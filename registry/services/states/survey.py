@@ -12,12 +12,12 @@ from registry.catalog.views import Catalog
 from registry.replication.context import ReplicaContext
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.machines import Sees
-from registry.services.states.verdict import Health, Verdict, is_plain, verdict_of
+from registry.services.states.verdict import HealthState, Verdict, is_plain, verdict_of
 
 # So many services that go down within this time probably have one cause.
 MIN_TOGETHER, TOGETHER_MS = 5, 60_000
 
-_ORDER = {health: place for place, health in enumerate(Health)}
+_ORDER = {health: place for place, health in enumerate(HealthState)}
 
 
 class Together(Struct):
@@ -36,12 +36,12 @@ class Survey:
     # worst come first, and among equals those with callers, then the newest.
     unwell: list[Verdict]
     # All that are in ``unwell`` or have an instance.
-    counts: Counter[Health]
+    counts: Counter[HealthState]
 
     @property
     def down(self) -> list[Verdict]:
         """The first of ``unwell``."""
-        return self.unwell[: self.counts[Health.DOWN]]
+        return self.unwell[: self.counts[HealthState.DOWN]]
 
 
 async def survey_of(
@@ -53,7 +53,7 @@ async def survey_of(
     suspects: set[str] = {*_may_be_down(catalog), *traffic.with_errors()}
     suspects.update(setbacks.losses.entries, setbacks.failures.entries)
     suspects.update(expectations.by_operator, expectations.left.entries)
-    counts: Counter[Health] = Counter()
+    counts: Counter[HealthState] = Counter()
     async for names in lane.slices(catalog.names()):
         for name in names:
             service = catalog.service_record(name)
@@ -62,13 +62,13 @@ async def survey_of(
             if not is_plain(catalog, service):
                 suspects.add(name)
             elif sees(name):
-                counts[Health.HEALTHY] += 1
+                counts[HealthState.HEALTHY] += 1
     unwell = []
     async for suspect in lane.paced(filter(sees, suspects)):
         verdict = verdict_of(catalog, traffic, suspect)
         if verdict.problems or catalog.service_record(suspect) is not None:
             counts[verdict.health] += 1
-            if verdict.health is not Health.HEALTHY:
+            if verdict.health is not HealthState.HEALTHY:
                 unwell.append((_rank(catalog, verdict), verdict))
     runs = [sorted(part) async for part in lane.slices(unwell)]
     return Survey([verdict async for _, verdict in lane.paced(merge(*runs))], counts)
@@ -81,7 +81,7 @@ async def down_of(
     catalog, lane = context.catalog, context.pacer.lane("states")
     names = lane.paced(filter(sees, _may_be_down(catalog)))
     judged = [verdict_of(catalog, traffic, name) async for name in names]
-    down = [one for one in judged if one.health is Health.DOWN]
+    down = [one for one in judged if one.health is HealthState.DOWN]
     return sorted(down, key=lambda one: (since_ms(one), one.name), reverse=True)
 
 

@@ -32,7 +32,7 @@ CRASHES = 3
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
 
 
-class Health(StrEnum):
+class HealthState(StrEnum):
     """The state of a service, the worst first."""
 
     DOWN = auto()
@@ -45,7 +45,7 @@ class Health(StrEnum):
     UNKNOWN = auto()
 
 
-TROUBLED = (Health.DOWN, Health.DEGRADED)
+TROUBLED = (HealthState.DOWN, HealthState.DEGRADED)
 
 
 class ProblemCode(StrEnum):
@@ -91,7 +91,7 @@ class Verdict(Struct, frozen=True, gc=False):
     """The state of one service. If it is down, the first problem says why."""
 
     name: ServiceName
-    health: Health
+    health: HealthState
     problems: tuple[Problem, ...]
     tally: Tally
     expectation: Expectation | None
@@ -102,7 +102,7 @@ class Verdict(Struct, frozen=True, gc=False):
     @property
     def state(self) -> ServiceState:
         """The value of the field ``state``, which knows nothing of degradation."""
-        if self.health in (Health.HEALTHY, Health.DEGRADED):
+        if self.health in (HealthState.HEALTHY, HealthState.DEGRADED):
             return ServiceState.UP if self.tally.listed else ServiceState.IDLE
         return ServiceState(self.health.value)
 
@@ -158,24 +158,24 @@ class _Judge:
         known = (self._tally, self._expectation, self._outage, self._calls)
         return Verdict(self._name, health, problems, *known)
 
-    def _health(self) -> tuple[Health, tuple[Problem, ...]]:
+    def _health(self) -> tuple[HealthState, tuple[Problem, ...]]:
         outage = self._outage
         if outage is not None and outage.state is ServiceState.DISMISSED:
-            return Health.DISMISSED, ()
+            return HealthState.DISMISSED, ()
         if outage is not None and outage.state is ServiceState.DOWN:
-            return Health.DOWN, (self._crashing(outage) or problem_of(outage),)
+            return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
         routes = list(self._empty_routes()) if self._tally.listed else []
         if self._tally.listed and (crashing := self._crashing(None)):
-            return Health.DOWN, (crashing,)
+            return HealthState.DOWN, (crashing,)
         if routes and not routes[-1].match and not self._can_fail_over():
-            return Health.DOWN, (self._unrouted(routes[-1]),)
+            return HealthState.DOWN, (self._unrouted(routes[-1]),)
         problems = (*self._of_instances(), *map(self._unrouted, routes[:1]))
         if problems := (*problems, *self._of_number(), *self._of_calls()):
-            return Health.DEGRADED, problems
+            return HealthState.DEGRADED, problems
         if self._tally.listed:
-            return Health.HEALTHY, ()
+            return HealthState.HEALTHY, ()
         is_known = outage is not None or self._expectation is not None
-        return Health.IDLE if is_known else Health.UNKNOWN, ()
+        return HealthState.IDLE if is_known else HealthState.UNKNOWN, ()
 
     def _count(self) -> Tally:
         service, lost = self._service, self._losses.count if self._losses else 0

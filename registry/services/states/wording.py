@@ -6,7 +6,7 @@ from registry.catalog.cause_kinds import LOSSES, kind_of
 from registry.catalog.policy import Route, Subset
 from registry.selection.steps import subsets_of
 from registry.services.advice import ADVICE
-from registry.services.states.verdict import Health, Problem, ProblemCode, Verdict
+from registry.services.states.verdict import HealthState, Problem, ProblemCode, Verdict
 from registry.texts.wording import age
 
 
@@ -33,7 +33,7 @@ def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
 
 def text_of(problem: Problem, verdict: Verdict) -> str:
     """Say what is wrong, without the cause and the address."""
-    count, is_down = problem.count, verdict.health is Health.DOWN
+    count, is_down = problem.count, verdict.health is HealthState.DOWN
     some = "1 instance is" if count == 1 else f"{count} instances are"
     match problem.code:
         case ProblemCode.CRASHING:
@@ -67,7 +67,11 @@ def text_of(problem: Problem, verdict: Verdict) -> str:
 def advice_of(problem: Problem, verdict: Verdict) -> str:
     """Say what to try."""
     is_gone = problem.code in (ProblemCode.LOST, ProblemCode.MISSED)
-    key = "empty" if is_gone and verdict.health is Health.DOWN else problem.code.value
+    key = (
+        "empty"
+        if is_gone and verdict.health is HealthState.DOWN
+        else problem.code.value
+    )
     return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
 
 

@@ -43,7 +43,7 @@ from registry.services.hidden_names import cause_for, line_for
 from registry.services.machines import Sees
 from registry.services.refusals import Refusal
 from registry.services.states.answers import States
-from registry.services.states.verdict import Health
+from registry.services.states.verdict import HealthState
 from registry.services.why import Why
 
 MAX_HISTORY = 50
@@ -169,7 +169,9 @@ class ExplainApi(Endpoints):
             document["outages"] = outages
         states = States(self._context, self._context.traffic, sees)
         judged = map(states.of, filter(sees, dict.fromkeys(names)))
-        if known_states := [one for one in judged if one.health is not Health.UNKNOWN]:
+        if known_states := [
+            one for one in judged if one.health is not HealthState.UNKNOWN
+        ]:
             document["states"] = msgspec.to_builtins(known_states)
         return json_response(orjson.dumps(document), headers)
 

@@ -23,7 +23,7 @@ from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.failures import failures_of
 from registry.services.machines import Sees
 from registry.services.states.answers import can_dismiss
-from registry.services.states.verdict import Health, verdict_of
+from registry.services.states.verdict import HealthState, verdict_of
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
 # Each open console asks for the failures, and counting them reads the whole catalog. So
@@ -33,12 +33,12 @@ KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
 MAX_KEPT = 100
 
 _NOTHING_TO_DISMISS = {
-    Health.DOWN: "lists an instance: correct the routes of its policy instead",
-    Health.DEGRADED: "is not down, and has lost no instance: `registry why` says what"
+    HealthState.DOWN: "lists an instance: correct the routes of its policy instead",
+    HealthState.DEGRADED: "is not down, and has lost no instance: `registry why` says what"
     " to do about its problems",
-    Health.HEALTHY: "is not down: it lists an instance",
-    Health.IDLE: "is not down: it has not failed, and no caller misses it",
-    Health.UNKNOWN: "is not down: no service has this name, and no caller asks for it",
+    HealthState.HEALTHY: "is not down: it lists an instance",
+    HealthState.IDLE: "is not down: it has not failed, and no caller misses it",
+    HealthState.UNKNOWN: "is not down: no service has this name, and no caller asks for it",
 }
 _encode = msgspec.json.Encoder().encode
 
@@ -98,9 +98,11 @@ class OutagesApi(Endpoints):
         catalog = context.catalog
         verdict = verdict_of(catalog, context.traffic, name)
         is_typo = (
-            verdict.health is Health.UNKNOWN and name in catalog.callers.of_service
+            verdict.health is HealthState.UNKNOWN and name in catalog.callers.of_service
         )
-        if not (can_dismiss(verdict) or is_typo or verdict.health is Health.DISMISSED):
+        if not (
+            can_dismiss(verdict) or is_typo or verdict.health is HealthState.DISMISSED
+        ):
             raise NotDown(f"{name} {_NOTHING_TO_DISMISS[verdict.health]}")
         outage, at_ms = catalog.outages.get(name), context.clock.wall_ms()
         expected = outage.position if outage else catalog.setbacks.last_failure(name)

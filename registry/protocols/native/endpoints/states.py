@@ -6,7 +6,6 @@ import msgspec
 from aiohttp import web
 
 from registry.catalog.commands import Expect
-from registry.catalog.outages import ServiceState
 from registry.catalog.outcomes import Code
 from registry.errors import TooManyExpectations
 from registry.http.access.grants import Right
@@ -16,8 +15,8 @@ from registry.http.warnings import warn
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
-from registry.protocols.native.openapi.answers import Expectation, Expectations
 from registry.services.states.answers import States
+from registry.services.states.expectations import Expectation, expectations_of
 
 SHOWN_STATES = 100
 
@@ -42,24 +41,15 @@ class StatesApi(Endpoints):
     @handles("GET /expectations")
     async def expectations(self, request: web.Request) -> web.Response:
         headers = await self._reach(request)
-        declared = list(self._context.catalog.expectations.by_operator.items())
-        found: list[Expectation] = []
-        async for part in self._context.pacer.lane("states").slices(declared):
-            found += [
-                Expectation(name, one.instances)
-                for name, one in part
-                if may(request, Right.DISCOVER, name)
-            ]
-        found.sort(key=lambda one: one.service_name)
-        return json_response(_encode(Expectations(found)), headers)
+        sees = partial(may, request, Right.DISCOVER)
+        found = await expectations_of(self._context, sees)
+        return json_response(_encode(found), headers)
 
     @handles("PUT /services/{service_name}/expectation")
     async def expect(self, request: web.Request) -> web.Response:
         name = parameters.NAME.read(request)
         body = await self._context.read_body(request)
         instances = orders.expectation(body, partial(warn, request))
-        if self._context.catalog.state_of(name) is ServiceState.UNKNOWN:
-            warn(request, f"no service is called {name} yet: check the spelling")
         return await self._declare(name, instances)
 
     @handles("DELETE /services/{service_name}/expectation")

@@ -716,19 +716,6 @@ class Dismissed(Struct):
     state: Literal["dismissed"]
 
 
-class Expectation(Struct):
-    """How many instances an operator expects. 0: it may be empty; null: removed."""
-
-    service_name: str
-    instances: int | None
-
-
-class Expectations(Struct):
-    """All that operators have declared, by name. Those by metadata are not here."""
-
-    expectations: list[Expectation]
-
-
 class Sync(Struct):
     """A sync. Its copies show the source as it was `age_seconds` ago, or later."""
 

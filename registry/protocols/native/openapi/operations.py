@@ -55,6 +55,7 @@ from registry.routing.outcomes.reports import ReportAnswer
 from registry.services.callers import dependencies
 from registry.services.failures import Failures
 from registry.services.states.answers import HealthList, ServiceHealth
+from registry.services.states.expectations import Expectation, Expectations
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -304,20 +305,20 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /expectations": Operation(
             "How many instances operators expect of each service",
-            answers.Expectations,
+            Expectations,
             problems.READ,
             _READ,
         ),
         "PUT /services/{service_name}/expectation": Operation(
             "Say how many instances a service should list, or that it may be empty",
-            answers.Expectation,
+            Expectation,
             (*problems.WRITE, *problems.BODY, TooManyExpectations),
             body=orders.EXPECTATION_SCHEMA,
             example={"instances": 3},
         ),
         "DELETE /services/{service_name}/expectation": Operation(
             "Remove an operator's expectation",
-            answers.Expectation,
+            Expectation,
             (*problems.WRITE, InvalidField),
         ),
         "GET /outages": Operation(
