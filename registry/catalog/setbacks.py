@@ -15,12 +15,12 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.addresses import host_port
-from registry.catalog.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.catalog.cause_kinds import EXPIRIES, LOSSES, CauseKind, kind_of
 from registry.catalog.history import History
 from registry.catalog.lapsing import Lapsing, Term
-from registry.catalog.outages import Outage, Reason, fails
-from registry.catalog.records import Service
-from registry.model import Instance, ServiceName, Status, Transition
+from registry.catalog.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.records import Service, When
+from registry.model import Instance, Registration, ServiceName, Status, Transition
 
 # A deployment starts the new instance first, and may then kill the old one. So a lost
 # instance counts as replaced by one that came at most so long before it failed, ...
@@ -127,13 +127,31 @@ class Setbacks:
             return
         if is_lost and (name, line.host, line.port) not in service.shown:
             self._lose(service, line, before)
+        elif is_lost and kind in EXPIRIES:
+            return  # Only ``follow_restart`` counts these.
         if not was_failing and (is_lost or fails(line.after, line.cause)):
-            former = self.failures.get(name)
-            addresses = (*(former.addresses if former else ()), _address(line))
-            failures = Failures(line.position, addresses[-MAX_ADDRESSES:], line.cause)
-            self.failures.put(name, failures)
+            self._fail(name, line.position, _address(line), line.cause)
         elif not line.after and not is_lost:
             self._pardon(name, _address(line))
+
+    def follow_restart(
+        self, service: Service, killed: Registration, when: When, cause: str
+    ) -> None:
+        """Note a kill that no list has shown, as the address was registered again.
+
+        If no other address is listed, the service had an outage.
+        """
+        address = host_port(killed.host, killed.port)
+        self._fail(service.name, when.position, address, cause)
+        if service.healthy == 1:
+            began = (when.position, when.at_ms, cause, address)
+            outage = Outage(ServiceState.DOWN, *began, Reason.ENDED, when.position)
+            self.follow_listed(service.name, outage, when.position)
+
+    def _fail(self, name: ServiceName, position: int, address: str, cause: str) -> None:
+        former = self.failures.get(name)
+        addresses = (*(former.addresses if former else ()), address)
+        self.failures.put(name, Failures(position, addresses[-MAX_ADDRESSES:], cause))
 
     def _lose(self, service: Service, line: Transition, lost: Instance) -> None:
         former, left = self.losses.get(service.name), len(service.shown)

@@ -445,7 +445,27 @@ class State:
         """Remove a registration; its instance disappears with the last one."""
         lease = self._pop_lease(service_id, when)
         self._leave(lease.registration, when, cause)
+        if self.rules.service_states and self._was_restarted(lease, cause):
+            service = self.services[lease.registration.name]
+            self.setbacks.follow_restart(service, lease.registration, when, cause)
         return lease
+
+    def _was_restarted(self, ended: Lease, cause: str) -> bool:
+        """True if a program was killed, and listed again before its lease expired.
+
+        A client without heartbeats may just register again and again.
+        """
+        r = ended.registration
+        service, key = self.services.get(r.name), (r.name, r.host, r.port)
+        shown = service.shown.get(key) if service else None
+        if shown is None or shown.status is not Status.HEALTHY:
+            return False
+        is_expiry = kind_of(cause) is CauseKind.LEASE_EXPIRED
+        if not is_expiry or ended.renewed_at == r.generation:
+            return False
+        others = (self.leases[one] for slot in self.slots_at(key) for one in slot.ids)
+        are_later = (one.registration.generation > ended.renewed_at for one in others)
+        return all(are_later) and not self.may_be_empty(r.name)
 
     def set_status(self, slot: Slot, status: Status, cause: str, when: When) -> None:
         """Change the status of an instance, or only its cause."""

@@ -64,6 +64,16 @@ class Story(CatalogDriver):
     def _expire(self, one="a"):
         self.expire(one, at_ms=self.now_ms)
 
+    def _beside(self, one, **more):
+        """Register with another id at the address of a."""
+        self.register(one, host="a", at_ms=self.now_ms, version="v2", **more)
+
+    def _apart(self, one):
+        self._beside(one, is_separate=True)
+
+    def _beat(self, one="a"):
+        self.renew(one, at_ms=self.now_ms)
+
     def _crash(self, one="a"):
         self.apply(Deregister(service_id=one, crashed="code 3", at_ms=self.now_ms))
 

@@ -34,11 +34,12 @@ MAX_KEPT = 100
 
 _NOTHING_TO_DISMISS = {
     HealthState.DOWN: "lists an instance: correct the routes of its policy instead",
-    HealthState.DEGRADED: "is not down, and has lost no instance: `registry why` says what"
-    " to do about its problems",
+    HealthState.DEGRADED: "is not down, and has lost no instance: `registry why` says"
+    " what to do about its problems",
     HealthState.HEALTHY: "is not down: it lists an instance",
     HealthState.IDLE: "is not down: it has not failed, and no caller misses it",
-    HealthState.UNKNOWN: "is not down: no service has this name, and no caller asks for it",
+    HealthState.UNKNOWN: "is not down: no service has this name, and no caller asks"
+    " for it",
 }
 _encode = msgspec.json.Encoder().encode
 

@@ -18,6 +18,8 @@ from tests.support.simulation.virtual import virtually
 from tests.support.stories import CRASHING, Story
 from tests.unit.registry.services.callers.world import World
 
+# It is killed three times, and registers again each time before its lease expires.
+KILLED = "up beat beside:x beat:x expire beside:y beat:y expire:x beside:z expire:y"
 STORIES = {
     "": "unknown",
     "up": "healthy",
@@ -43,6 +45,17 @@ STORIES = {
     "up fail leave up fail leave up fail leave up": "healthy",
     f"up:b {CRASHING} up": "degraded crashing",
     f"up:b {CRASHING} up after:minutes": "healthy",
+    KILLED: "down crashing",
+    f"{KILLED} after:minutes": "healthy",
+    KILLED.replace("beside", "apart"): "down crashing",
+    f"up:b {KILLED}": "degraded crashing",
+    f"expect:0 {KILLED}": "healthy",
+    KILLED.replace("up", "up drain"): "idle",
+    # A client registers again instead of heartbeats; some workers of one program end.
+    "up beside:x expire beside:y expire:x beside:z expire:y": "healthy",
+    "up beside:x beside:y beside:z beat beat:x beat:y expire expire:x expire:y": (
+        "healthy"
+    ),
     # It has lost some instances.
     "up up:b expire": "degraded lost",
     "up up:b expire restore after:minutes": "degraded lost",
