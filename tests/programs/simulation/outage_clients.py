@@ -67,9 +67,12 @@ class JudgedLookups(Lookups):
     def __init__(self, replica: DutyReplica, judge: OutageJudge) -> None:
         super().__init__(replica.catalog)
         self._wall_ms = replica.context.clock.wall_ms
+        self._now_s = replica.context.clock.now_s
         self._judge = judge
         self._taken_ms = 0
         self.open: dict[str, Seen] = {}
+        # Since when the reporter has always found a watch of each service.
+        self._since_s: dict[str, float] = {}
 
     def take(self, **options) -> dict[Seen, int]:
         # The reporter reads the clock some microseconds later.
@@ -79,8 +82,11 @@ class JudgedLookups(Lookups):
         return super().take(**options)
 
     def watches(self) -> Iterator[Seen]:
+        now_s, names = self._now_s(), [seen[0][0] for seen in self.open.values()]
+        self._since_s = {name: self._since_s.get(name, now_s) for name in names}
+        for name, since_s in self._since_s.items():
+            self._judge.asked(self._catalog, name, now_s - since_s)
         for seen in list(self.open.values()):
-            self._judge.asked(self._catalog, seen[0][0], is_watch=True)
             self._tell(seen)
             yield seen
 
@@ -231,7 +237,7 @@ class OutageWorkload(LeaseWorkload):
         lookups.note(*seen)
         if way == WATCH:
             lookups.open[caller] = seen
-        self.lease_judge.asked(replica.catalog, name, is_watch=way == WATCH)
+        self.lease_judge.asked(replica.catalog, name, 0.0 if way == WATCH else None)
         self._asked.append((self._wall_ms(""), name, caller, way))
 
     async def _dismiss(self, node: SimNode) -> None:

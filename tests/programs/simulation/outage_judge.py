@@ -36,7 +36,7 @@ TYPO = "wbe"
 DECLARED = {"job": 0, "mail": 1}
 
 # The numbers of docs/outages.md, with some slack.
-WATCH_GRACE_S, WATCH_IS_MISS_S = 9.5, 25.0
+WATCH_GRACE_S, WATCH_IS_MISS_S = 9.5, 20.0
 LOOKS, CRASHES = 4, 3
 # Without faults, two look-ups count as one if they are closer than ONE_LOOK_S, and as
 # two if they are TWO_LOOKS_S apart.
@@ -138,23 +138,28 @@ class OutageJudge(LeaseJudge):
         self.calm_s = inf
         self._is_new = False
 
-    def asked(self, catalog: Catalog, name: str, *, is_watch: bool) -> None:
-        """A replica answers a caller now, or holds its watch open."""
+    def asked(self, catalog: Catalog, name: str, watched_s: float | None) -> None:
+        """A replica answers a caller now, or has had open watches for so long."""
         story, now_s = self.stories[name], self._now_s()
         if (gap := story.gap) is None or catalog.index < gap.index:
             return
-        is_calm = now_s >= self.calm_s
-        if is_watch:
-            gap.was_missed |= now_s - gap.since_s >= WATCH_GRACE_S
-            is_certain = now_s - max(gap.since_s, self.calm_s) >= WATCH_IS_MISS_S
-        else:
+        is_calm, is_late = now_s >= self.calm_s, now_s - gap.since_s >= WATCH_GRACE_S
+        if watched_s is None or is_late:
             gap.most.add(now_s, ONE_LOOK_S * is_calm)
-            is_enough = gap.most.count >= LOOKS or not catalog.rules.service_states
-            gap.was_missed |= is_enough or gap.has_lost
+            gap.was_missed |= (
+                gap.most.count >= LOOKS
+                or (watched_s or 0.0) >= WATCH_GRACE_S
+                or gap.has_lost
+                or not catalog.rules.service_states
+            )
+            self._judge.counts["outage:look-up that is no miss"] += not gap.was_missed
+        if watched_s is not None:
+            calm_gap_s = now_s - max(gap.since_s, self.calm_s)
+            is_certain = min(watched_s, calm_gap_s) >= WATCH_IS_MISS_S
+        else:
             if is_calm:
                 gap.fewest.add(now_s, TWO_LOOKS_S)
             is_certain = gap.fewest.count >= (LOOKS if self._is_new else 1)
-            self._judge.counts["outage:look-up that is no miss"] += not gap.was_missed
         if is_certain and self._expected(story) != 0:
             gap.missed_s = min(gap.missed_s, now_s)
 
