@@ -14,7 +14,7 @@ FIRST = {
     "bars-nobody": 14,
     "holds-late-heartbeats": 4,
     "merges-nothing": 3,
-    "counts-former-misses": 13,
+    "counts-former-misses": 20,
     "pages-for-one-look": 3,
     "counts-no-looks": 3,
     "forgets-relapses": 2,
