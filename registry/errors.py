@@ -47,6 +47,7 @@
     |  +- TooManyBytes
     |  +- TooManyDrains
     |  +- TooManyPolicies
+    |  +- TooManyExpectations
     |  +- TooManySyncs
     +- NotReplicated          503  certainly not in the log; a retry is safe
     |  +- NoLeader                 the cluster had no leader until the deadline

@@ -275,7 +275,7 @@ def headline(states: Sequence[MemberState]) -> Text:
 def example_lines(members: Sequence[DevReplica]) -> list[str]:
     """Return commands to copy: write through one replica, read through another."""
     write, read = (member.url.removeprefix("http://") for member in members[:2])
-    body = '{"name":"web","host":"127.0.0.1","port":9000}'
+    body = "name=web&host=10.0.0.7&port=80&ttl_seconds=0"  # It needs no heartbeats.
     lines = [f"curl {write}/register -d '{body}'", f"curl {read}/services/web"]
     if (port := members[1].dns_port) is not None:
         lines.append(f"dig @{HOST} -p {port} web.service.consul SRV")

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.pages import TOP, Shell, blocks, replaced
 from tests.support.processes.cluster import process_cluster
-from tests.support.processes.duties import listed
+from tests.support.processes.http import ask
 from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.waiting import wait_until
 
@@ -70,6 +70,12 @@ def shape(text):
     return sorted(line.split() for line in text.splitlines())
 
 
+def listed(url, name):
+    """Ask as a monitor does, so that the tutorial's callers are the only ones."""
+    answer = ask(url, f"/services/{name}", headers={"X-Registry-Caller": "-"})
+    return answer.json["instances"]
+
+
 def counts(text):
     return {line.split()[2]: int(line.split()[0]) for line in text.splitlines()}
 
@@ -113,6 +119,9 @@ def test_each_step_prints_what_the_tutorial_shows(tmp_path):
         step_prints_as_shown()
         step_prints_as_shown()  # the kill
 
+        wait_for("shop", 1)
+        step_prints_as_shown()  # why
+
         terminal.type(canary := next(steps), started=1)
         requests = next(steps)
         few = replaced(requests, {"1-1000": "1-50"})
@@ -124,9 +133,7 @@ def test_each_step_prints_what_the_tutorial_shows(tmp_path):
         policy = canary.partition("python")[0]
         terminal.type(replaced(policy, {": 90}": ": 0}", ": 10}": ": 100}"}))
         wait_until(lambda: counts(terminal.type(few)) == {"v2": 50}, "the release")
-
-        wait_for("shop", 2)
-        step_prints_as_shown()  # why
+        assert terminal.type("registry why shop\n").startswith("shop is healthy")
 
         terminal.type(next(steps))
         wait_for("shop", 0)

@@ -13,7 +13,7 @@ from itertools import islice
 
 from msgspec import Struct
 
-from registry.catalog.callers import ADDRESS, EVERYTHING, OTHERS, TOKEN
+from registry.catalog.callers import ADDRESS, EVERYTHING, ITSELF, OTHERS, SERVICE, TOKEN
 from registry.catalog.cause_kinds import (
     CauseKind,
     kind_of,
@@ -315,7 +315,10 @@ class Dependencies:
     def _first(
         self, name: str, rank: Callable[[Dependency], int] = lambda _: 0
     ) -> tuple[list[Caller], int]:
+        """Name a caller once, even if it has not always said its name itself."""
         stored = sorted(self._of(name), key=rank)
+        said = {one.key[2] for one in stored if one.key[1] == ITSELF}
+        stored = [d for d in stored if d.key[1] != SERVICE or d.key[2] not in said]
         visible = (self._caller(one) for one in stored if self._may_name(one.key))
         return list(islice(visible, MAX_NAMED)), len(stored)
 

@@ -148,6 +148,7 @@ class _Judge:
         self._service = catalog.service_record(name)
         self._outage = catalog.outage_of(name)
         self._expectation = catalog.expectation(name)
+        self._may_be_empty = bool(self._expectation and not self._expectation.instances)
         self._losses = catalog.setbacks.losses.get(name)
         self._unhealthy: list[Instance] = []
         self._cut_off: list[Instance] = []
@@ -162,7 +163,8 @@ class _Judge:
         outage = self._outage
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
-        if outage is not None and outage.state is ServiceState.DOWN:
+        # The catalog excuses a service only at its next transition.
+        if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
         routes = list(self._empty_routes()) if self._tally.listed else []
         if self._tally.listed and (crashing := self._crashing(None)):
@@ -206,7 +208,7 @@ class _Judge:
     def _crashing(self, present: Outage | None) -> Problem | None:
         """Count the outages by a failure, also the ``present`` one."""
         relapses = self._catalog.setbacks.relapses.get(self._name)
-        if relapses is None or (self._expectation and not self._expectation.instances):
+        if relapses is None or self._may_be_empty:
             return None
         count, last = relapses.count, relapses.last
         if present is not None and present.reason is not Reason.MISSED:

@@ -60,6 +60,20 @@ async def test_failing_calls_are_a_problem_with_the_callers_that_suffer_first():
         assert [caller["name"] for caller in shop["callers"]] == ["web", "cart"]
 
 
+async def test_a_caller_that_is_named_in_two_ways_is_named_once():
+    async with bed() as at:
+        await at.start("web", host="127.0.0.1")
+        await at.crash("shop")
+        await at.look_up("shop")
+        await at.look_up("shop", "web")
+
+        state = await at.state("shop")
+
+        assert len((await at.get("/services/shop/callers"))["callers"]) == 2
+        assert [caller["name"] for caller in state["callers"]] == ["web"]
+        assert state["caller_count"] == 1
+
+
 async def test_a_policy_that_leads_to_no_instance_is_an_outage():
     async with bed() as at:
         await at.start("shop", version="v2")

@@ -6,7 +6,7 @@ import { html } from "./dom.js";
 import { link } from "./router.js";
 import { session } from "./session.js";
 
-const FIRST = { name: "my-service", host: "my-service-1", port: 8500 };
+const FIRST = { name: "my-service", host: "my-service-1", port: 8500, ttl_seconds: 0 };
 
 function command() {
   const token = session.access?.tokens ? ' --header "Authorization: Bearer $TOKEN"' : "";
@@ -19,6 +19,6 @@ export const Welcome = () => html`
     <p>Type this in a terminal, and the service appears here at once:</p>
     <${Copyable} text=${command()} />
     <p>Or <a href=${link(["register"])}>fill in a form</a>.</p>
-    <p class="dim">Later, let your services register themselves when they start. They stay listed while they send heartbeats or pass a
+    <p class="dim">This one stays until you remove it. Later, let your services register themselves when they start. They stay listed while they send heartbeats or pass a
       health check; without either they expire, by default after 5 minutes. The <a href="docs">API reference</a> lists all requests.</p>
   </section>`;

@@ -5,6 +5,8 @@ import asyncio
 import pytest
 
 from registry.catalog.commands import (
+    OUTAGES,
+    SCHEMA,
     Deregister,
     Expect,
 )
@@ -196,3 +198,12 @@ async def test_the_leader_ends_a_loss_after_an_hour_with_one_command():
     assert await after(2) == (0, 2)
     assert await after(Term.WEEK) == (0, 2)
     duty.cancel()
+
+
+def test_metadata_excuses_an_outage_from_before_the_upgrade():
+    story = Story(schema=OUTAGES).tell("declaring:0 fail")
+    assert story.said() == "down unhealthy"
+
+    story.machine.agreed(SCHEMA)
+
+    assert story.said() == "idle"
