@@ -10,7 +10,7 @@ with the same catalog and the same reported calls agree.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from enum import StrEnum, auto
 
 from msgspec import Struct
@@ -19,10 +19,10 @@ from registry.addresses import host_port
 from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.declarations import Expectation
 from registry.catalog.outages import Outage, Reason, ServiceState, fails
-from registry.catalog.policy import Route, Subset
+from registry.catalog.policy import Route
 from registry.catalog.records import Service, is_forced_open
 from registry.catalog.views import Catalog, is_panic
-from registry.model import Instance, ServiceName, Status
+from registry.model import Instance, Registration, ServiceName, Status
 from registry.selection.steps import is_in, subsets_of
 from registry.services.callers.traffic import Calls, TrafficMeter
 
@@ -166,7 +166,7 @@ class _Judge:
         # The catalog excuses a service only at its next transition.
         if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
-        routes = list(self._empty_routes()) if self._tally.listed else []
+        routes = self._empty_routes() if self._tally.listed else []
         if self._tally.listed and (crashing := self._crashing(None)):
             return HealthState.DOWN, (crashing,)
         if routes and not routes[-1].match and not self._can_fail_over():
@@ -262,14 +262,19 @@ class _Judge:
         if self._calls.errors >= max(MIN_ERRORS, FAILING_SHARE * self._calls.total):
             yield Problem(ProblemCode.CALLS_FAIL)
 
-    def _empty_routes(self) -> Iterator[Route]:
-        """Yield the routes that some call takes, and that lead to no instance."""
+    def _empty_routes(self) -> list[Route]:
+        """Return the routes that some call takes, and that lead to no instance."""
         assert self._service is not None
+        empty: list[Route] = []
         for route in self._catalog.policy_in_force(self._name).routes:
-            if not any(_serves(self._service, one) for one in subsets_of(route)):
-                yield route
+            empty.append(route)
             if not route.match:  # It takes all remaining calls.
-                return
+                break
+        for one in _unlike(self._service, empty) if empty else ():
+            empty = [r for r in empty if not any(is_in(one, s) for s in subsets_of(r))]
+            if not empty:
+                break
+        return empty
 
     def _can_fail_over(self) -> bool:
         names = self._catalog.policy_in_force(self._name).failover
@@ -299,14 +304,28 @@ def _of_breakers(cut_off: list[Instance]) -> Problem:
     return Problem(ProblemCode.CUT_OFF, *known)
 
 
-def _serves(service: Service, subset: Subset) -> bool:
-    """True if a pick finds an instance. It takes one that is cut off, if need be."""
-    return any(
-        one.status is Status.HEALTHY
-        and not is_forced_open(one)
-        and is_in(one.registration, subset)
-        for one in _every(service)
-    )
+def _unlike(service: Service, routes: list[Route]) -> Iterator[Registration]:
+    """Yield one of each kind of instance that these routes can tell apart.
+
+    A policy may have hundreds of subsets, too many to compare with each instance. A
+    pick takes an instance that is cut off, if need be.
+    """
+    subsets = [subset for route in routes for subset in subsets_of(route)]
+    tags = frozenset(tag for subset in subsets for tag in subset.tags)
+    pairs = frozenset(pair for subset in subsets for pair in subset.metadata.items())
+    seen: set[Hashable] = set()
+    for one in _every(service):
+        if one.status is not Status.HEALTHY or is_forced_open(one):
+            continue
+        r = one.registration
+        # Python takes 1 for true, and a subset does not.
+        named = pairs and tuple(
+            (p, type(p[1])) for p in r.metadata.items() if p in pairs
+        )
+        kind = (r.version, r.zone, tags and tags.intersection(r.tags), named)
+        if kind not in seen:
+            seen.add(kind)
+            yield r
 
 
 def _every(service: Service) -> Iterable[Instance]:

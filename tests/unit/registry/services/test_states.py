@@ -1,6 +1,7 @@
 """The state of a service after each story of its instances."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
@@ -13,8 +14,10 @@ from registry.catalog.commands import (
 from registry.catalog.lapsing import Term
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
+from registry.catalog.policy import Policy, Route, Subset
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.lapses import EACH_S, Lapses
+from registry.selection.steps import is_in
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.simulation.virtual import virtually
 from tests.support.stories import CRASHING, Story
@@ -207,3 +210,18 @@ def test_metadata_excuses_an_outage_from_before_the_upgrade():
     story.machine.agreed(SCHEMA)
 
     assert story.said() == "idle"
+
+
+def test_alike_instances_are_compared_with_the_routes_once():
+    story = Story()
+    for number in range(100):
+        story.register(f"i{number}", host=f"h{number}", metadata={"pod": number})
+    pinned = (Subset(metadata={"pod": pod}) for pod in (99, "gone", True))
+    routes = (Route({"user": str(n)}, one) for n, one in enumerate(pinned))
+    story.set_policy("web", Policy(routes=tuple(routes)))
+
+    with mock.patch("registry.services.states.verdict.is_in", wraps=is_in) as compared:
+        (problem,) = story.verdict().problems
+
+    assert problem.route.match == {"user": "1"}
+    assert compared.call_count < 10
