@@ -118,7 +118,7 @@ class MetricsConfig(msgspec.Struct, frozen=True):
     """The metrics of each service."""
 
     max_services: int = 500
-    open_contacts: bool = False
+    open_details: bool = False
 
 
 class TlsConfig(msgspec.Struct, frozen=True):

@@ -286,10 +286,10 @@ SETTINGS: tuple[Setting, ...] = (
         "how many services have metrics of their own, besides those that are down",
     ),
     Setting(
-        "metrics.open_contacts",
-        "SERVICE_REGISTRY_METRICS_OPEN_CONTACTS",
+        "metrics.open_details",
+        "SERVICE_REGISTRY_METRICS_OPEN_DETAILS",
         parse_flag,
-        "show owners and runbooks in the metrics also if auth.open_metrics is set",
+        "with auth.open_metrics, also show healthy services, owners and runbooks",
     ),
     Setting(
         "tls.cert_file",

@@ -44,7 +44,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_services_in_state": (GAUGE, "Services that have an instance or a"
             " problem: down, degraded, healthy, idle or dismissed", "state"),
         "registry_services_left_out": (GAUGE, "Those of them that have no series of"
-            " their own, because of a limit", "state"),
+            " their own, because of a limit or `auth.open_metrics`", "state"),
         "registry_services_down": (GAUGE, "Services that are down: ended, failing or"
             " missed", "reason"),
         "registry_service_down": (GAUGE, "1 for each service that is down, up to 200",

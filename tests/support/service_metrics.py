@@ -44,7 +44,7 @@ class Platform(CatalogDriver):
 
     async def scrape(self):
         """Return the values by series."""
-        samples = await self._series.samples(with_contacts=True)
+        samples = await self._series.samples(with_details=True)
         text = await services_text(samples, self.context.pacer.lane("metrics"))
         lines = (line for line in text.decode().splitlines() if line[0] != "#")
         return {k: float(v) for k, v in (line.rsplit(" ", 1) for line in lines)}

@@ -51,8 +51,12 @@ class ServiceSeries:
         # The services that had series at the last scrape, by their state then.
         self._shown: dict[HealthState, set[str]] = {}
 
-    async def samples(self, *, with_contacts: bool) -> Samples:
-        """Judge all services, with pauses."""
+    async def samples(self, *, with_details: bool) -> Samples:
+        """Judge all services, with pauses.
+
+        Without details there is only what alerts need: no service without a problem,
+        unless it has just come back, and no owner or runbook.
+        """
         # A replica that replays its log shows outages that are long over (I10).
         if not self._context.view().caught_up:
             return {}
@@ -61,7 +65,8 @@ class ServiceSeries:
         degraded = await self._first(survey, HealthState.DEGRADED, self._max_others)
         back = await self._back(survey)
         shown: dict[str, Verdict] = {one.name: one for one in (*down, *degraded)}
-        rest = await self._rest(back, shown, self._max_others - len(degraded))
+        free = self._max_others - len(degraded) if with_details else 0
+        rest = await self._rest(back, shown, free)
         verdicts = [*shown.values(), *rest]
         found: Samples = {
             "registry_service_down": {(one.name,): 1 for one in down},
@@ -70,7 +75,7 @@ class ServiceSeries:
             **await self._totals(survey, verdicts),
         }
         async for verdict in self._lane.paced(verdicts):
-            of_contact = self._of_contact(verdict.name) if with_contacts else ()
+            of_contact = self._of_contact(verdict.name) if with_details else ()
             each = chain(_of_verdict(verdict), self._of_calls(verdict.name), of_contact)
             for metric, labels, value in each:
                 found.setdefault(metric, {})[verdict.name, *labels] = value

@@ -1,4 +1,4 @@
-"""Owners and runbooks in `GET /metrics`."""
+"""What `GET /metrics` shows of services, and to whom."""
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -36,13 +36,11 @@ async def test_an_owner_stays_text_and_a_runbook_is_a_link_only_by_http(runbook,
 
 
 @pytest.mark.parametrize(
-    ("is_open", "open_contacts", "shown"),
+    ("is_open", "open_details", "shown"),
     [(False, False, 1), (True, False, 0), (True, True, 1)],
 )
-async def test_owners_need_a_token_unless_they_are_opened(
-    is_open, open_contacts, shown
-):
-    config = Config(metrics=MetricsConfig(open_contacts=open_contacts))
+async def test_owners_need_a_token_unless_they_are_opened(is_open, open_details, shown):
+    config = Config(metrics=MetricsConfig(open_details=open_details))
     gate = gate_of("ops")
     async with running(gate=gate, has_open_metrics=is_open, config=config) as api:
         await Bed(api, by("ops")).crash("shop", metadata={"owner": "payments"})
@@ -57,3 +55,19 @@ async def test_the_setting_bounds_the_services_with_metrics():
         text = (await api.request("GET", "/metrics")).body.decode()
 
         assert 'registry_services_left_out{state="healthy"} 1' in text
+
+
+@pytest.mark.parametrize("is_opened", [False, True])
+async def test_a_reader_without_a_token_learns_no_healthy_name(is_opened):
+    config = Config(metrics=MetricsConfig(open_details=is_opened))
+    gate = gate_of("ops")
+    async with running(gate=gate, has_open_metrics=True, config=config) as api:
+        at = Bed(api, by("ops"))
+        await at.start("payroll")
+        await at.start("shop", "10.0.0.2")
+        await at.crash("shop", "10.0.0.3")
+
+        text = (await api.request("GET", "/metrics")).body.decode()
+
+        assert ("payroll" in text) is is_opened
+        assert 'service_name="shop",state="degraded",problem="lost"' in text

@@ -98,10 +98,10 @@ class StatusApi(Endpoints):
     async def metrics(self, request: web.Request) -> web.Response:
         """In the Prometheus text format."""
         context, config = self._context, self._context.config
-        # Owners and runbooks are metadata, which `auth.open_metrics` does not open.
+        # `auth.open_metrics` opens neither the list of services nor their metadata.
         may_discover = not config.auth.open_metrics or context.gate.is_open
-        with_contacts = may_discover or config.metrics.open_contacts
-        samples = await self._series.samples(with_contacts=with_contacts)
+        with_details = may_discover or config.metrics.open_details
+        samples = await self._series.samples(with_details=with_details)
         of_services = await services_text(samples, context.pacer.lane("metrics"))
         return web.Response(
             body=context.metrics.exposition() + of_services,
