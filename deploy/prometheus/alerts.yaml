@@ -222,7 +222,8 @@ groups:
       - alert: RegistryServiceDown
         # A change of a label would end the alert and begin another one. So this rule and the next two take `owner` from
         # their own alert once there is one, and name the problem only in the annotations. An alert that fires stays while no
-        # replica can be read. This one also stays for three minutes after the service is back, in case it crashes again.
+        # replica can be read, but only for 15 minutes after the job has lost its last target. This one also stays for three
+        # minutes after the service is back, in case it crashes again.
         expr: >-
           max by (job, service_name, owner) (
             (ALERTS{job="service-registry", alertname="RegistryServiceDown"}
@@ -232,7 +233,8 @@ groups:
             or ALERTS{job="service-registry", alertname="RegistryServiceDown", alertstate="firing"}
               and on (job, service_name) (registry_service_was_down{job="service-registry"} and on (job, instance) registry:chosen_replica)
             or ALERTS{job="service-registry", alertname="RegistryServiceDown", alertstate="firing"}
-              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
         for: 30s
         labels:
           severity: page
@@ -269,7 +271,8 @@ groups:
               (max_over_time(registry_service_problem{job="service-registry", problem="calls_fail"}[3m]) and on (job, instance) registry:chosen_replica)
             unless on (job, service_name) ALERTS{job="service-registry", alertname="RegistryServiceDegraded", alertstate="firing"}
             or ALERTS{job="service-registry", alertname="RegistryServiceCallsFail", alertstate="firing"}
-              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
         for: 15m
         labels:
           severity: ticket
@@ -300,7 +303,8 @@ groups:
             or ALERTS{job="service-registry", alertname="RegistryServiceDegraded", alertstate="firing"}
               and on (job, service_name) (registry_service_problem{job="service-registry"} and on (job, instance) registry:chosen_replica)
             or ALERTS{job="service-registry", alertname="RegistryServiceDegraded", alertstate="firing"}
-              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
         for: 15m
         labels:
           severity: ticket
@@ -319,7 +323,8 @@ groups:
         expr: >-
           max by (job) (registry_services_left_out{job="service-registry", state="down"} > 0 and on (job, instance) registry:chosen_replica
             or ALERTS{job="service-registry", alertname="RegistryOutagesLeftOut", alertstate="firing"}
-              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
         for: 30s
         labels:
           severity: page
@@ -331,7 +336,8 @@ groups:
         expr: >-
           max by (job) (registry_services_left_out{job="service-registry", state="degraded"} > 0 and on (job, instance) registry:chosen_replica
             or ALERTS{job="service-registry", alertname="RegistryDegradedLeftOut", alertstate="firing"}
-              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1))
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
         for: 15m
         labels:
           severity: ticket

@@ -29,8 +29,10 @@ class Night(Platform):
         super().__init__()
         self._folder = folder
         self.leader = "a"
-        # By replica: gone, starting, cut off, lagging or 0.3.0. Others are current.
+        # By replica: gone, removed, starting, cut off, lagging or 0.3.0.
         self.faults = {}
+        # A label that the scrape job adds, and series of other targets.
+        self.owner_of_targets, self.others = "", {}
         self._passed_s, self._scrapes, self._known = 0, [], {}
         self._firing, self._told = [], []
 
@@ -46,18 +48,21 @@ class Night(Platform):
             self._passed_s += STEP_S
 
     async def _scrape_all(self):
-        now, found = await self.scrape(), {}
+        now, found = await self.scrape(), dict(self.others)
         for replica in "abc":
             for series, value in self._of(replica, now).items():
                 name, _, labels = series.partition("{")
                 target = f'job="{JOB}",instance="{replica}"'
+                if self.owner_of_targets:
+                    target += f',owner="{self.owner_of_targets}"'
+                    labels = labels.replace(",owner=", ",exported_owner=")
                 found[f"{name}{{{target},{labels or '}'}"] = value
         self._scrapes.append(found)
 
     def _of(self, replica, now):
         fault = self.faults.get(replica)
-        if fault == "gone":
-            return {"up": 0}
+        if fault in ("gone", "removed"):
+            return {"up": 0} if fault == "gone" else {}
         if fault not in ("cut off", "lagging"):
             self._known[replica] = now, self.index
         shown, index = self._known[replica]
@@ -378,4 +383,16 @@ async def test_a_leader_of_0_3_0_does_not_end_an_alert_that_it_cannot_know(at):
     await at.passes(30)
     at.leader, at.faults = "b", {"b": "0.3.0"}
     await at.passes(MINUTE, fires=[DOWN])
+    at.check()
+
+
+async def test_alerts_end_when_the_cluster_is_no_longer_scraped(at):
+    at.die("shop")
+    await at.passes(MINUTE)
+    at.faults = dict.fromkeys("abc", "gone")
+    await at.passes(16 * MINUTE, fires=[DOWN])
+    at.faults = dict.fromkeys("abc", "removed")
+    await at.passes(14 * MINUTE, fires=[DOWN])
+    await at.passes(MINUTE)
+    await at.passes(MINUTE, fires=[])
     at.check()
