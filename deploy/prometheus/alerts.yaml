@@ -2,6 +2,7 @@
 # Severity page: act now, also at night. Severity ticket: it can wait until morning.
 # `runbook` names the section of this repository's docs that says what to do.
 # Alerts of a service also have the label `owner`, and `service_runbook` and `runbook_url`, from its metadata.
+# If the targets have a label `owner` too, Prometheus renames ours to `exported_owner`; theirs stands in where ours is empty.
 groups:
   - name: service-registry
     rules:
@@ -227,7 +228,9 @@ groups:
         expr: >-
           max by (job, service_name, owner) (
             (ALERTS{job="service-registry", alertname="RegistryServiceDown"}
-              or on (job, service_name) (registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica)
+              or on (job, service_name) label_replace(
+                registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica,
+                "owner", "$1", "exported_owner", "(.+)")
               or on (job, service_name) registry_service_down{job="service-registry"})
             and on (job, service_name) (registry_service_down{job="service-registry"} and on (job, instance) registry:chosen_replica)
             or ALERTS{job="service-registry", alertname="RegistryServiceDown", alertstate="firing"}
@@ -265,7 +268,9 @@ groups:
         expr: >-
           max by (job, service_name, owner) (
             (ALERTS{job="service-registry", alertname="RegistryServiceCallsFail"}
-              or on (job, service_name) (registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica)
+              or on (job, service_name) label_replace(
+                registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica,
+                "owner", "$1", "exported_owner", "(.+)")
               or on (job, service_name) registry_service_problem{job="service-registry"})
             and on (job, service_name)
               (max_over_time(registry_service_problem{job="service-registry", problem="calls_fail"}[3m]) and on (job, instance) registry:chosen_replica)
@@ -292,7 +297,9 @@ groups:
         expr: >-
           max by (job, service_name, owner) (
             (ALERTS{job="service-registry", alertname="RegistryServiceDegraded"}
-              or on (job, service_name) (registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica)
+              or on (job, service_name) label_replace(
+                registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica,
+                "owner", "$1", "exported_owner", "(.+)")
               or on (job, service_name) registry_service_problem{job="service-registry"})
             and on (job, service_name) (
               (registry_service_problem{job="service-registry", state="degraded", problem!="cut_off"}

@@ -396,3 +396,12 @@ async def test_alerts_end_when_the_cluster_is_no_longer_scraped(at):
     await at.passes(MINUTE)
     await at.passes(MINUTE, fires=[])
     at.check()
+
+
+async def test_a_service_keeps_its_owner_if_the_targets_have_that_label(at):
+    at.owner_of_targets = "platform"
+    at.up(metadata=PAYMENTS)
+    at.lose()
+    await at.passes(30)
+    await at.passes(30, fires=[f"{DOWN}@payments"])
+    at.check()
