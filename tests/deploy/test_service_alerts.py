@@ -405,3 +405,17 @@ async def test_a_service_keeps_its_owner_if_the_targets_have_that_label(at):
     await at.passes(30)
     await at.passes(30, fires=[f"{DOWN}@payments"])
     at.check()
+
+
+async def test_another_cluster_in_the_same_job_hides_no_outage(at):
+    target = f'job="{JOB}",instance="other"'
+    at.others = {
+        f"registry_raft_is_leader{{{target}}}": 1,
+        f"registry_raft_caught_up{{{target}}}": 1,
+        f"registry_raft_applied_index{{{target}}}": 1_000_000,
+        f'registry_services_in_state{{{target},state="down"}}': 0,
+    }
+    at.die("shop")
+    await at.passes(30)
+    await at.passes(30, fires=[DOWN])
+    at.check()

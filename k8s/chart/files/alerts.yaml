@@ -211,11 +211,13 @@ groups:
       - record: registry:chosen_replica
         # All replicas show the same services, unless one is behind. So the alerts of services read one replica: the leader,
         # else a follower that hears it, else the one that knows most. Replicas of 0.3.0 lack `registry_services_in_state`
-        # and most other metrics of services, so they come after the current ones.
+        # and most other metrics of services, so they come after the current ones. If several clusters share the job, each
+        # leader counts; the annotations below take the first answer.
         expr: >-
-          topk by (job) (1, registry_raft_applied_index{job="service-registry"} and on (job, instance) (
-            registry_services_in_state{job="service-registry"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1
-            or on (job) registry_services_in_state{job="service-registry"}
+          registry_raft_applied_index{job="service-registry"} and on (job, instance) registry_services_in_state{job="service-registry"}
+            and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1
+          or on (job) topk by (job) (1, registry_raft_applied_index{job="service-registry"} and on (job, instance) (
+            registry_services_in_state{job="service-registry"}
               and on (job, instance) registry_raft_contact_age_seconds{job="service-registry"} < 5
               unless on (job, instance) registry_degraded{job="service-registry", code="lagging"}
             or on (job) registry_raft_caught_up{job="service-registry"} == 1 and registry_raft_is_leader{job="service-registry"} == 1
@@ -254,14 +256,14 @@ groups:
             is down: callers get no instance
             {{- end }}
           try: >-
-            {{ range query (printf "registry_service_down_together{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            {{ range query (printf "topk(1, registry_service_down_together{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             {{ .Value }} services went down within one minute: `registry doctor` looks for a common cause.
             {{ end }}`registry why {{ $labels.service_name }}` says since when, why, and who calls it.
           runbook: docs/operations.md#a-service-is-down
           service_runbook: >-
-            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
-            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
       - alert: RegistryServiceCallsFail
         # A share of errors near the limit dips below it now and then, so this looks back. A service has one ticket at a time:
         # this one or the next, whichever fires first.
@@ -284,14 +286,14 @@ groups:
         annotations:
           summary: >-
             Calls to the service {{ $labels.service_name }} keep failing
-            {{- range query (printf "registry_service_error_ratio{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            {{- range query (printf "topk(1, registry_service_error_ratio{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             : {{ humanizePercentage .Value }} in the last minute{{ end }}
           try: "`registry why {{ $labels.service_name }}` names the callers with the most errors."
           runbook: docs/operations.md#calls-to-a-service-fail
           service_runbook: >-
-            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
-            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
       - alert: RegistryServiceDegraded
         # Instances that are cut off may have a ticket already. Once this one fires, it stays while the service has any problem.
         expr: >-
@@ -318,14 +320,14 @@ groups:
         annotations:
           summary: >-
             The service {{ $labels.service_name }} is degraded
-            {{- range $place, $one := query (printf "registry_service_problem{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) | sortByLabel "problem" -}}
+            {{- range $place, $one := query (printf "max by (problem) (registry_service_problem{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) | sortByLabel "problem" -}}
             {{ if $place }},{{ else }}:{{ end }} {{ $one.Labels.problem | reReplaceAll "_" " " }}{{ end }}
           try: "`registry why {{ $labels.service_name }}` says what is wrong, and what to do."
           runbook: docs/operations.md#a-service-is-degraded
           service_runbook: >-
-            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
-            {{ range query (printf "registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
       - alert: RegistryOutagesLeftOut
         expr: >-
           max by (job) (registry_services_left_out{job="service-registry", state="down"} > 0 and on (job, instance) registry:chosen_replica
