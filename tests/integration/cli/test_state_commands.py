@@ -15,6 +15,7 @@ from registry.commands.all_replicas import ClusterState, Place, Replica
 from registry.commands.replicas import authorization_for
 from registry.commands.root import root
 from registry.commands.states import Headlines
+from registry.commands.why import MAX_DESCRIBED
 from tests.support import command_line
 from tests.support.api.outages import Bed, bed
 from tests.support.api.tokens import TOKENS
@@ -291,3 +292,44 @@ async def test_dismiss_says_what_it_has_ended() -> None:
     ]
     ended = {"dismissed": ["checkout"], "ended": {"checkout": ["crashing"]}}
     assert json.loads(said.stdout) == ended
+
+
+# -- limits, and odd texts
+
+
+async def test_services_counts_the_states_beyond_its_limit(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(service_list, "MAX_STATES", 1)
+    async with bed() as at:
+        await with_problems(at)
+
+        text = await shown(at, "services")
+
+        assert "checkout is down" in text
+        assert "1 more services are not healthy, and have no state here" in text
+        assert "healthy" not in next(x for x in text.splitlines() if x[:4] == "shop")
+
+
+async def test_why_describes_only_the_first_services_of_a_host() -> None:
+    async with bed() as at:
+        for number in range(MAX_DESCRIBED + 1):
+            service_id = await at.start(f"job{number}", port=80 + number)
+            await at.send("DELETE", f"/deregister/{service_id}?crashed=code+{number}")
+
+        text = await why(at, "10.0.0.1")
+
+        assert text.count(" is down since ") == MAX_DESCRIBED
+        assert "\nalso job" in text
+
+
+@pytest.mark.parametrize("odd", ["\x1b[2J\x07\u202e[/red]\r\n", True, 1.5, "x" * 1024])
+async def test_odd_declarations_stay_text(odd: object) -> None:
+    async with bed() as at:
+        metadata = dict.fromkeys(("owner", "runbook", "registry-expect"), odd)
+        await at.start("shop", "10.0.0.2", metadata=metadata)
+        await at.crash("shop")
+
+        for text in (await shown(at, "services"), await why(at, "shop")):
+            assert all(word in text for word in ("owner:", "runbook:", "ignored:"))
+            assert text.replace("\n", "").isprintable()
