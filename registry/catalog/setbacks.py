@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from registry.addresses import host_port
 from registry.catalog.cause_kinds import EXPIRIES, LOSSES, CauseKind, kind_of
+from registry.catalog.commands import Key
 from registry.catalog.history import History
 from registry.catalog.lapsing import Lapsing, Term
 from registry.catalog.outages import Outage, Reason, ServiceState, fails
@@ -28,6 +29,8 @@ SUCCESSOR_WITHIN_MS = Term.TEN_MINUTES * 1_000
 # ... unless the two began within this time of each other.
 SIBLINGS_WITHIN_MS = 60_000
 MAX_ADDRESSES = 16
+# The history also has lines about breakers.
+_STATUSES = frozenset(status.value for status in Status)
 
 
 class _Stored(
@@ -147,6 +150,14 @@ class Setbacks:
             began = (when.position, when.at_ms, cause, address)
             outage = Outage(ServiceState.DOWN, *began, Reason.ENDED, when.position)
             self.follow_listed(service.name, outage, when.position)
+
+    def was_off(self, key: Key, position: int) -> bool:
+        """True if an address was drained, or had failed, just before a position."""
+        for line in reversed(self._history.of(key[0])):
+            is_status = line.after in _STATUSES and line.position < position
+            if is_status and (line.host, line.port) == key[1:]:
+                return line.after == Status.DRAINING or fails(line.after, line.cause)
+        return False
 
     def _fail(self, name: ServiceName, position: int, address: str, cause: str) -> None:
         former = self.failures.get(name)

@@ -37,6 +37,7 @@ garbage collector can ignore all of it (``gc=False``).
 
 from collections import OrderedDict
 from collections.abc import Iterable, MutableMapping, Sized
+from itertools import islice
 from typing import Any
 
 from msgspec.structs import replace
@@ -112,6 +113,8 @@ from registry.model import (
 
 # How many renewals of a service are left to its next reader: a millisecond or two.
 MAX_UNSHOWN = 1_000
+# The oldest registrations at an address tell a restart from a shared address.
+SHARERS_LOOKED_AT = 16
 
 # The id of each failing check, and how the body of its answer began.
 Bodies = tuple[tuple[str, str], ...]
@@ -451,21 +454,26 @@ class State:
         return lease
 
     def _was_restarted(self, ended: Lease, cause: str) -> bool:
-        """True if a program was killed, and listed again before its lease expired.
+        """True if a program was killed, and listed again before anything showed that.
 
         A client without heartbeats may just register again and again.
         """
         r = ended.registration
         service, key = self.services.get(r.name), (r.name, r.host, r.port)
-        shown = service.shown.get(key) if service else None
-        if shown is None or shown.status is not Status.HEALTHY:
+        if service is None or key not in service.shown:
+            return False
+        if service.shown[key].status is not Status.HEALTHY:
             return False
         is_expiry = kind_of(cause) is CauseKind.LEASE_EXPIRED
         if not is_expiry or ended.renewed_at == r.generation:
             return False
-        others = (self.leases[one] for slot in self.slots_at(key) for one in slot.ids)
-        are_later = (one.registration.generation > ended.renewed_at for one in others)
-        return all(are_later) and not self.may_be_empty(r.name)
+        crowd = service.crowds.get(key)
+        slots = (s for s, _ in crowd.members.values()) if crowd else (self.slots[key],)
+        oldest = islice((one for slot in slots for one in slot.ids), SHARERS_LOOKED_AT)
+        restart = min(self.leases[one].registration.generation for one in oldest)
+        if restart < ended.renewed_at or self.may_be_empty(r.name):
+            return False
+        return not self.setbacks.was_off(key, restart)
 
     def set_status(self, slot: Slot, status: Status, cause: str, when: When) -> None:
         """Change the status of an instance, or only its cause."""

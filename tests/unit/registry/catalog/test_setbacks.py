@@ -38,6 +38,11 @@ class TimedStory(Story):
             old = [p for at_ms, p in self._times if at_ms <= self.now_ms - term * 1_000]
             self.apply(Lapse(term_seconds=term, before=max(old, default=0), at_ms=1))
 
+    def _run(self, one):
+        """One of many runs of a program at one address."""
+        self._apart(one)
+        self._beat(one)
+
     def _other(self):
         self.register("other", "other")
         self.apply(Deregister(service_id="other", crashed="code 3", at_ms=1))
@@ -71,6 +76,10 @@ STORIES = {
     "up up:b drain:b fail leave": "idle",
     "up up:b drain:b fail watch leave": "down missed",
     "up fail starting:b leave": "down unhealthy",
+    # A kill that a check has seen counts once, and that of a drained instance never.
+    "up beat fail beside:x expire beat:x fail:x beside:y expire:x": "healthy",
+    "up beat fail apart:x expire beat:x fail:x apart:y expire:x": "healthy",
+    "up crash up crash up beat drain beside:x undrain expire": "healthy",
 }
 
 
@@ -126,6 +135,9 @@ def calls_of(size, before, steps):
         ("up up:new", "expire"),
         ("up fail starting:new", "expire"),
         ("up fail", "maintain expire"),
+        ("apart beat", "expire"),
+        ("apart beat apart:new", "expire"),
+        ("run", "expire"),
     ],
 )
 def test_the_work_for_many_instances_that_end_at_once_is_linear(before, steps):
