@@ -3,5 +3,6 @@
     API server --api, watch--> source --pods--> copies in the registry
     API server <--api-- exporter <--slices-- instances <-- events of the registry
 
-``settings`` reads what a Service asks for. It, ``pods`` and ``slices`` do no I/O.
+``settings`` reads what a Service asks for. It, ``lives``, ``pods`` and ``slices`` do
+no I/O.
 """

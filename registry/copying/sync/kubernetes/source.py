@@ -110,7 +110,7 @@ class KubernetesSource(Source):
                     kept |= copies.kept
                     unusual += copies.warnings
                     if not service.metadata.deletion_timestamp:
-                        losses |= joined.losses
+                        losses |= joined.lives.losses
             elif joined.settings and namespace not in self._writable:
                 wrong.append(
                     f"{PREFIX}from needs --write-slices {namespace}"

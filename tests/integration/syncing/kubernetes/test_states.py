@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from registry.copying.sync.kubernetes.api import Api
+from registry.copying.sync.kubernetes.lives import DELETED, LINGER_S, START_S
 from registry.copying.sync.kubernetes.objects import Service, Slice
-from registry.copying.sync.kubernetes.pods import DELETED, LINGER_S, START_S
 from registry.copying.sync.kubernetes.source import KubernetesSource
 from registry.copying.sync.reconciler import Reconciler
 from tests.integration.syncing.kubernetes import fake

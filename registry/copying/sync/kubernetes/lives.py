@@ -1,0 +1,207 @@
+"""Follows the pods in the slices of one Service: how they start, fail and end. Pure.
+
+1. A terminating pod leaves at once, whatever another slice says of it.
+2. A pod that vanishes without having terminated stays for a moment: the controller
+   needs two writes to move it to another slice.
+3. A slice does not say why a pod is not ready. So a new pod counts as starting until it
+   is ready, but at most for START_S.
+4. A pod has failed if it was ready, and is not any more although it does not terminate.
+   If it then terminates or vanishes, it is lost. Unlike in 1 and 2 its unhealthy copy
+   stays for LINGER_S, and ends in order if the Service is deleted meanwhile.
+5. A Job's pod is not ready between its exit and its removal from the slice. So a pod
+   that vanishes is lost only if it had failed at least EXIT_S before.
+"""
+
+from collections.abc import Callable, Iterator
+from itertools import chain
+from math import inf
+from typing import NamedTuple
+
+from registry.catalog.cause_texts import POD_STARTS
+from registry.copying.sync.kubernetes.objects import Slice
+
+MOVE_S = 0.5
+# The controller waits a second before it replaces a slice that was deleted.
+REPLACE_S = 2.0
+START_S = 300.0
+# The sidecars of a Job get so long to stop, by default.
+EXIT_S = 30.0
+# The deletion of a namespace may wait for its pods before it deletes the Services.
+LINGER_S = 60.0
+NOT_READY = "the pod is not ready"
+NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
+DELETED = "the pod failed, and was then evicted or deleted"
+VANISHED = "the pod failed, and is gone"
+# So many losses of a Service are remembered, as the registry may be away.
+MAX_LOSSES = 1_000
+
+
+class Pod(NamedTuple):
+    name: str
+    uid: str
+    family: str
+    host: str
+    zone: str
+    # The name, number and application protocol of each.
+    ports: tuple[tuple[str, int, str], ...]
+    is_serving: bool
+    is_terminating: bool
+    # Why it is not ready; only set in the keys of ``Copies.wanted``.
+    problem: str = ""
+
+
+def _pods_in(one: Slice | None) -> Iterator[Pod]:
+    if one is None or one.is_ours:
+        return
+    ports = tuple((p.name, p.port, p.app_protocol) for p in one.ports or () if p.port)
+    for endpoint in one.endpoints or ():
+        pod, state = endpoint.target_ref, endpoint.conditions
+        if pod and pod.kind == "Pod" and endpoint.addresses:
+            yield Pod(
+                pod.name,
+                pod.uid or pod.name,
+                one.address_type,
+                endpoint.addresses[0],
+                endpoint.zone,
+                ports,
+                state.is_serving,
+                bool(state.terminating),
+            )
+
+
+class Lives:
+    """The slices of a Service, and what their former states say of its pods."""
+
+    def __init__(self, origin_of: Callable[[Pod], str]) -> None:
+        self._origin = origin_of
+        self.slices: dict[str, Slice] = {}
+        # Pods that have vanished, each with the time at which it leaves.
+        self._vanished: dict[Pod, float] = {}
+        # By uid: until when a pod that was never ready counts as starting.
+        self._starting: dict[str, float] = {}
+        # By uid: since when a pod has failed.
+        self._failed: dict[str, float] = {}
+        # Lost pods as they last were, each with the time at which it leaves.
+        self._lingering: dict[Pod, float] = {}
+        # How pods were lost, by their origins.
+        self.losses: dict[str, str] = {}
+
+    def forget_failures(self) -> None:
+        """Call this when the pods are not listed any more."""
+        self._failed, self._lingering, self.losses = {}, {}, {}
+
+    def set_slice(
+        self, name: str, new: Slice | None, now_s: float, *, is_listed: bool
+    ) -> list[float]:
+        """Take the new state of a slice. Return when to call ``expire``, if at all."""
+        due_s = self._note_starts(new, now_s + START_S)
+        former = self.slices.pop(name, None)
+        if new is not None:
+            self.slices[name] = new
+        if not is_listed:
+            return due_s
+        before = [*self._vanished, *_pods_in(former)]
+        self._note_failures(before, new, now_s)
+        due_s += self._note_losses(before, now_s)
+        present = {(pod.uid, pod.family) for pod in _pods_in(new)}
+        leaves_s = now_s + (MOVE_S if new else REPLACE_S)
+        self._vanished = {
+            pod: at_s
+            for pod, at_s in (
+                self._vanished | dict.fromkeys(_pods_in(former), leaves_s)
+            ).items()
+            if (pod.uid, pod.family) not in present
+        }
+        return [*due_s, leaves_s] if leaves_s in self._vanished.values() else due_s
+
+    def _note_starts(self, new: Slice | None, until_s: float) -> list[float]:
+        fresh = set()
+        for pod in _pods_in(new):
+            if pod.is_serving or pod.is_terminating:
+                self._starting.pop(pod.uid, None)
+            elif pod.uid not in self._starting:
+                fresh.add(pod.uid)
+        if fresh:
+            known = chain(self._vanished, self._lingering, self._pods())
+            fresh -= {pod.uid for pod in known}
+        self._starting |= dict.fromkeys(fresh, until_s)
+        return [until_s] if fresh else []
+
+    def _note_failures(
+        self, before: list[Pod], new: Slice | None, now_s: float
+    ) -> None:
+        unready = set()
+        for pod in _pods_in(new):
+            if pod.is_terminating:
+                continue
+            if pod.is_serving:
+                self._failed.pop(pod.uid, None)
+            else:
+                unready.add(pod.uid)
+            # It has only moved to this slice, or a successor has its name and address.
+            self._lingering.pop(pod, None)
+            if self.losses and pod.is_serving:
+                self.losses.pop(self._origin(pod), None)
+        if unready := unready - self._failed.keys():
+            were_ready = {p.uid for p in chain(before, self._pods()) if p.is_serving}
+            self._failed |= dict.fromkeys(unready & were_ready, now_s)
+
+    def _note_losses(self, before: list[Pod], now_s: float) -> list[float]:
+        if not self._failed:
+            return []
+        pods, leaves_s = list(self._pods()), now_s + LINGER_S
+        present = {(pod.uid, pod.family) for pod in pods}
+        ending = {pod.uid for pod in pods if pod.is_terminating}
+        for pod in before:
+            failed_s = self._failed.get(pod.uid)
+            if failed_s is None or pod.is_terminating or pod in self._lingering:
+                continue
+            is_gone = (pod.uid, pod.family) not in present
+            if pod.uid in ending or (is_gone and now_s >= failed_s + EXIT_S):
+                self._lingering[pod] = leaves_s
+                self._lose(
+                    self._origin(pod), DELETED if pod.uid in ending else VANISHED
+                )
+        return [leaves_s] if leaves_s in self._lingering.values() else []
+
+    def _lose(self, origin: str, how: str) -> None:
+        self.losses.setdefault(origin, how)
+        if len(self.losses) > MAX_LOSSES:
+            del self.losses[next(iter(self.losses))]
+
+    def recall(self, pod: Pod, trouble: str | None, now_s: float) -> None:
+        """Learn from the copy of a pod what happened before this process began."""
+        if not pod.is_serving and trouble in ("", NOT_READY, NEVER_READY):
+            self._starting.pop(pod.uid, None)
+            if trouble != NEVER_READY:
+                self._failed.setdefault(pod.uid, -inf if trouble else now_s)
+
+    def recall_gone(self, origin: str, trouble: str | None) -> None:
+        """Learn the same from a copy that has no pod any more."""
+        if trouble == NOT_READY:
+            self._lose(origin, VANISHED)
+
+    def expire(self, now_s: float) -> None:
+        """Forget the vanished pods, the lost ones and the starts whose time is over."""
+        self._starting = {u: at_s for u, at_s in self._starting.items() if at_s > now_s}
+        self._vanished = {p: at_s for p, at_s in self._vanished.items() if at_s > now_s}
+        self._lingering = {p: s for p, s in self._lingering.items() if s > now_s}
+        known = {p.uid for p in chain(self._vanished, self._lingering, self._pods())}
+        self._failed = {u: at_s for u, at_s in self._failed.items() if u in known}
+
+    def _pods(self) -> Iterator[Pod]:
+        return chain(*map(_pods_in, self.slices.values()))
+
+    def living(self, family: str) -> list[Pod]:
+        """Return the pods. Of two with one address, the later one has precedence."""
+        pods = sorted(self._pods(), key=lambda pod: (pod.is_serving, pod.name, pod.uid))
+        pods = [*self._vanished, *pods]
+        ended = {pod.uid for pod in pods if pod.is_terminating}
+        pods = [*self._lingering, *(pod for pod in pods if pod.uid not in ended)]
+        return [pod for pod in pods if pod.family == family]
+
+    def problem(self, pod: Pod) -> str:
+        """Return why a pod is not ready."""
+        if pod.uid in self._starting:
+            return POD_STARTS
+        return NOT_READY if pod.uid in self._failed else NEVER_READY
