@@ -7,7 +7,8 @@
    is ready, but at most for START_S.
 4. A pod has failed if it was ready, and is not any more although it does not terminate.
    If it then terminates or vanishes, it is lost. Unlike in 1 and 2 its unhealthy copy
-   stays for LINGER_S, and ends in order if the Service is deleted meanwhile.
+   stays for LINGER_S, and ends in order if the Service is deleted meanwhile. It ends
+   at once if another pod gets its address.
 5. A Job's pod is not ready between its exit and its removal from the slice. So a pod
    that vanishes is lost only if it had failed at least EXIT_S before.
 """
@@ -81,8 +82,8 @@ class Lives:
         self._starting: dict[str, float] = {}
         # By uid: since when a pod has failed.
         self._failed: dict[str, float] = {}
-        # Lost pods as they last were, each with the time at which it leaves.
-        self._lingering: dict[Pod, float] = {}
+        # By host: a lost pod as it last was, and the time at which it leaves.
+        self._lingering: dict[str, tuple[Pod, float]] = {}
         # How pods were lost, by their origins.
         self.losses: dict[str, str] = {}
 
@@ -103,6 +104,7 @@ class Lives:
         before = [*self._vanished, *_pods_in(former)]
         self._note_failures(before, new, now_s)
         due_s += self._note_losses(before, now_s)
+        self._note_successors(new)
         present = {(pod.uid, pod.family) for pod in _pods_in(new)}
         leaves_s = now_s + (MOVE_S if new else REPLACE_S)
         self._vanished = {
@@ -122,7 +124,7 @@ class Lives:
             elif pod.uid not in self._starting:
                 fresh.add(pod.uid)
         if fresh:
-            known = chain(self._vanished, self._lingering, self._pods())
+            known = chain(self._vanished, self._lost(), self._pods())
             fresh -= {pod.uid for pod in known}
         self._starting |= dict.fromkeys(fresh, until_s)
         return [until_s] if fresh else []
@@ -138,10 +140,6 @@ class Lives:
                 self._failed.pop(pod.uid, None)
             else:
                 unready.add(pod.uid)
-            # It has only moved to this slice, or a successor has its name and address.
-            self._lingering.pop(pod, None)
-            if self.losses and pod.is_serving:
-                self.losses.pop(self._origin(pod), None)
         if unready := unready - self._failed.keys():
             were_ready = {p.uid for p in chain(before, self._pods()) if p.is_serving}
             self._failed |= dict.fromkeys(unready & were_ready, now_s)
@@ -152,17 +150,28 @@ class Lives:
         pods, leaves_s = list(self._pods()), now_s + LINGER_S
         present = {(pod.uid, pod.family) for pod in pods}
         ending = {pod.uid for pod in pods if pod.is_terminating}
+        due_s = []
         for pod in before:
             failed_s = self._failed.get(pod.uid)
-            if failed_s is None or pod.is_terminating or pod in self._lingering:
+            if failed_s is None or pod.is_terminating:
                 continue
             is_gone = (pod.uid, pod.family) not in present
             if pod.uid in ending or (is_gone and now_s >= failed_s + EXIT_S):
-                self._lingering[pod] = leaves_s
+                self._lingering[pod.host], due_s = (pod, leaves_s), [leaves_s]
                 self._lose(
                     self._origin(pod), DELETED if pod.uid in ending else VANISHED
                 )
-        return [leaves_s] if leaves_s in self._lingering.values() else []
+        return due_s
+
+    def _note_successors(self, new: Slice | None) -> None:
+        for pod in _pods_in(new):
+            lost, _ = self._lingering.get(pod.host, (None, 0))
+            # Another pod has its address, or it has only moved to this slice.
+            if lost and (lost.uid != pod.uid or not pod.is_terminating):
+                del self._lingering[pod.host]
+            # A StatefulSet's pod may have the name of the lost one, too.
+            if self.losses and pod.is_serving and not pod.is_terminating:
+                self.losses.pop(self._origin(pod), None)
 
     def _lose(self, origin: str, how: str) -> None:
         self.losses.setdefault(origin, how)
@@ -185,9 +194,14 @@ class Lives:
         """Forget the vanished pods, the lost ones and the starts whose time is over."""
         self._starting = {u: at_s for u, at_s in self._starting.items() if at_s > now_s}
         self._vanished = {p: at_s for p, at_s in self._vanished.items() if at_s > now_s}
-        self._lingering = {p: s for p, s in self._lingering.items() if s > now_s}
-        known = {p.uid for p in chain(self._vanished, self._lingering, self._pods())}
+        self._lingering = {
+            h: one for h, one in self._lingering.items() if one[1] > now_s
+        }
+        known = {p.uid for p in chain(self._vanished, self._lost(), self._pods())}
         self._failed = {u: at_s for u, at_s in self._failed.items() if u in known}
+
+    def _lost(self) -> Iterator[Pod]:
+        return (pod for pod, _ in self._lingering.values())
 
     def _pods(self) -> Iterator[Pod]:
         return chain(*map(_pods_in, self.slices.values()))
@@ -197,7 +211,7 @@ class Lives:
         pods = sorted(self._pods(), key=lambda pod: (pod.is_serving, pod.name, pod.uid))
         pods = [*self._vanished, *pods]
         ended = {pod.uid for pod in pods if pod.is_terminating}
-        pods = [*self._lingering, *(pod for pod in pods if pod.uid not in ended)]
+        pods = [*self._lost(), *(pod for pod in pods if pod.uid not in ended)]
         return [pod for pod in pods if pod.family == family]
 
     def problem(self, pod: Pod) -> str:

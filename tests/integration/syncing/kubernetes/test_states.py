@@ -13,7 +13,7 @@ from registry.copying.sync.reconciler import Reconciler
 from tests.integration.syncing.kubernetes import fake
 from tests.support.api.lives_of_services import platform
 
-PODS = {"a": fake.A, "b": fake.B, "c": fake.C}
+PODS = {"a": fake.A, "b": fake.B, "c": fake.C, "heir": fake.A}
 CONDITIONS = {
     "ready": {"serving": True},
     "unready": {"serving": False},
@@ -44,7 +44,7 @@ class Cluster:
         source.changed()
 
     def _tell(self):
-        pods = [fake.pod(PODS[name], **how) for name, how in self.pods.items()]
+        pods = [fake.pod(PODS[name], name, **how) for name, how in self.pods.items()]
         one = msgspec.convert(fake.slice_of(*pods), Slice)
         self.joined.set_slice("a", one, self._time_s())
 
@@ -97,6 +97,8 @@ STORIES = {
     "one of two": f"b.ready {DIES} a.evicted later =degraded:lost c.ready =healthy",
     "one of two, replaced at once": "b.ready a.ready soon a.unready a.evicted soon"
     " c.ready later =healthy",
+    "a new pod takes the address": f"{DIES} a.evicted a.gone heir.unready =down:lost"
+    " heir.ready =healthy heir.ends =idle later =idle",
     "crash loop": "a.ready a.unready " * 3 + "a.ready =down:crashing",
     "service is deleted": f"{DIES} delete =idle",
     "namespace is deleted, pods first": f"{DIES} a.evicted a.gone soon delete =idle",
