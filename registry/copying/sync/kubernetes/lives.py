@@ -13,7 +13,8 @@
    that vanishes is lost only if it had failed at least EXIT_S before.
 """
 
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from math import inf
 from typing import NamedTuple
@@ -76,6 +77,8 @@ class Lives:
     def __init__(self, origin_of: Callable[[Pod], str]) -> None:
         self._origin = origin_of
         self.slices: dict[str, Slice] = {}
+        # By family and uid: in how many slices a pod is. So an event reads one slice.
+        self._counts: dict[str, Counter[str]] = {}
         # Pods that have vanished, each with the time at which it leaves.
         self._vanished: dict[Pod, float] = {}
         # By uid: until when a pod that was never ready counts as starting.
@@ -95,76 +98,88 @@ class Lives:
         self, name: str, new: Slice | None, now_s: float, *, is_listed: bool
     ) -> list[float]:
         """Take the new state of a slice. Return when to call ``expire``, if at all."""
-        due_s = self._note_starts(new, now_s + START_S)
-        former = self.slices.pop(name, None)
+        pods = list(_pods_in(new))
+        due_s = self._note_starts(pods, now_s + START_S)
+        former = list(_pods_in(self.slices.pop(name, None)))
         if new is not None:
             self.slices[name] = new
+        self._count(pods, 1)
+        self._count(former, -1)
         if not is_listed:
             return due_s
-        before = [*self._vanished, *_pods_in(former)]
-        self._note_failures(before, new, now_s)
-        due_s += self._note_losses(before, now_s)
-        self._note_successors(new)
-        present = {(pod.uid, pod.family) for pod in _pods_in(new)}
+        self._note_failures([*self._vanished, *former], pods, now_s)
+        due_s += self._note_losses(former, pods, now_s)
+        self._note_successors(pods)
+        present = {(pod.uid, pod.family) for pod in pods}
         leaves_s = now_s + (MOVE_S if new else REPLACE_S)
         self._vanished = {
             pod: at_s
-            for pod, at_s in (
-                self._vanished | dict.fromkeys(_pods_in(former), leaves_s)
-            ).items()
+            for pod, at_s in (self._vanished | dict.fromkeys(former, leaves_s)).items()
             if (pod.uid, pod.family) not in present
         }
         return [*due_s, leaves_s] if leaves_s in self._vanished.values() else due_s
 
-    def _note_starts(self, new: Slice | None, until_s: float) -> list[float]:
-        fresh = set()
-        for pod in _pods_in(new):
+    def _count(self, pods: list[Pod], change: int) -> None:
+        if not pods:
+            return
+        counts = self._counts.setdefault(pods[0].family, Counter())
+        for pod in pods:
+            counts[pod.uid] += change
+            if not counts[pod.uid]:
+                del counts[pod.uid]
+
+    def _absent(self, uids: Iterable[str]) -> set[str]:
+        """Return those that are in no slice, and have no copy that stays."""
+        absent = set(uids)
+        for counts in self._counts.values():
+            absent = {uid for uid in absent if uid not in counts}
+        if absent:
+            absent -= {pod.uid for pod in chain(self._vanished, self._lost())}
+        return absent
+
+    def _note_starts(self, pods: list[Pod], until_s: float) -> list[float]:
+        unready = []
+        for pod in pods:
             if pod.is_serving or pod.is_terminating:
                 self._starting.pop(pod.uid, None)
             elif pod.uid not in self._starting:
-                fresh.add(pod.uid)
-        if fresh:
-            known = chain(self._vanished, self._lost(), self._pods())
-            fresh -= {pod.uid for pod in known}
+                unready.append(pod.uid)
+        fresh = self._absent(unready)
         self._starting |= dict.fromkeys(fresh, until_s)
         return [until_s] if fresh else []
 
-    def _note_failures(
-        self, before: list[Pod], new: Slice | None, now_s: float
-    ) -> None:
-        unready = set()
-        for pod in _pods_in(new):
+    def _note_failures(self, before: list[Pod], pods: list[Pod], now_s: float) -> None:
+        unready, has_twin = set(), False
+        for pod in pods:
             if pod.is_terminating:
                 continue
             if pod.is_serving:
                 self._failed.pop(pod.uid, None)
-            else:
+            elif pod.uid not in self._failed:
                 unready.add(pod.uid)
-        if unready := unready - self._failed.keys():
-            were_ready = {p.uid for p in chain(before, self._pods()) if p.is_serving}
-            self._failed |= dict.fromkeys(unready & were_ready, now_s)
+                has_twin |= self._counts[pod.family][pod.uid] > 1
+        known = chain(before, self._pods() if has_twin else ())
+        were_ready = {pod.uid for pod in known if pod.is_serving}
+        self._failed |= dict.fromkeys(unready & were_ready, now_s)
 
-    def _note_losses(self, before: list[Pod], now_s: float) -> list[float]:
-        if not self._failed:
-            return []
-        pods, leaves_s = list(self._pods()), now_s + LINGER_S
-        present = {(pod.uid, pod.family) for pod in pods}
+    def _note_losses(
+        self, former: list[Pod], pods: list[Pod], now_s: float
+    ) -> list[float]:
+        leaves_s, due_s = now_s + LINGER_S, []
         ending = {pod.uid for pod in pods if pod.is_terminating}
-        due_s = []
-        for pod in before:
+        for pod in chain(former, (one for one in self._vanished if one.uid in ending)):
             failed_s = self._failed.get(pod.uid)
             if failed_s is None or pod.is_terminating:
                 continue
-            is_gone = (pod.uid, pod.family) not in present
+            is_gone = pod.uid not in self._counts[pod.family]
             if pod.uid in ending or (is_gone and now_s >= failed_s + EXIT_S):
                 self._lingering[pod.host], due_s = (pod, leaves_s), [leaves_s]
-                self._lose(
-                    self._origin(pod), DELETED if pod.uid in ending else VANISHED
-                )
+                how = DELETED if pod.uid in ending else VANISHED
+                self._lose(self._origin(pod), how)
         return due_s
 
-    def _note_successors(self, new: Slice | None) -> None:
-        for pod in _pods_in(new):
+    def _note_successors(self, pods: list[Pod]) -> None:
+        for pod in pods:
             lost, _ = self._lingering.get(pod.host, (None, 0))
             # Another pod has its address, or it has only moved to this slice.
             if lost and (lost.uid != pod.uid or not pod.is_terminating):
@@ -197,8 +212,8 @@ class Lives:
         self._lingering = {
             h: one for h, one in self._lingering.items() if one[1] > now_s
         }
-        known = {p.uid for p in chain(self._vanished, self._lost(), self._pods())}
-        self._failed = {u: at_s for u, at_s in self._failed.items() if u in known}
+        for uid in self._absent(self._failed):
+            del self._failed[uid]
 
     def _lost(self) -> Iterator[Pod]:
         return (pod for pod, _ in self._lingering.values())

@@ -1,11 +1,13 @@
 """Which pods of a Service are listed, and how."""
 
+import cProfile
 from itertools import permutations, product
 
 import msgspec
 import pytest
 
-from registry.copying.sync.kubernetes.objects import Slice
+from registry.copying.sync.kubernetes.lives import EXIT_S
+from registry.copying.sync.kubernetes.objects import Conditions, Slice
 from registry.copying.sync.target_registry import Known
 from tests.integration.syncing.kubernetes.fake import (
     A,
@@ -152,3 +154,39 @@ def test_mistake_is_told_and_loses_no_ready_pod_and_keeps_no_ended_one(notes, to
 
 def test_label_can_be_removed_in_spite_of_a_mistake():
     assert not joined_with({"sync": None, "nmae": "a"}, joined_with()).listed_name
+
+
+class Crowd:
+    """A Service with slices of ten pods."""
+
+    def __init__(self, size):
+        self.joined, self.now_s = joined_with(), 0
+        self.hosts = [f"10.0.{n // 250}.{n % 250}" for n in range(size)]
+        self.pods = dict.fromkeys(self.hosts)
+
+    def change(self, conditions, step=1):
+        """Change all pods, ``step`` with each event; None removes them."""
+        self.now_s += EXIT_S
+        for at in range(0, len(self.hosts), step):
+            self.pods |= dict.fromkeys(self.hosts[at : at + step], conditions)
+            hosts = self.hosts[at - at % 10 :][:10]
+            pods = [pod(one, **self.pods[one]) for one in hosts if self.pods[one]]
+            new = msgspec.convert(slice_of(*pods), Slice)
+            for _ in self.joined.set_slice(hosts[0], new, self.now_s):
+                self.joined.expire(self.now_s)
+
+
+READY, UNREADY = {"serving": True}, {"serving": False}
+EVICTED = UNREADY | {"terminating": True}
+
+
+@pytest.mark.parametrize("life", [(READY, UNREADY, EVICTED), (UNREADY, READY, UNREADY)])
+def test_an_event_does_not_read_the_other_slices(life):
+    def pods_read(size):
+        crowd, profile = Crowd(size), cProfile.Profile()
+        for conditions in (*life, None):
+            profile.runcall(crowd.change, conditions)
+        codes = {one.code: one.callcount for one in profile.getstats()}
+        return codes[Conditions.is_serving.fget.__code__]
+
+    assert pods_read(120) < 4.4 * pods_read(30)
