@@ -12,6 +12,7 @@ from registry.catalog import limits
 from registry.client.asking import transport
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
+from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats, patience
@@ -307,6 +308,7 @@ BOUNDS = {
     "syncs with metrics": f"{MAX_WITH_METRICS}",
     "problems that the registry": f"{limits.MAX_SYNC_PROBLEMS}",
     "characters of a problem": f"{limits.MAX_ORIGIN_LENGTH}",
+    "lost pods of one": f"{MAX_LOSSES:,}",
     "copies in one request": f"{limits.MAX_COPIES_AT_ONCE}",
     "body of a request": f"{limits.MAX_COPIES_BYTES >> 10} KiB",
     # Import from Eureka or Consul

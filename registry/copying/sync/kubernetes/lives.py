@@ -34,7 +34,7 @@ NOT_READY = "the pod is not ready"
 NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
 DELETED = "the pod failed, and was then evicted or deleted"
 VANISHED = "the pod failed, and is gone"
-# So many losses of a Service are remembered, as the registry may be away.
+# So many losses are remembered beyond LINGER_S, as the registry may be away.
 MAX_LOSSES = 1_000
 
 
@@ -190,7 +190,7 @@ class Lives:
 
     def _lose(self, origin: str, how: str) -> None:
         self.losses.setdefault(origin, how)
-        if len(self.losses) > MAX_LOSSES:
+        while len(self.losses) > MAX_LOSSES + len(self._lingering):
             del self.losses[next(iter(self.losses))]
 
     def recall(self, pod: Pod, trouble: str | None, now_s: float) -> None:

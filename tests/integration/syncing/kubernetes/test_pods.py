@@ -6,7 +6,7 @@ from itertools import permutations, product
 import msgspec
 import pytest
 
-from registry.copying.sync.kubernetes.lives import EXIT_S
+from registry.copying.sync.kubernetes.lives import EXIT_S, LINGER_S, MAX_LOSSES
 from registry.copying.sync.kubernetes.objects import Conditions, Slice
 from registry.copying.sync.target_registry import Known
 from tests.integration.syncing.kubernetes.fake import (
@@ -190,3 +190,20 @@ def test_an_event_does_not_read_the_other_slices(life):
         return codes[Conditions.is_serving.fget.__code__]
 
     assert pods_read(120) < 4.4 * pods_read(30)
+
+
+def test_all_pods_that_fail_at_once_are_lost_and_older_losses_are_bounded():
+    crowd = Crowd(MAX_LOSSES + 100)
+    for conditions in (READY, UNREADY, EVICTED):
+        crowd.change(conditions, step=10)
+    origins = {one.origin for one in wanted(crowd.joined)}
+    crowd.joined.expire(crowd.now_s + LINGER_S)
+    losses = crowd.joined.lives.losses
+    assert (wanted(crowd.joined), len(origins)) == ([], len(crowd.hosts))
+    assert losses.keys() == origins
+
+    for conditions in (READY, UNREADY, EVICTED):
+        put(crowd.joined, pod(A, **conditions))
+
+    assert len(losses) == MAX_LOSSES + 1
+    assert A in list(losses)[-1]
