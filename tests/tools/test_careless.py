@@ -43,6 +43,7 @@ EXPECTED = {
     "pages-for-one-look": "FALSE OUTAGE",
     "counts-no-looks": "HIDDEN OUTAGE",
     "forgets-relapses": "HIDDEN OUTAGE",
+    "overlooks-restarts": "HIDDEN OUTAGE",
     "forgets-losses": "HIDDEN TROUBLE",
     "pulses-for-the-silent": "INVENTED",
     "proposes-for-the-gone": "refused, but in the log",

@@ -387,6 +387,11 @@ def _forgets_relapses() -> None:
     _replace(Setbacks, "follow_listed", lambda own, name, *_: own.looks.drop(name))
 
 
+def _overlooks_restarts() -> None:
+    """A catalog that sees no kill if the address stays listed."""
+    _replace(Setbacks, "follow_restart", lambda *_: None)
+
+
 def _forgets_losses() -> None:
     """A catalog that only counts the instances that are left."""
     _replace(Setbacks, "_lose", lambda *_: None)
@@ -411,6 +416,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "pages-for-one-look": (_pages_for_one_look, "outages"),
     "counts-no-looks": (_counts_no_looks, "outages"),
     "forgets-relapses": (_forgets_relapses, "outages"),
+    "overlooks-restarts": (_overlooks_restarts, "outages"),
     "forgets-losses": (_forgets_losses, "outages"),
     "pulses-for-the-silent": (_pulses_for_the_silent, "outages"),
     "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),

@@ -1,9 +1,13 @@
 """The workload of outages: small services that come and go, and their callers.
 
 Instances die, crash again and again, turn unhealthy, are drained, are switched off in a
-maintenance, or end in order. Callers read or watch, often or seldom, at one replica or
-at any, and a person has a look now and then. Operators set expectations, and dismiss
-trouble, sometimes late. Each replica runs the real reporter.
+maintenance, or end in order. Some are killed, and come back with a new id before their
+lease expires. That must not be confused with a client that registers instead of sending
+heartbeats, or with workers that share an address.
+
+Callers read or watch, often or seldom, at one replica or at any, and a person has a
+look now and then. Operators set expectations, and dismiss trouble, sometimes late. Each
+replica runs the real reporter.
 
 ``outage_judge`` judges each command. When all is calm, every replica must show each
 caller within 30 s, and each miss. Some runs go on until the crashes have lapsed.
@@ -13,6 +17,7 @@ import asyncio
 import dataclasses
 from collections.abc import Iterator, Mapping
 from functools import partial
+from itertools import count
 
 from msgspec.structs import replace
 
@@ -37,6 +42,8 @@ from tests.programs.simulation.outage_judge import (
     CRASHES_LAPSE_S,
     DECLARED,
     NAMES,
+    POOL,
+    REPEATER,
     TYPO,
     OutageJudge,
     health_of,
@@ -53,10 +60,11 @@ WITHIN_S, MISS_WITHIN_S, CALM_S = 30.0, 5.0, 50
 INSTANCES = (*NAMES, "web", "web", "mail")
 
 
-def _register(name: str, port: int) -> Register:
+def _register(name: str, port: int, life: int = 0) -> Register:
     metadata = {"registry-expect": DECLARED[name]} if name in DECLARED else {}
+    service_id = f"id-{port}-{life}" if life else f"id-{port}"
     return Register(
-        name, HOST, port, service_id=f"id-{port}", at_ms=0, ttl_seconds=TTL_S,
+        name, HOST, port, service_id=service_id, at_ms=0, ttl_seconds=TTL_S,
         metadata=metadata,
     )  # fmt: skip
 
@@ -102,7 +110,8 @@ class OutageWorkload(LeaseWorkload):
         super().__init__(caller, make_judge=OutageJudge, count=0, also_watched=NAMES)
         self.scene = dataclasses.replace(self.scene, tasks=(self._report,))
         self._lookups: dict[DutyReplica, JudgedLookups] = {}
-        self._has_wrong_clocks = self._random.random() < 0.3
+        kind = self._random.random()
+        self._has_wrong_clocks, self._has_new_ids = kind < 0.3, kind < 0.5
         self.lease_judge.has_wrong_clocks = self._has_wrong_clocks
         # Wall time, service, caller and way of each look-up.
         self._asked: list[tuple[int, str, str, str]] = []
@@ -114,6 +123,8 @@ class OutageWorkload(LeaseWorkload):
     async def live(self, *, ends_s: float) -> None:
         for port, name in enumerate(INSTANCES, 1):
             self._go_on(self._come_and_go(name, port))
+        if self._has_new_ids:
+            self._go_on(self._random.choice((self._repeat, self._share))())
         for number in range(CALLERS):
             self._go_on(self._call(f"caller-{number}"))
         self._go_on(self._have_a_look())
@@ -171,19 +182,42 @@ class OutageWorkload(LeaseWorkload):
         await CallerReporter(replica.context, lookups).run()
 
     async def _come_and_go(self, name: str, port: int) -> None:
-        random, service_id = self._random, f"id-{port}"
+        random, lives = self._random, count(1)
         flaps = random.random() < 0.3
+        is_supervised = self._has_new_ids and random.random() < 0.4
         while not self._is_calm.is_set():
             status = Status.STARTING if random.random() < 0.2 else Status.HEALTHY
-            command = replace(_register(name, port), initial_status=status)
+            command = _register(name, port, next(lives) if is_supervised else 0)
+            command = replace(command, initial_status=status)
+            service_id = command.service_id
             await self.register(command)
             while random.random() > (0.4 if flaps else 0.12):
                 await asyncio.sleep(TTL_S / 4)
                 await self.heartbeat(service_id)
                 if random.random() < 0.1:
                     await self._unlist(self.caller.some_node(), command)
+            if is_supervised and random.random() < 0.8:  # It is killed.
+                await asyncio.sleep(PAUSES_S[0])
+                continue
             await self._end(service_id, flaps=flaps)
             await asyncio.sleep(random.choice(PAUSES_S[:2] if flaps else PAUSES_S))
+
+    async def _repeat(self) -> None:
+        """A client sends no heartbeats, and gets a new id with each registration."""
+        lives = count()
+        while not self._is_calm.is_set():
+            await self.register(_register(REPEATER, 100, next(lives)))
+            await asyncio.sleep(TTL_S / 2)
+
+    async def _share(self) -> None:
+        """One worker stays, while others at its address are killed and replaced."""
+        first, lives = replace(_register(POOL, 101), ttl_seconds=0.0), count(1)
+        while not await self.register(first):
+            await asyncio.sleep(TTL_S)
+        while not self._is_calm.is_set():
+            await self.register(command := _register(POOL, 101, next(lives)))
+            await asyncio.sleep(TTL_S / 2)
+            await self.heartbeat(command.service_id)
 
     async def _end(self, service_id: str, *, flaps: bool) -> None:
         random, some = self._random, self.caller.some_node

@@ -19,6 +19,7 @@ from registry.catalog.commands import (
     NoteCallers,
     NoteLooks,
     Register,
+    Renew,
 )
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
@@ -32,6 +33,8 @@ from tests.programs.simulation.lease_judge import Decision, LeaseJudge
 
 NAMES = ("web", "db", "job", "mail", "batch")
 TYPO = "wbe"
+# These have several ids at one address, but their programs are never restarted.
+REPEATER, POOL = "repeater", "pool"
 # What all instances of these services declare in their metadata.
 DECLARED = {"job": 0, "mail": 1}
 
@@ -89,6 +92,20 @@ class Gap:
 
 
 @dataclass(slots=True)
+class Life:
+    """One run of a program, as far as its requests have reached the log."""
+
+    name: str
+    port: int
+    # The positions of its registration, and of its last request.
+    began: int
+    last: int
+    # What readers got at its address before it began.
+    found: Status | None
+    is_registered: bool = True
+
+
+@dataclass(slots=True)
 class Story:
     """What has happened to one service. Instances go by their ports."""
 
@@ -128,7 +145,9 @@ class Story:
 class OutageJudge(LeaseJudge):
     def __init__(self, judge: Judge, now_s: Callable[[], float]) -> None:
         super().__init__(judge, now_s)
-        self.stories = {name: Story(name) for name in (*NAMES, TYPO)}
+        self.stories = {name: Story(name) for name in (*NAMES, TYPO, REPEATER, POOL)}
+        # By id, also those whose lease has expired.
+        self._lives: dict[str, Life] = {}
         # By service and caller: the latest wall time at which a look-up was taken.
         self.taken_ms: dict[tuple[str, str], int] = {}
         # The index at which an operator saw the trouble, by the `at_ms` of the Dismiss.
@@ -200,6 +219,7 @@ class OutageJudge(LeaseJudge):
         self._is_new = catalog.rules.service_states
         if outcome.code is Code.OK:
             self._note(command)
+            self._follow_lives(command, outcome)
         for story in self.stories.values():
             self._follow(catalog, story, command)
         self.demand_states(catalog, command)
@@ -232,6 +252,53 @@ class OutageJudge(LeaseJudge):
             if self._expected(story) == 0:
                 story.forgive()
                 self._excuse(story.gap)
+
+    def _follow_lives(self, command: AnyCommand, outcome: Outcome) -> None:
+        lives = self._lives
+        if isinstance(command, Register):
+            self._begin(command.service_id, command.name, command.port)
+        elif isinstance(command, Deregister):
+            del lives[command.service_id]
+        elif isinstance(command, Renew):
+            for one, code in zip(command.service_ids, outcome.items, strict=True):
+                if code is Code.REVIVED:
+                    self._begin(one, lives[one].name, lives[one].port)
+                elif code is Code.OK:
+                    lives[one].last = self._last_position
+        elif isinstance(command, Expire):
+            for item, code in zip(command.items, outcome.items, strict=True):
+                if code is Code.OK:
+                    lives[item.service_id].is_registered = False
+                    self._follow_kill(lives[item.service_id])
+
+    def _begin(self, service_id: str, name: str, port: int) -> None:
+        found, now = self.stories[name].statuses.get(port), self._last_position
+        self._lives[service_id] = Life(name, port, now, now, found)
+
+    def _follow_kill(self, killed: Life) -> None:
+        """Count the end of a program that was restarted before its lease expired."""
+        story, counts = self.stories[killed.name], self._judge.counts
+        there = [one for one in self._lives.values() if one.is_registered]
+        others = [one for one in there if one.port == killed.port]
+        if not others or not self._is_new or self._expected(story) == 0:
+            return
+        if killed.name in (REPEATER, POOL):
+            counts[f"outage:no restart of a {killed.name}"] += 1
+            return
+        successor = min(others, key=lambda one: one.began)
+        if not killed.began < killed.last < successor.began:
+            return  # The log does not show that the one came after the other.
+        if successor.found in (Status.UNHEALTHY, Status.DRAINING):
+            counts["outage:restart after a failure or a drain"] += 1
+            return
+        counts["outage:hidden kill"] += 1
+        story.failures.append(killed.port)
+        story.changed_s = self._now_s()
+        listed = {p for p, status in story.statuses.items() if status is Status.HEALTHY}
+        # The same command may have ended other addresses.
+        story.relapses += listed & {one.port for one in there} <= {killed.port}
+        if listed == {killed.port}:
+            story.relapses_s.append(self._now_s())
 
     def _excuse(self, gap: Gap | None) -> None:
         """Forget the failures. A miss may still be on its way into the log."""
