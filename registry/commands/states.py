@@ -4,6 +4,7 @@ Older replicas know no states, and a token may not be allowed to ask. Commands t
 what `outages` knows.
 """
 
+import re
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -39,6 +40,15 @@ MAX_STATES = 5_000
 MIN_ALIKE = 5
 DOWN, DEGRADED, HEALTHY = "down", "degraded", "healthy"
 COLOURS = {DOWN: "red", DEGRADED: "yellow", HEALTHY: "green"}
+
+# The drain behind a service's cause may be over. `problems.js` has the same table.
+_IN_THE_PAST = (
+    (
+        re.compile(r"^(machine \S+) is (?=in maintenance)"),
+        r"it was drained while \1 was ",
+    ),
+    (re.compile(r"^(?=drained\b|in maintenance\b)"), "it was "),
+)
 
 
 class Problem(Struct, frozen=True):
@@ -123,6 +133,8 @@ class State(Struct, frozen=True):
         if not parts:
             change = self.last_change
             cause = cause_after_status(change.cause) if change else ""
+            if change and not self.drained:
+                cause = _cause(change.cause)
             parts.append(_joined(self.summary, cause))
         return "; ".join(parts)
 
@@ -319,7 +331,11 @@ def _likeness(state: State) -> object:
 
 
 def _cause(cause: str) -> str:
-    return cause_text(cause) if is_terminal() else without_codes(cause)
+    text = cause_text(cause)
+    for pattern, words in _IN_THE_PAST:
+        if pattern.match(text):
+            return pattern.sub(words, text)
+    return text if is_terminal() else without_codes(cause)
 
 
 def _joined(*parts: str) -> str:

@@ -229,6 +229,21 @@ async def test_why_names_the_maintenance(query: str, is_terminal: bool) -> None:
     assert "maintenance: new disk" in cause
 
 
+@pytest.mark.parametrize("is_missed", [True, False])
+async def test_a_maintenance_that_is_over_is_told_in_the_past(is_missed: bool) -> None:
+    async with bed() as at:
+        service_id = await at.start("db")
+        await at.send("PUT", "/machines/10.0.0.1/maintenance", {"reason": "new disk"})
+        await at.send("DELETE", f"/deregister/{service_id}?crashed=killed")
+        await at.send("DELETE", "/machines/10.0.0.1/maintenance")
+        if is_missed:
+            await at.keep_asking("db")
+        text = await why(at, "db")
+
+    assert "drained while machine 10.0.0.1 was in maintenance: new disk" in text
+    assert "is in maintenance" not in text
+
+
 @pytest.mark.parametrize("is_terminal", [True, False])
 async def test_a_check_without_a_report_has_not_failed(is_terminal: bool) -> None:
     checks = [{"id": name, "kind": "reported", "ttl_seconds": 60} for name in "ab"]

@@ -145,7 +145,7 @@ async def test_an_idle_service_names_the_maintenance():
         await page.tell("location.hash = '#/services/db'")
 
         await page.until(_has("main", "No instance of db is registered"))
-        await page.until(_has("#state", "db is idle", "maintenance: new disk"))
+        await page.until(_has("#state", "db is idle", "was in maintenance: new disk"))
         assert await page.tell("document.title") == "db · service-registry"
 
 

@@ -31,15 +31,21 @@ export function calledBy({ callers, caller_count: count }, draw = callerText) {
 
 export const CalledBy = ({ of }) => calledBy(of, (one) => html`<${CallerName} caller=${one} hasLink />`);
 
+// The drain behind a service's cause may be over. commands/states.py has the same table.
+const pastCause = (cause) =>
+  causeText(cause)
+    .replace(/^(machine \S+) is (?=in maintenance)/, "it was drained while $1 was ")
+    .replace(/^(?=drained\b|in maintenance\b)/, "it was ");
+
 // "Its last instance was lost (10.0.0.7:80, crashed: exit code 3)."
 export function problemText({ text, address, cause }) {
-  const last = [address, causeText(cause)].filter(Boolean).join(", ");
+  const last = [address, pastCause(cause)].filter(Boolean).join(", ");
   return `${capitalized(text)}${last && ` (${last})`}.`;
 }
 
-// "Last change: 10.0.0.7:80, maintenance: new disk."
+// "Last change: 10.0.0.7:80, it was drained: new disk."
 export const lastChangeText = ({ address, cause }) =>
-  `Last change: ${[address, causeText(cause)].filter(Boolean).join(", ")}.`;
+  `Last change: ${[address, pastCause(cause)].filter(Boolean).join(", ")}.`;
 
 // "down for 3 min", "degraded"
 export const StateMark = ({ state: { health, since } }) =>
