@@ -111,6 +111,11 @@ class Together(Struct, frozen=True):
     since: str
     text: str
 
+    @property
+    def line(self) -> str:
+        """The text, with the age of its time."""
+        return self.text.replace(self.since, f"{self.since}, {plain(ago(self.since))}")
+
 
 class Outages(Struct, frozen=True):
     """The answer to ``GET /outages``."""

@@ -147,7 +147,7 @@ def _show_states(
     ``listed`` is None if the token may not list all services.
     """
     if states.together:
-        say(states.together.text, colour="red")
+        say(states.together.line, colour="red")
     first = descriptions(
         [one for one in states.services if one.problems], MAX_DESCRIBED
     )
@@ -217,7 +217,7 @@ def _show_counts(listed: Sequence[_Object], found: _Problems, limit: int) -> Non
 def _say_outages(found: _Problems, limit: int) -> None:
     outages = found.outages
     if outages.together:
-        say_problem([outages.together.text])
+        say_problem([outages.together.line])
     for one in outages.down[:limit]:
         say_problem(one.lines())
     _say_more(outages.down_count - len(outages.down[:limit]), "down", limit, "red")

@@ -266,7 +266,11 @@ class Headlines:
     def _of_states(self, urls: list[str]) -> Headline:
         found = ask_states(urls, 2 * MAX_NAMED, self._timeout_s)
         down, degraded = found.headline(DOWN), found.headline(DEGRADED)
-        together = found.together.text if found.together else ""
+        # The whole text would push the rest of the line off the screen.
+        group = found.together
+        together = (
+            f"{group.count} services went down within one minute" if group else ""
+        )
         text = "; ".join(filter(None, (together, down, degraded)))
         return Headline(text, COLOURS[DOWN if down else DEGRADED])
 

@@ -96,7 +96,7 @@ class OutageReport:
         found = self.outages or Outages()
         place = _place_note(self.summary) if self.summary else None
         if down := self._note(DOWN):
-            above = [found.together.text] if found.together else []
+            above = [found.together.line] if found.together else []
             above += [f"{place.text}; try {place.advice}"] if place else []
             yield replace(down, services=(*above, *down.services))
         elif place:

@@ -8,14 +8,18 @@ from heapq import merge
 
 from msgspec import Struct
 
+from registry.addresses import split_host_port
 from registry.catalog.views import Catalog
 from registry.replication.context import ReplicaContext
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.machines import Sees
 from registry.services.states.verdict import HealthState, Verdict, is_plain, verdict_of
+from registry.texts.enumerations import listed
 
 # So many services that go down within this time probably have one cause.
 MIN_TOGETHER, TOGETHER_MS = 5, 60_000
+# How many of them are named.
+MAX_NAMED = 3
 
 _ORDER = {health: place for place, health in enumerate(HealthState)}
 
@@ -87,7 +91,10 @@ async def down_of(
 
 def together(down: Iterable[Verdict]) -> Together | None:
     """Return the largest group of these services; None if there are only a few."""
-    times = sorted(map(since_ms, down))
+    in_order = sorted(
+        (since_ms(one), one.name, one.problems[0].address) for one in down
+    )
+    times = [at_ms for at_ms, _, _ in in_order]
     count = first = first_of_most = 0
     for last, at_ms in enumerate(times):
         while times[first] < at_ms - TOGETHER_MS:
@@ -97,8 +104,25 @@ def together(down: Iterable[Verdict]) -> Together | None:
     if count < MIN_TOGETHER:
         return None
     since = datetime.fromtimestamp(times[first_of_most] // 1000, UTC)
-    text = f"{count} services went down within one minute: look for a common cause"
-    return Together(count, since, text)
+    group = in_order[first_of_most : first_of_most + count]
+    names = listed([name for _, name, _ in group], MAX_NAMED)
+    when = f"within one minute of {since:%Y-%m-%dT%H:%M:%SZ}"
+    hint = (
+        _common_host([address for _, _, address in group]) or "look for a common cause"
+    )
+    return Together(
+        count, since, f"{count} services went down {when} ({names}): {hint}"
+    )
+
+
+def _common_host(addresses: list[str]) -> str:
+    """Name the host that has most of these addresses; empty if none has."""
+    places = filter(None, map(split_host_port, addresses))
+    for host, count in Counter(host for host, _ in places).most_common(1):
+        if 2 * count > len(addresses):
+            share = "all" if count == len(addresses) else f"{count} of them"
+            return f"{share} were last on the host {host}"
+    return ""
 
 
 def since_ms(verdict: Verdict) -> int:

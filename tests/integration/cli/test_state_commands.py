@@ -166,6 +166,20 @@ async def test_many_services_do_not_hide_a_problem(
     assert ("well-1" in text, "well-1" in every) == (False, True)
 
 
+async def test_services_that_went_down_together_are_named_with_their_host() -> None:
+    async with bed("ops", "guest") as at:
+        await at.crash("cafe", "10.0.0.2")
+        for port in range(1, 6):
+            await at.crash(f"rack-{port}", "10.0.0.8", port=port)
+        since = (await at.get("/states"))["together"]["since"]
+        text = " ".join((await shown(at, "services", TOKENS["ops"][0])).split())
+        narrow = await shown(at, "services", TOKENS["guest"][0])
+
+    assert text.startswith(f"6 services went down within one minute of {since}, ")
+    assert "(cafe, rack-1, rack-2 and 3 more): 5 of them were last on the host" in text
+    assert "rack" not in narrow
+
+
 async def test_a_narrow_token_sees_the_states_of_its_services() -> None:
     async with bed("ops", "guest") as at:
         await at.crash("cafe")

@@ -101,6 +101,8 @@ async def test_many_outages_get_one_line_and_leave_room_for_the_rest():
         await page.open(at.api.url)
 
         await page.until(_has("h1 + #together", "60 services went down within one"))
+        assert await page.tell(_has("#together", "and 57 more", "the host 10.0.0.1"))
+        assert not await page.tell(_has("#together", "Z ("))
         assert await page.tell("document.querySelectorAll('#down li').length") == 5
         assert await page.tell(_has("#down .others", "and 5 more"))
         assert await page.tell("document.documentElement.scrollWidth") <= 390
