@@ -5,8 +5,10 @@ what `outages` knows.
 """
 
 import re
+from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import NamedTuple
 
 from msgspec import Struct, field
@@ -36,8 +38,8 @@ from registry.texts.wording import ago
 
 # The most that `GET /states` lists.
 MAX_STATES = 5_000
-# From this number on, only the first of the services with equal problems is described.
-MIN_ALIKE = 5
+# If so many services get equal problems within this time, only the first is described.
+MIN_ALIKE, ALIKE_WITHIN_S = 5, 60
 DOWN, DEGRADED, HEALTHY = "down", "degraded", "healthy"
 COLOURS = {DOWN: "red", DEGRADED: "yellow", HEALTHY: "green"}
 
@@ -299,18 +301,48 @@ class Description(NamedTuple):
 
 
 def descriptions(states: Sequence[State], limit: int) -> list[Description]:
-    """Choose the first services to describe, so that one cause cannot hide others."""
-    groups: dict[object, list[str]] = {}
+    """Choose the first services to describe, so that one cause cannot hide others.
+
+    A service stands only for others with its owner and runbook. Each cause gets a place
+    before any gets a second one for another owner.
+    """
+    incidents = _incidents(states)
+    sizes = Counter(incidents.values())
+    chosen: dict[object, Description] = {}
+    firsts: dict[object, object] = {}
     for one in states:
-        groups.setdefault(_likeness(one), []).append(one.service_name)
-    chosen = []
-    for one in states:
-        group = groups[_likeness(one)]
-        if len(group) < MIN_ALIKE:
-            chosen.append(Description(one, []))
-        elif group[0] == one.service_name:
-            chosen.append(Description(one, group[1:]))
-    return chosen[:limit]
+        incident = incidents.get(one.service_name)
+        cause = incident if sizes[incident] >= MIN_ALIKE else one.service_name
+        key = (cause, one.owner, one.runbook)
+        firsts.setdefault(cause, key)
+        if key in chosen:
+            chosen[key].alike.append(one.service_name)
+        else:
+            chosen[key] = Description(one, [])
+    wanted = set(list(dict.fromkeys((*firsts.values(), *chosen)))[:limit])
+    return [one for key, one in chosen.items() if key in wanted]
+
+
+def _incidents(states: Sequence[State]) -> dict[str, object]:
+    """Give equal keys to the services that had the same trouble within one minute."""
+    times = ((_began_s(one), one) for one in states)
+    began: dict[object, float] = {}
+    incidents: dict[str, object] = {}
+    for at_s, one in sorted(times, key=lambda pair: pair[0]):
+        if at_s:
+            likeness = _likeness(one)
+            if at_s > began.get(likeness, 0) + ALIKE_WITHIN_S:
+                began[likeness] = at_s
+            incidents[one.service_name] = (likeness, began[likeness])
+    return incidents
+
+
+def _began_s(state: State) -> float:
+    """Return 0 if the time is not known."""
+    at = state.since or (state.last_change.at if state.last_change else "")
+    with suppress(ValueError):
+        return datetime.fromisoformat(at).timestamp()
+    return 0
 
 
 def say_state(state: State, *, with_callers: bool = True) -> None:

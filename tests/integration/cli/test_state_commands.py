@@ -14,7 +14,7 @@ from registry.commands import service_list
 from registry.commands.all_replicas import ClusterState, Place, Replica
 from registry.commands.replicas import authorization_for
 from registry.commands.root import root
-from registry.commands.states import Headlines
+from registry.commands.states import Headlines, Problem, State, descriptions
 from registry.commands.why import MAX_DESCRIBED
 from tests.support import command_line
 from tests.support.api.outages import Bed, bed
@@ -178,6 +178,41 @@ async def test_services_that_went_down_together_are_named_with_their_host() -> N
     assert text.startswith(f"6 services went down within one minute of {since}, ")
     assert "(cafe, rack-1, rack-2 and 3 more): 5 of them were last on the host" in text
     assert "rack" not in narrow
+
+
+async def test_a_group_hides_no_other_owner() -> None:
+    async with bed() as at:
+        await at.crash("pay", metadata=CONTACT)
+        for port in range(1, 6):
+            await at.crash(f"job-{port}", port=port)
+        text = await shown(at, "services")
+
+    (group,) = (line for line in text.splitlines() if "same reason" in line)
+    assert (group.count("job-"), "pay" in group) == (4, False)
+    assert "owner: team-pay" in text
+
+
+def lost(name: str, minute: int, owner: str = "") -> State:
+    problems = (Problem("lost", "its last instance was lost", cause="expired"),)
+    return State(
+        name, "down", "", f"2026-07-01T10:{minute:02}:00Z", problems, owner=owner
+    )
+
+
+def test_equal_causes_at_other_times_are_no_group() -> None:
+    states = [*(lost(name, 30) for name in "abcde"), lost("old", 2)]
+
+    found = [(one.state.service_name, one.alike) for one in descriptions(states, 9)]
+
+    assert found == [("a", list("bcde")), ("old", [])]
+
+
+def test_the_owners_of_one_incident_do_not_push_out_another() -> None:
+    states = [*(lost(name, 30, owner=name) for name in "abcde"), lost("old", 2)]
+
+    names = [one.state.service_name for one in descriptions(states, 3)]
+
+    assert names == ["a", "b", "old"]
 
 
 async def test_a_narrow_token_sees_the_states_of_its_services() -> None:
