@@ -30,7 +30,7 @@ from registry.commands.output import (
 )
 from registry.commands.replicas import parse_urls, target_options
 from registry.commands.states import DEGRADED, DOWN, State, descriptions, status_word
-from registry.commands.why_groups import grouped
+from registry.commands.why_groups import grouped, warnings_once
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
 from registry.services.advice import ADVICE, Finding
 from registry.services.client_troubles import CLUSTER_REPLACED, CODES
@@ -148,6 +148,10 @@ def merged_lines(
     lines = [*agreed[:MAX_LINES], *differing[:MAX_LINES]]
     if len(sources) > len(lines):
         lines.append(f"and {len(sources) - len(lines)} more lines: --output json")
+    if is_terminal():
+        found = (f for one in answers.values() for f in _findings(one.get("findings")))
+        warned = warnings_once(one for one in found if one.code == "warned")
+        lines += (f"- {text}" for text in warned)
     troubles = findings_in(answers.values())
     lines += (f"- {plain(one.text)}\n    try: {one.advice}" for one in troubles)
     for node_id, reason in silent.items():
@@ -266,6 +270,7 @@ def _for_people(
             "none_left": bool(said) and one.advice == ADVICE["none_left"],
             "panic": "cut_off" in problems,
             "unrouted": "unrouted" in problems,
+            "warned": True,  # ``merged_lines`` says those of all replicas.
             "machine": answer.get("matched") != "host",
             "machine_draining": one.advice in held,
         }

@@ -18,6 +18,9 @@ _ABOUT_INSTANCE = re.compile(
     r"(?P<where>(?:\S+ at )?(?P<address>\S+:\d+))(?P<ids> \([^)]*\))?"
     r"(?P<what>(?: is| gets| has| would|:) .*)"
 )
+_WARNED = re.compile(
+    r"(?P<request>.*?) from (?P<peer>\S+) at (?P<at>\S+Z): (?P<text>.*)"
+)
 _SINCE = re.compile(r" since (\S+Z)(?=: )")
 _ORIGIN = re.compile(r"; it (?:comes|came) from (?:.*, by (the sync \S+)|.*)$")
 
@@ -59,6 +62,24 @@ def grouped(
     others = {one.where for group in groups.values() for one in group[1:]}
     firsts = {group[0].where for group in groups.values()}
     return Grouped(list(map(_merged, groups.values())), others - firsts)
+
+
+def warnings_once(findings: Iterable[Finding]) -> list[str]:
+    """Say each warning about requests once, with its senders and its last time."""
+    odd: list[str] = []
+    groups: dict[tuple[str, str], list[re.Match[str]]] = {}
+    for one in findings:
+        if found := _WARNED.fullmatch(one.text):
+            groups.setdefault((found["request"], found["text"]), []).append(found)
+        else:
+            odd.append(one.text)
+    lines = []
+    for (request, text), group in groups.items():
+        peers = listed(sorted({found["peer"] for found in group}), MAX_NAMED)
+        last = ", last" if len(group) > 1 else ""
+        at = max(found["at"] for found in group)
+        lines.append(f"{request} from {peers}{last} at {at}: {text}")
+    return [*lines, *dict.fromkeys(odd)]
 
 
 def _member(finding: Finding, ids: Mapping[str, Sequence[str]]) -> _Member:

@@ -230,7 +230,8 @@ class Dependencies:
             if down.problem is ProblemCode.MISSED:
                 cause = f"callers have asked for it and got nothing; {cause}"
             elif down.problem is ProblemCode.CRASHING:
-                cause = f"{text_of(verdict.problems[0], verdict)}; {cause}"
+                crashes = text_of(verdict.problems[0], verdict, self._catalog)
+                cause = f"{crashes}; {cause}"
             place = f" ({down.address})" if down.address else ""
             text = f"{name} is down since {since}. Cause: {cause}{place}."
             text += f" Callers: {_in_words(down.callers, down.caller_count)}"
@@ -292,7 +293,7 @@ class Dependencies:
             return None
         cause, kind = cause_for(problem.cause, self._sees), kind_of(problem.cause)
         if problem.code is ProblemCode.UNROUTED:
-            cause, kind = text_of(problem, verdict), CauseKind.POLICY
+            cause, kind = text_of(problem, verdict, self._catalog), CauseKind.POLICY
         return DownService(
             name,
             _time(problem.since_ms),

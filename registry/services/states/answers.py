@@ -166,7 +166,7 @@ class States:
     def _problem(self, problem: Problem, verdict: Verdict) -> ServiceProblem:
         return ServiceProblem(
             problem.code,
-            wording.text_of(problem, verdict),
+            wording.text_of(problem, verdict, self._catalog),
             _time(problem.since_ms),
             cause_for(problem.cause, self._sees),
             kind_of(problem.cause),

@@ -2,12 +2,18 @@
 
 import shlex
 
-from registry.catalog.cause_kinds import LOSSES, kind_of
+from registry.catalog.cause_kinds import LOSSES, CauseKind, kind_of
 from registry.catalog.policy import Route, Subset
+from registry.catalog.views import Catalog
 from registry.selection.steps import subsets_of
 from registry.services.advice import ADVICE
 from registry.services.states.verdict import HealthState, Problem, ProblemCode, Verdict
 from registry.texts.wording import age
+
+# Without this, the cause "lease expired" suggests a fault of the network.
+_RESTARTED = (
+    "; the program ended without deregistering, and another registration took its place"
+)
 
 
 def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
@@ -31,7 +37,7 @@ def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
     return ", ".join(parts)
 
 
-def text_of(problem: Problem, verdict: Verdict) -> str:
+def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
     """Say what is wrong, without the cause and the address."""
     count, is_down = problem.count, verdict.health is HealthState.DOWN
     some = "1 instance is" if count == 1 else f"{count} instances are"
@@ -39,9 +45,10 @@ def text_of(problem: Problem, verdict: Verdict) -> str:
         case ProblemCode.CRASHING:
             is_lost = kind_of(problem.cause) in LOSSES
             does = "keeps crashing" + ("" if is_lost else " or turning unhealthy")
+            seen = _RESTARTED * _is_restarted(problem, verdict, catalog)
             if is_down:
-                return f"it {does}: {count} outages in a row"
-            return f"an instance {does}: {count} times in a row"
+                return f"it {does}: {count} outages in a row{seen}"
+            return f"an instance {does}: {count} times in a row{seen}"
         case ProblemCode.LOST:
             if is_down:
                 return "its last instance was lost"
@@ -73,6 +80,16 @@ def advice_of(problem: Problem, verdict: Verdict) -> str:
         else problem.code.value
     )
     return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
+
+
+def _is_restarted(problem: Problem, verdict: Verdict, catalog: Catalog) -> bool:
+    """True if leases have expired, and no late heartbeat has brought one back."""
+    if kind_of(problem.cause) is not CauseKind.LEASE_EXPIRED:
+        return False
+    return not any(
+        line.at_ms >= problem.since_ms and kind_of(line.cause) is CauseKind.REVIVED
+        for line in catalog.history(verdict.name)
+    )
 
 
 def _of_route(route: Route, *, is_down: bool) -> str:

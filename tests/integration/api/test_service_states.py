@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.api.lives_of_services import Platform
 from tests.support.api.outages import bed
 from tests.support.api.tokens import by
 
@@ -26,6 +27,25 @@ async def test_a_service_that_keeps_crashing_stays_down_between_its_crashes():
 
         await at.send("POST", "/services/checkout/dismiss")
         assert (await at.state("checkout"))["health"] == "healthy"
+
+
+@pytest.mark.parametrize("is_restarted", [True, False])
+async def test_expiries_are_called_restarts_unless_heartbeats_came_back(is_restarted):
+    async with bed() as at:
+        service_id = await at.start("web")
+        for _ in range(3):
+            await Platform(at.api).expires()
+            if is_restarted:
+                await at.start("web")
+            else:
+                await at.send("POST", f"/heartbeat/{service_id}")
+
+        (problem,) = (await at.state("web"))["problems"]
+
+        assert problem["code"] == "crashing"
+        assert (
+            "another registration took its place" in problem["text"]
+        ) is is_restarted
 
 
 async def test_a_lost_instance_degrades_its_service_until_it_is_dismissed():

@@ -15,7 +15,7 @@ from registry.commands.all_replicas import ClusterState, Place, Replica
 from registry.commands.replicas import authorization_for
 from registry.commands.root import root
 from registry.commands.states import Headlines, Problem, State, descriptions
-from registry.commands.why import MAX_DESCRIBED
+from registry.commands.why import MAX_DESCRIBED, merged_lines
 from tests.support import command_line
 from tests.support.api.outages import Bed, bed
 from tests.support.api.tokens import TOKENS
@@ -248,6 +248,21 @@ async def test_why_says_each_fact_of_a_state_once() -> None:
         assert text.count(fact) == 1, fact
     assert pipe.startswith("shop: 1 of 1 healthy\n- 10.0.0.2:80 is healthy")
     assert "shop is degraded" in pipe
+
+
+def test_why_says_a_warning_of_many_requests_and_replicas_once() -> None:
+    def answer(*seconds: int) -> dict[str, object]:
+        text = "POST /register from 10.0.0.1 at 2026-07-01T10:00:0{}Z: odd ttl"
+        return {
+            "findings": [{"code": "warned", "text": text.format(s)} for s in seconds]
+        }
+
+    with mock.patch("registry.commands.why.is_terminal", return_value=True):
+        lines = merged_lines({"a": answer(1, 4), "b": answer(2), "c": answer()}, {})
+
+    assert lines == [
+        "- POST /register from 10.0.0.1, last at 2026-07-01T10:00:04Z: odd ttl"
+    ]
 
 
 async def test_why_groups_equal_causes_in_a_terminal() -> None:
