@@ -29,7 +29,7 @@ from registry.commands.output import (
     say,
 )
 from registry.commands.replicas import parse_urls, target_options
-from registry.commands.states import DEGRADED, DOWN, State, descriptions, status_word
+from registry.commands.states import DOWN, HEALTHY, State, descriptions, status_word
 from registry.commands.why_groups import grouped, warnings_once
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
 from registry.services.advice import ADVICE, Finding
@@ -73,10 +73,10 @@ def why(query: str, url: str, output: str) -> None:
     states = _states_in(newest)
     if is_terminal():
         _say_states(states, newest)
+    else:
+        _note_states(states)
     lines = merged_lines(answers, silent, states if is_terminal() else ())
     say(*(line for text in lines for line in text.split("\n")))
-    if not is_terminal():
-        _note_states(states)
 
 
 # -- the states
@@ -115,12 +115,10 @@ def _say_states(states: Sequence[State], answer: dict[str, object]) -> None:
 
 
 def _note_states(states: Sequence[State]) -> None:
-    """Add what the lines of a pipe do not say."""
+    """Say the states on stderr, since the lines of a pipe only count instances."""
     for one in states[:MAX_DESCRIBED]:
-        if one.health == DEGRADED or one.has_ended_drained:
+        if one.health != HEALTHY:
             note(*one.lines(with_advice=True))
-        else:
-            note(*(f"{one.service_name}: {line}" for line in one.contacts()))
 
 
 # -- the findings

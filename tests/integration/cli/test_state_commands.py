@@ -241,13 +241,27 @@ async def test_why_says_each_fact_of_a_state_once() -> None:
     async with bed() as at:
         await with_problems(at)
         text = await why(at, "checkout")
-        pipe = await why(at, "shop", is_terminal=False)
 
     assert text.startswith("checkout is down since")
     for fact in ("is down", "keeps crashing", "exit code 3", "web", *CONTACT.values()):
         assert text.count(fact) == 1, fact
-    assert pipe.startswith("shop: 1 of 1 healthy\n- 10.0.0.2:80 is healthy")
-    assert "shop is degraded" in pipe
+
+
+async def test_why_in_a_pipe_begins_with_the_state_on_stderr() -> None:
+    async with bed() as at:
+        await with_problems(at)
+        await at.send("DELETE", f"/deregister/{await at.start('job')}")
+        members = ({"a": Place(at.api.url)}, authorization_for([at.api.url]))
+        with mock.patch("registry.commands.why.member_places", return_value=members):
+            shop, job, api = [
+                await piped(at, f"why {n}") for n in ("shop", "job", "api")
+            ]
+
+    assert shop.output.startswith("shop is degraded")
+    assert shop.stdout.startswith("shop: 1 of 1 healthy\n- 10.0.0.2:80 is healthy")
+    assert job.output.startswith("job is idle")
+    assert job.stdout.startswith("job: 0 of 0 healthy")
+    assert api.stderr == ""
 
 
 def test_why_says_a_warning_of_many_requests_and_replicas_once() -> None:
