@@ -128,7 +128,7 @@ async def test_a_name_without_instances_is_explained_until_one_registers() -> No
         await page.until(_lists(1))
 
         await harness.request("DELETE", "/deregister/shop-1")
-        await page.until(_shows("No instance of shop is registered now"))
+        await page.until(_shows("shop is idle"))
         await page.until(f"{HISTORY}[0]?.includes('deregistered')")
         assert await page.tell(_shows("registry register shop HOST PORT"))
 

@@ -146,8 +146,9 @@ async def test_an_idle_service_names_the_maintenance():
         await at.send("DELETE", f"/deregister/{service_id}?crashed=killed")
         await page.tell("location.hash = '#/services/db'")
 
-        await page.until(_has("main", "No instance of db is registered"))
         await page.until(_has("#state", "db is idle", "was in maintenance: new disk"))
+        await page.until("!document.querySelector('.instance')")
+        assert not await page.tell(_has("main", "calls to it fail"))
         assert await page.tell("document.title") == "db · service-registry"
 
 

@@ -184,7 +184,7 @@ export function Service({ name, query }) {
       ${hasInstances && html`<${Register} name=${name} />`}
     </div>
     <${StateCard} name=${name} told=${told} />
-    ${!hasInstances && health !== "down" && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
+    ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
     ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${state} without=${shownElsewhere} />`}
     ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
     ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
