@@ -76,8 +76,10 @@ def list_services(
             found = _problems(urls, is_wanted)
             if found.states and is_terminal():
                 _show_states(None, found.states, found.outages, limit, wide=wide)
-            else:
-                _say_outages(found, limit)
+                told = _what_is_told(found, found.states, is_filtered=is_filtered)
+                text = f"{told}. Only the full list is refused:\n  {error.message}"
+                raise CommandFailed(text, error.problem) from None
+            _say_outages(found, limit)
         raise
     shown = _troubled(urls, listed) if troubled else listed
     found = _problems(urls, is_wanted)
@@ -108,6 +110,16 @@ def list_services(
             "no registered service is troubled" if troubled else "nothing is registered"
         )
         note("no service matches" if is_filtered else nothing)
+
+
+def _what_is_told(found: _Problems, states: States, *, is_filtered: bool) -> str:
+    """Say what a token for only some services has learnt."""
+    services = f"the {'matching ' * is_filtered}services that your token may discover"
+    if states.left_out:
+        return f"the lines above are the first problems of {services}"
+    if found.outages.unknown_count or any(one.problems for one in states.services):
+        return f"the lines above show all problems of {services}"
+    return f"{services} have no problem"
 
 
 def _name(service: _Object) -> str:
