@@ -1,7 +1,11 @@
 """The states of services and their expectations, as the API shows them."""
 
+import asyncio
+import itertools
+
 import pytest
 
+from registry.services.states.answers import States
 from tests.support.api.lives_of_services import Platform
 from tests.support.api.outages import bed
 from tests.support.api.tokens import by
@@ -46,6 +50,27 @@ async def test_expiries_are_called_restarts_unless_heartbeats_came_back(is_resta
         assert (
             "another registration took its place" in problem["text"]
         ) is is_restarted
+
+
+async def test_why_pauses_between_the_states_of_a_host(monkeypatch):
+    steps, of = [], States.of
+
+    def noted(states, name):
+        steps.append("state")
+        asyncio.get_running_loop().call_soon(steps.append, "turn")
+        return of(states, name)
+
+    monkeypatch.setattr(States, "of", noted)
+    async with bed() as at:
+        for port in range(1, 5):
+            await at.crash(f"job-{port}", port=port)
+        # Each look at the clock takes half of a turn's budget.
+        monkeypatch.setattr(
+            at.api.context.pacer, "now_s", itertools.count(1.0, 0.001).__next__
+        )
+        await at.get("/why?q=10.0.0.1")
+
+    assert "turn state" in " ".join(steps)
 
 
 async def test_a_lost_instance_degrades_its_service_until_it_is_dismissed():

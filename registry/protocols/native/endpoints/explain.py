@@ -163,12 +163,14 @@ class ExplainApi(Endpoints):
         known = Dependencies(self._context, self._context.traffic, sees)
         document = _document(explanation, why)
         names = (*explanation.lost, *explanation.names) or (asked,)
-        found = {name: one for name in names if (one := known.finding(name))}
+        lane = self._context.pacer.lane("why")
+        found = {n: one async for n in lane.paced(names) if (one := known.finding(n))}
         lost = (one for name, one in explanation.lost.items() if name not in found)
         if outages := list(map(asdict, (*found.values(), *lost))):
             document["outages"] = outages
         states = States(self._context, self._context.traffic, sees)
-        judged = map(states.of, filter(sees, dict.fromkeys(names)))
+        seen = lane.paced(filter(sees, dict.fromkeys(names)))
+        judged = [states.of(name) async for name in seen]
         if known_states := [
             one for one in judged if one.health is not HealthState.UNKNOWN
         ]:
