@@ -41,7 +41,7 @@ from registry.catalog.records import (
     is_machine,
     key_of,
 )
-from registry.catalog.setbacks import Failures, Looks, Losses, Relapses
+from registry.catalog.setbacks import Crashes, Failures, Looks, Losses, Relapses
 from registry.catalog.state import Bodies, State
 from registry.catalog.syncs import SyncRecord
 from registry.catalog.tombstones import Gone, GoneList
@@ -353,6 +353,7 @@ SECTIONS: tuple[Section[Any], ...] = (
     ),
     _lapsing("losses", tuple[ServiceName, Losses], lambda s: s.setbacks.losses),
     _lapsing("failures", tuple[ServiceName, Failures], lambda s: s.setbacks.failures),
+    _lapsing("crashes", tuple[ServiceName, Crashes], lambda s: s.setbacks.crashes),
     _lapsing("relapses", tuple[ServiceName, Relapses], lambda s: s.setbacks.relapses),
     _lapsing("looks", tuple[ServiceName, Looks], lambda s: s.setbacks.looks),
     _lapsing(

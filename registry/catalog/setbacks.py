@@ -2,6 +2,7 @@
 
     losses     instances that ended without deregistering, until others replace them
     failures   the addresses that have failed, one after the other
+    crashes    lost instances, each of which began after the one before had failed
     relapses   outages that followed each other
     looks      look-ups that got nothing, until there are enough for an outage
 
@@ -24,10 +25,11 @@ from registry.catalog.records import Service, When
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 
 # A deployment starts the new instance first, and may then kill the old one. So a lost
-# instance counts as replaced by one that came at most so long before it failed, ...
-SUCCESSOR_WITHIN_MS = Term.TEN_MINUTES * 1_000
-# ... unless the two began within this time of each other.
-SIBLINGS_WITHIN_MS = 60_000
+# instance counts as replaced by one that came in the last fifth of its life, but at
+# most so long before it failed.
+SUCCESSOR_WITHIN_MS, LAST_PART = Term.TEN_MINUTES * 1_000, 5
+# Instances that begin within this time were started together, however soon one fails.
+SIBLINGS_WITHIN_MS = 2_000
 MAX_ADDRESSES = 16
 # The history also has lines about breakers.
 _STATUSES = frozenset(status.value for status in Status)
@@ -72,6 +74,25 @@ class Failures(_Stored, frozen=True, gc=False):
         return Term.MINUTES
 
 
+class Crashes(_Stored, frozen=True, gc=False):
+    """A program that is started again and again, perhaps at a new address each time.
+
+    Its former runs may still be listed, so there need not be an outage in between.
+    """
+
+    count: int
+    # When the first and the last one failed. The address and cause are the last one's.
+    since_ms: int
+    failed_ms: int
+    address: str
+    cause: str
+
+    @property
+    def term(self) -> Term:
+        """Each one that counts begins it again."""
+        return Term.MINUTES
+
+
 class Relapses(_Stored, frozen=True, gc=False):
     """Outages by a failure that have ended, each soon after the one before."""
 
@@ -101,26 +122,32 @@ class Looks(_Stored, frozen=True, gc=False):
 
 
 class Setbacks:
-    """The four maps, by the name of the service."""
+    """The five maps, by the name of the service."""
 
     def __init__(self, max_of_term: int, history: History) -> None:
         self._history = history
         self.losses = Lapsing[Losses](max_of_term)
         self.failures = Lapsing[Failures](max_of_term)
+        self.crashes = Lapsing[Crashes](max_of_term)
         self.relapses = Lapsing[Relapses](max_of_term)
         self.looks = Lapsing[Looks](max_of_term)
         # What a dismissal ends.
         self._failed: tuple[Lapsing[Any], ...] = (
             self.losses,
             self.failures,
+            self.crashes,
             self.relapses,
         )
         self.maps: tuple[Lapsing[Any], ...] = (*self._failed, self.looks)
 
     def follow_instance(
-        self, service: Service, line: Transition, before: Instance, *, is_job: bool
-    ) -> None:
-        """Note a failure or a loss. ``is_job``: only a reported crash counts."""
+        self, service: Service, line: Transition, before: Instance, alive_ms: int,
+        *, is_job: bool,
+    ) -> None:  # fmt: skip
+        """Note a failure or a loss. ``is_job``: only a reported crash counts.
+
+        ``alive_ms`` is the last renewal of a lease that has ended; 0: there was none.
+        """
         name, kind = service.name, kind_of(line.cause)
         was_failing = fails(before.status, before.cause)
         is_lost = not line.after and kind in LOSSES
@@ -129,7 +156,10 @@ class Setbacks:
         if is_job and kind is not CauseKind.CRASHED:
             return
         if is_lost and (name, line.host, line.port) not in service.shown:
-            self._lose(service, line, before)
+            failed_ms = _failed_ms(before, line, alive_ms)
+            self._lose(service, line, _successors_after_ms(before, failed_ms))
+            if not is_job:
+                self._crash(name, line, began_ms(before), failed_ms)
         elif is_lost and kind in EXPIRIES:
             return  # Only ``follow_restart`` counts these.
         if not was_failing and (is_lost or fails(line.after, line.cause)):
@@ -164,11 +194,23 @@ class Setbacks:
         addresses = (*(former.addresses if former else ()), address)
         self.failures.put(name, Failures(position, addresses[-MAX_ADDRESSES:], cause))
 
-    def _lose(self, service: Service, line: Transition, lost: Instance) -> None:
+    def _crash(
+        self, name: ServiceName, line: Transition, from_ms: int, failed_ms: int
+    ) -> None:
+        """Count a lost instance, unless it ran beside the last one that has counted."""
+        former = self.crashes.get(name)
+        # If it was written again when it failed, its beginning is not known.
+        if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
+            return
+        failed_ms = max(failed_ms, from_ms + SIBLINGS_WITHIN_MS)
+        count, since_ms = (former.count, former.since_ms) if former else (0, failed_ms)
+        last = (failed_ms, _address(line), line.cause)
+        self.crashes.put(name, Crashes(line.position, count + 1, since_ms, *last))
+
+    def _lose(self, service: Service, line: Transition, after_ms: int) -> None:
         former, left = self.losses.get(service.name), len(service.shown)
-        after_ms = _successors_after_ms(lost, line.at_ms)
         newest = next(reversed(service.shown.values()), None)
-        if newest is None or _began_ms(newest) <= after_ms:
+        if newest is None or began_ms(newest) <= after_ms:
             level = left
         elif former is None:  # Only the first of many losses reads all instances.
             lines = self._history.of(service.name)
@@ -220,7 +262,7 @@ class Setbacks:
         return max([one.position for one in records if one is not None], default=0)
 
     def dismiss(self, name: ServiceName) -> None:
-        """Forget the losses, failures and relapses of a service."""
+        """Forget the losses, failures, crashes and relapses of a service."""
         for each in self._failed:
             each.drop(name)
 
@@ -245,14 +287,21 @@ def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
     return count - old, count - old, former.at_ms
 
 
-def _successors_after_ms(lost: Instance, at_ms: int) -> int:
+def _failed_ms(lost: Instance, line: Transition, alive_ms: int) -> int:
+    """Return when a lost instance has failed, as far as that is known."""
+    if lost.status is Status.UNHEALTHY:
+        return lost.since_ms
+    is_silent = kind_of(line.cause) is CauseKind.LEASE_EXPIRED
+    return alive_ms if alive_ms and is_silent else line.at_ms
+
+
+def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
     """Return the time after which the successor of a lost instance must have begun."""
-    has_failed = lost.status is Status.UNHEALTHY
-    failed_ms = lost.since_ms if has_failed else at_ms
-    if has_failed and lost.registration.copy is not None:
+    if lost.registration.copy is not None and lost.status is Status.UNHEALTHY:
         # Its sync wrote it again when it failed, so its beginning is not known.
         return failed_ms
-    return max(_began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - SUCCESSOR_WITHIN_MS)
+    within_ms = min(SUCCESSOR_WITHIN_MS, (failed_ms - began_ms(lost)) // LAST_PART)
+    return max(began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - within_ms)
 
 
 def _successors(
@@ -267,13 +316,16 @@ def _successors(
     were_listed = {
         (service.name, *at) for at, was in first.items() if was == Status.HEALTHY
     }
-    new = {key for key, one in service.shown.items() if _began_ms(one) > after_ms}
+    new = {key for key, one in service.shown.items() if began_ms(one) > after_ms}
     gone = [key for key in were_listed if key not in service.shown]
     return max(0, len(new - were_listed) - len(gone))
 
 
-def _began_ms(instance: Instance) -> int:
-    """Registering again changes only the first time, and a status only the second."""
+def began_ms(instance: Instance) -> int:
+    """Return when an instance began, as far as that is known.
+
+    Registering again changes only the one time, and a status only the other.
+    """
     return min(instance.registration.registered_at_ms, instance.since_ms)
 
 

@@ -17,7 +17,7 @@ These maps decide everything, and a snapshot holds exactly them:
     policies  name               -> Policy   also of services without instances
     syncs     name               -> SyncRecord
     outages   name               -> Outage   of services that list no instance
-    setbacks  name               -> its recent losses, failures, relapses and looks
+    setbacks  name               -> what has lately gone wrong with it
     expectations  name           -> Expectation
     callers   (service, caller)  -> Dependency
     claims    (name, tag)        -> since when it has a rival, or has no registration
@@ -447,7 +447,8 @@ class State:
     def remove(self, service_id: ServiceId, when: When, cause: str) -> Lease:
         """Remove a registration; its instance disappears with the last one."""
         lease = self._pop_lease(service_id, when)
-        self._leave(lease.registration, when, cause)
+        was_renewed = lease.renewed_at > lease.registration.generation
+        self._leave(lease.registration, when, cause, lease.heartbeat_ms * was_renewed)
         if self.rules.service_states and self._was_restarted(lease, cause):
             service = self.services[lease.registration.name]
             self.setbacks.follow_restart(service, lease.registration, when, cause)
@@ -599,7 +600,11 @@ class State:
             self.events.add(STATUS, key[0], transition)
 
     def follow_outage(
-        self, service: Service, line: Transition, before: Instance | None = None
+        self,
+        service: Service,
+        line: Transition,
+        before: Instance | None = None,
+        alive_ms: int = 0,
     ) -> None:
         """Update the outage and the setbacks of a service after a transition.
 
@@ -612,7 +617,7 @@ class State:
         name, outages, setbacks = service.name, self.outages, self.setbacks
         if before is not None:
             is_job = self.may_be_empty(name)
-            setbacks.follow_instance(service, line, before, is_job=is_job)
+            setbacks.follow_instance(service, line, before, alive_ms, is_job=is_job)
         setbacks.follow_size(service, line.position)
         if service.lists_any:
             setbacks.follow_listed(name, outages.down.get(name), line.position)
@@ -670,7 +675,9 @@ class State:
         transition = Transition(position, at_ms, service_id, host, port, "", "", cause)
         self.events.add(what, registration.name, transition)
 
-    def _leave(self, registration: Registration, when: When, cause: str) -> None:
+    def _leave(
+        self, registration: Registration, when: When, cause: str, alive_ms: int = 0
+    ) -> None:
         slot = self.slot_of(registration)
         service_id = registration.service_id
         ids = tuple([other for other in slot.ids if other != service_id])
@@ -683,14 +690,20 @@ class State:
                 since_ms = when.at_ms
             self.show(Slot(slot.key, ids, status, cause, since_ms), when)
             return
-        self.take_away(slot, service_id, when, cause)
+        self.take_away(slot, service_id, when, cause, alive_ms)
 
     def take_away(
-        self, slot: Slot, service_id: ServiceId, when: When, cause: str
+        self,
+        slot: Slot,
+        service_id: ServiceId,
+        when: When,
+        cause: str,
+        alive_ms: int = 0,
     ) -> None:
         """Remove an instance whose last registration, ``service_id``, has left.
 
-        Without a ``cause`` the history does not show it.
+        Without a ``cause`` the history does not show it. ``alive_ms`` is the last
+        renewal of that registration; 0: there was none.
         """
         key = slot.key
         if is_machine(key):
@@ -716,7 +729,7 @@ class State:
         if cause:
             was = shown.status._value_
             line = self.history.note(key, service_id, when, was, "", cause)
-            self.follow_outage(service, line, shown)
+            self.follow_outage(service, line, shown, alive_ms)
         if was_last:
             self.outages.keep_contact(service.name, contact_in((shown,)))
         if not service.shown:

@@ -106,6 +106,8 @@ AFTER = (
     *_crashes("held") * 2,
     commands.Lapse(term_seconds=180, before=1_000 << 8, at_ms=AT_MS),
     *_crashes("flapping", metadata={"owner": "shop", "runbook": "wiki/shop"}) * 3,
+    register_command("hopping", "hopping", **USUAL | {"at_ms": AT_MS - 5_000}),
+    _end("hopping", "exit code 3"),
     *_crashes("nightly", metadata={"registry-expect": 0}),
     commands.NoteLooks(looks=(("gone", 1_000),), at_ms=AT_MS),
     commands.Expect(name="db", instances=3, at_ms=AT_MS),
@@ -182,6 +184,7 @@ def test_the_stored_snapshot_keeps_its_meaning():
 def test_the_stored_setbacks_and_expectations_keep_their_meaning():
     catalog = _restored(SNAPSHOT).catalog
     setbacks = catalog.setbacks
+    hopping = setbacks.crashes.get("hopping")
     losses, relapses = (
         setbacks.losses.get("flapping"),
         setbacks.relapses.get("flapping"),
@@ -193,6 +196,7 @@ def test_the_stored_setbacks_and_expectations_keep_their_meaning():
     assert (relapses.count, relapses.term) == (2, Term.MINUTES)
     assert setbacks.relapses.get("held").term is Term.HELD
     assert setbacks.failures.get("held") is None
+    assert (hopping.count, hopping.since_ms, hopping.cause) == (1, AT_MS, CRASH)
     assert setbacks.looks.get("gone").count == 1
     assert catalog.contact("flapping") == Contact("shop", "wiki/shop")
     db, nightly = map(catalog.expectation, ("db", "nightly"))

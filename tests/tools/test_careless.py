@@ -44,6 +44,7 @@ EXPECTED = {
     "counts-no-looks": "HIDDEN OUTAGE",
     "forgets-relapses": "HIDDEN OUTAGE",
     "overlooks-restarts": "HIDDEN OUTAGE",
+    "overlooks-new-addresses": "HIDDEN OUTAGE",
     "forgets-losses": "HIDDEN TROUBLE",
     "pulses-for-the-silent": "INVENTED",
     "proposes-for-the-gone": "refused, but in the log",

@@ -47,6 +47,7 @@ PROBE_S = 1.0
 # The schedule of heartbeats: see ``Renewal``.
 SHARE = 1 / 3
 JITTER = 0.15
+FIRST_S = 1.0
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 1.0
 # A permanent registration needs no heartbeat, but must notice a new cluster.
@@ -124,11 +125,15 @@ class Renewal:
     With a third, two heartbeats may be lost. The jitter spreads services that
     registered at the same time. It only makes the interval longer, so an idle client
     sends at most one request in each third.
+
+    The first heartbeat comes after FIRST_S. Only a heartbeat lets the registry tell a
+    program that is killed and restarted from a client that registers again and again.
     """
 
     def __init__(self, ttl_s: float, random: Callable[[], float]) -> None:
         """``ttl_s``: 0 means permanent. ``random``: uniform in [0, 1)."""
         self.interval_s = ttl_s * SHARE if ttl_s else PERMANENT_S
+        self._expires = bool(ttl_s)
         self._random = random
         self._failures = 0
 
@@ -136,6 +141,11 @@ class Renewal:
         """Return when the next heartbeat is due, by the clock of ``sent_s``."""
         self._failures = 0
         return sent_s + self.interval_s * (1 + JITTER * self._random())
+
+    def registered(self, sent_s: float) -> float:
+        """Like ``acknowledged``, for the first registration of a process."""
+        due_s = self.acknowledged(sent_s)
+        return min(due_s, sent_s + FIRST_S) if self._expires else due_s
 
     def failed(self, now_s: float, *, is_refused: bool) -> float:
         """Return when to try again. A refused heartbeat is not repeated soon."""
@@ -185,6 +195,7 @@ class Keeper:
         self._unsent: set[str] = set()
         # True if the present outage is in the log already.
         self._is_logged = False
+        self._was_registered = False
         self._due_s = 0.0
         # When its lease ends, by the last heartbeat.
         self._listed_until_s = math.inf
@@ -392,7 +403,7 @@ class Keeper:
         return next(usable, best)
 
     async def _register(self, timeout_s: float) -> None:
-        sent_s = now_s()
+        sent_s, is_first = now_s(), not self._was_registered
         if self._own_host is not None:
             host = await self._find_host(self._own_host, timeout_s)
             self.claim = msgspec.structs.replace(self.claim, host=host)
@@ -402,6 +413,8 @@ class Keeper:
         if self._report or self._unsent:  # A new registration has no reported status.
             await self._renew(timeout_s)
         self._on_acknowledged(sent_s)
+        if is_first:
+            self._due_s = self._renewal.registered(sent_s)
 
     async def _renew(self, timeout_s: float) -> None:
         path = f"/heartbeat/{quote(self.service_id, safe='')}"
@@ -416,7 +429,7 @@ class Keeper:
     def _on_acknowledged(self, sent_s: float) -> None:
         self._due_s = self._renewal.acknowledged(sent_s)
         self._listed_until_s = sent_s + (self.claim.ttl_seconds or math.inf)
-        self._is_logged = False
+        self._is_logged, self._was_registered = False, True
         if self._status is not RegistrationStatus.REGISTERED:
             _log.info("%s is registered", self._name)
             if self._own_host is not None:

@@ -132,7 +132,8 @@ def since_ms(verdict: Verdict) -> int:
 
 def _may_be_down(catalog: Catalog) -> set[str]:
     routed = (n for n in catalog.policies() if catalog.policy_in_force(n).routes)
-    return {*catalog.outages.down, *catalog.setbacks.relapses.entries, *routed}
+    crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
+    return {*catalog.outages.down, *crashing, *routed}
 
 
 def _rank(catalog: Catalog, verdict: Verdict) -> tuple[int, bool, int, str]:

@@ -21,12 +21,13 @@ from registry.catalog.declarations import Expectation
 from registry.catalog.outages import Outage, Reason, ServiceState, fails
 from registry.catalog.policy import Route
 from registry.catalog.records import Service, is_forced_open
+from registry.catalog.setbacks import began_ms
 from registry.catalog.views import Catalog, is_panic
 from registry.model import Instance, Registration, ServiceName, Status
 from registry.selection.steps import is_in, subsets_of
 from registry.services.callers.traffic import Calls, TrafficMeter
 
-# So many outages of a service, or failures at one address, each soon after the last.
+# So many outages, crashes, or failures at one address, each soon after the last.
 CRASHES = 3
 # Calls fail if at least this share, and so many, of the last minute's have failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
@@ -206,25 +207,45 @@ class _Judge:
         return Tally(listed, unhealthy, cut_off, starting, drained, lost)
 
     def _crashing(self, present: Outage | None) -> Problem | None:
-        """Count the outages by a failure, also the ``present`` one."""
-        relapses = self._catalog.setbacks.relapses.get(self._name)
-        if relapses is None or self._may_be_empty:
+        """Count the outages by a failure, also the ``present`` one, or the crashes."""
+        if self._may_be_empty:
             return None
-        count, last = relapses.count, relapses.last
-        if present is not None and present.reason is not Reason.MISSED:
-            count, last = count + 1, present
-        if count < CRASHES:
+        if (relapses := self._catalog.setbacks.relapses.get(self._name)) is not None:
+            count, last = relapses.count, relapses.last
+            if present is not None and present.reason is not Reason.MISSED:
+                count, last = count + 1, present
+            if count >= CRASHES:
+                code = ProblemCode.CRASHING
+                return Problem(code, relapses.since_ms, last.cause, last.address, count)
+        crashes = self._crashes()
+        return None if not crashes or self._lists_since(crashes.since_ms) else crashes
+
+    def _crashes(self) -> Problem | None:
+        found = self._catalog.setbacks.crashes.get(self._name)
+        if found is None or found.count < CRASHES:
             return None
-        code = ProblemCode.CRASHING
-        return Problem(code, relapses.since_ms, last.cause, last.address, count)
+        known = (found.since_ms, found.cause, found.address, found.count)
+        return Problem(ProblemCode.CRASHING, *known)
+
+    def _lists_since(self, at_ms: int) -> bool:
+        """True if a listed instance has been there since that time."""
+        instances = self._service.shown.values() if self._service else ()
+        return any(
+            i.status is Status.HEALTHY and began_ms(i) <= at_ms for i in instances
+        )
+
+    def _failing_address(self) -> Problem | None:
+        if (failures := self._catalog.setbacks.failures.get(self._name)) is None:
+            return None
+        ((address, count),) = Counter(failures.addresses).most_common(1)
+        cause = failures.cause if address == failures.addresses[-1] else ""
+        problem = Problem(ProblemCode.CRASHING, 0, cause, address, count)
+        return problem if count >= CRASHES else None
 
     def _of_instances(self) -> Iterator[Problem]:
-        failures = self._catalog.setbacks.failures.get(self._name)
-        if failures is not None:
-            ((address, count),) = Counter(failures.addresses).most_common(1)
-            if count >= CRASHES:
-                cause = failures.cause if address == failures.addresses[-1] else ""
-                yield Problem(ProblemCode.CRASHING, 0, cause, address, count)
+        crashes = self._crashes() if self._tally.listed else None
+        if crashing := crashes or self._failing_address():
+            yield crashing
         service, losses = self._service, self._losses
         if service is None:
             return

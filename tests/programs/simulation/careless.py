@@ -392,6 +392,11 @@ def _overlooks_restarts() -> None:
     _replace(Setbacks, "follow_restart", lambda *_: None)
 
 
+def _overlooks_new_addresses() -> None:
+    """A catalog that sees no crash loop if each run has another address."""
+    _replace(Setbacks, "_crash", lambda *_: None)
+
+
 def _forgets_losses() -> None:
     """A catalog that only counts the instances that are left."""
     _replace(Setbacks, "_lose", lambda *_: None)
@@ -417,6 +422,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "counts-no-looks": (_counts_no_looks, "outages"),
     "forgets-relapses": (_forgets_relapses, "outages"),
     "overlooks-restarts": (_overlooks_restarts, "outages"),
+    "overlooks-new-addresses": (_overlooks_new_addresses, "outages"),
     "forgets-losses": (_forgets_losses, "outages"),
     "pulses-for-the-silent": (_pulses_for_the_silent, "outages"),
     "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),

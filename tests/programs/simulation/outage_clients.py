@@ -1,8 +1,8 @@
 """The workload of outages: small services that come and go, and their callers.
 
 Instances die, crash again and again, turn unhealthy, are drained, are switched off in a
-maintenance, or end in order. Some are killed, and come back with a new id before their
-lease expires. That must not be confused with a client that registers instead of sending
+maintenance, or end in order. Some are killed, and come back with a new id or port before
+their lease expires. That must not be confused with a client that registers instead of sending
 heartbeats, or with workers that share an address.
 
 Callers read or watch, often or seldom, at one replica or at any, and a person has a
@@ -41,6 +41,7 @@ from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.outage_judge import (
     CRASHES_LAPSE_S,
     DECLARED,
+    HOPPER,
     NAMES,
     POOL,
     REPEATER,
@@ -124,7 +125,7 @@ class OutageWorkload(LeaseWorkload):
         for port, name in enumerate(INSTANCES, 1):
             self._go_on(self._come_and_go(name, port))
         if self._has_new_ids:
-            self._go_on(self._random.choice((self._repeat, self._share))())
+            self._go_on(self._random.choice((self._repeat, self._share, self._hop))())
         for number in range(CALLERS):
             self._go_on(self._call(f"caller-{number}"))
         self._go_on(self._have_a_look())
@@ -201,6 +202,16 @@ class OutageWorkload(LeaseWorkload):
                 continue
             await self._end(service_id, flaps=flaps)
             await asyncio.sleep(random.choice(PAUSES_S[:2] if flaps else PAUSES_S))
+
+    async def _hop(self) -> None:
+        """A program is killed after some heartbeats, and restarted at a new port."""
+        ports = count(200)
+        while not self._is_calm.is_set():
+            await self.register(command := _register(HOPPER, next(ports)))
+            for _ in range(6):
+                await asyncio.sleep(TTL_S / 4)
+                await self.heartbeat(command.service_id)
+            await asyncio.sleep(PAUSES_S[0])
 
     async def _repeat(self) -> None:
         """A client sends no heartbeats, and gets a new id with each registration."""

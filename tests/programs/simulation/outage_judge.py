@@ -35,6 +35,8 @@ NAMES = ("web", "db", "job", "mail", "batch")
 TYPO = "wbe"
 # These have several ids at one address, but their programs are never restarted.
 REPEATER, POOL = "repeater", "pool"
+# Its only program is killed again and again, and comes back at another port.
+HOPPER = "hopper"
 # What all instances of these services declare in their metadata.
 DECLARED = {"job": 0, "mail": 1}
 
@@ -45,7 +47,8 @@ LOOKS, CRASHES = 4, 3
 # two if they are TWO_LOOKS_S apart.
 ONE_LOOK_S, TWO_LOOKS_S = 3.0, 8.0
 CRASHES_STAY_S, CRASHES_LAPSE_S = 150.0, 200.0
-SIBLINGS_S = 45.0
+# No instance is replaced by one that began so soon after it.
+SIBLINGS_S = 1.5
 
 _NO_CALLS = SimpleNamespace(failed=lambda _: Calls())
 
@@ -122,6 +125,9 @@ class Story:
     size_before_losses: int = 0
     # The index of the last loss that is certainly not replaced.
     lost_at: int = 0
+    losses: int = 0
+    # When the hopper has lost a run that had sent heartbeats.
+    hops_s: list[float] = field(default_factory=list)
     failures: list[int] = field(default_factory=list)
     # How many outages by a failure may have ended, and when some certainly have.
     relapses: int = 0
@@ -138,14 +144,16 @@ class Story:
         return list(self.statuses.values()).count(status)
 
     def forgive(self) -> None:
-        self.size_before_losses = self.lost_at = self.relapses = 0
-        self.failures, self.relapses_s = [], []
+        self.size_before_losses = self.lost_at = self.relapses = self.losses = 0
+        self.failures, self.relapses_s, self.hops_s = [], [], []
 
 
 class OutageJudge(LeaseJudge):
     def __init__(self, judge: Judge, now_s: Callable[[], float]) -> None:
         super().__init__(judge, now_s)
-        self.stories = {name: Story(name) for name in (*NAMES, TYPO, REPEATER, POOL)}
+        self.stories = {
+            name: Story(name) for name in (*NAMES, TYPO, REPEATER, POOL, HOPPER)
+        }
         # By id, also those whose lease has expired.
         self._lives: dict[str, Life] = {}
         # By service and caller: the latest wall time at which a look-up was taken.
@@ -236,7 +244,7 @@ class OutageJudge(LeaseJudge):
 
     def _note(self, command: AnyCommand) -> None:
         if isinstance(command, Register):
-            self.stories[command.name].registered_s[command.port] = self._now_s()
+            self.stories[command.name].registered_s[command.port] = command.at_ms / 1000
         elif isinstance(command, Dismiss):
             story = self.stories[command.name]
             began = story.gap.index if story.gap else story.lost_at
@@ -262,7 +270,9 @@ class OutageJudge(LeaseJudge):
         elif isinstance(command, Renew):
             for one, code in zip(command.service_ids, outcome.items, strict=True):
                 if code is Code.REVIVED:
-                    self._begin(one, lives[one].name, lives[one].port)
+                    name, port = lives[one].name, lives[one].port
+                    self._begin(one, name, port)
+                    self.stories[name].registered_s[port] = command.at_ms / 1000
                 elif code is Code.OK:
                     lives[one].last = self._last_position
         elif isinstance(command, Expire):
@@ -280,6 +290,11 @@ class OutageJudge(LeaseJudge):
         story, counts = self.stories[killed.name], self._judge.counts
         there = [one for one in self._lives.values() if one.is_registered]
         others = [one for one in there if one.port == killed.port]
+        if killed.name == HOPPER and self._is_new and not self.has_wrong_clocks:
+            is_late = any(o.name == HOPPER and o.port < killed.port for o in there)
+            is_certain = killed.last > killed.began and not is_late
+            story.hops_s = [*story.hops_s, self._now_s()] if is_certain else []
+            counts["outage:crash at a new address"] += len(story.hops_s) >= CRASHES
         if not others or not self._is_new or self._expected(story) == 0:
             return
         if killed.name in (REPEATER, POOL):
@@ -349,6 +364,7 @@ class OutageJudge(LeaseJudge):
         if self._expected(story) == 0:
             lost, failed = lost if is_crash else [], []
         story.failures += lost + sorted(failed)
+        story.losses += len(lost)
         if lost:
             story.size_before_losses = max(story.size_before_losses, len(before))
             began_s = min(story.began_s[port] for port in lost)
@@ -399,8 +415,11 @@ class OutageJudge(LeaseJudge):
     def _keeps_crashing(self, story: Story) -> bool:
         if story.gap is not None or self._expected(story) == 0:
             return False
-        times_s = story.relapses_s[-CRASHES:]
-        return len(times_s) == CRASHES and self._now_s() - times_s[0] < CRASHES_STAY_S
+        return any(
+            len(times_s) >= CRASHES
+            and self._now_s() - times_s[-CRASHES] < CRASHES_STAY_S
+            for times_s in (story.relapses_s, story.hops_s)
+        )
 
     def _allowed(self, story: Story, *, has_outages: bool) -> set[str]:
         gap, expected = story.gap, self._expected(story)
@@ -413,7 +432,8 @@ class OutageJudge(LeaseJudge):
         is_recent = self._now_s() - story.changed_s < CRASHES_LAPSE_S
         allowed = self._unless_down(story, is_recent=is_recent)
         if gap is None:
-            may_be_down = is_recent and story.relapses >= CRASHES and expected != 0
+            crashes = max(story.relapses, story.losses)
+            may_be_down = is_recent and crashes >= CRASHES and expected != 0
         else:
             has_reason = gap.has_lost or gap.has_unhealthy or gap.was_missed
             may_be_down = has_outages and has_reason and (expected != 0 or gap.is_old)
@@ -433,5 +453,5 @@ class OutageJudge(LeaseJudge):
         crashes = max(map(story.failures.count, story.failures), default=0)
         is_enough = expected is not None and listed > 0
         may_be_degraded = (is_unhealthy or is_short) and not is_enough
-        may_be_degraded |= is_recent and crashes >= CRASHES
+        may_be_degraded |= is_recent and max(crashes, story.losses) >= CRASHES
         return {well, "degraded"} if may_be_degraded else {well}

@@ -197,6 +197,9 @@ def _check_setbacks(state: State) -> None:
         _demand(not losses.count or size <= losses.level, "a loss is replaced", losses)
     for failures in setbacks.failures.entries.values():
         _demand(0 < len(failures.addresses) <= MAX_ADDRESSES, "addresses", failures)
+    for crashes in setbacks.crashes.entries.values():
+        is_in_order = crashes.count > 0 and crashes.since_ms <= crashes.failed_ms
+        _demand(is_in_order, "crashes", crashes)
     held = [name for name, relapses in setbacks.relapses.items() if relapses.is_held]
     for name in (*held, *setbacks.looks.entries):
         is_up = name in state.services and state.services[name].lists_any

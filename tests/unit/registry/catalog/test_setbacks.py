@@ -38,6 +38,9 @@ class TimedStory(Story):
             old = [p for at_ms, p in self._times if at_ms <= self.now_ms - term * 1_000]
             self.apply(Lapse(term_seconds=term, before=max(old, default=0), at_ms=1))
 
+    def _seconds(self, count):
+        self.now_ms += int(count) * 1_000
+
     def _run(self, one):
         """One of many runs of a program at one address."""
         self._apart(one)
@@ -49,7 +52,32 @@ class TimedStory(Story):
 
 
 OLD_PAIR = "up up:b minutes:90"
+# A program is killed after 10 s, and comes back at a new address while it is listed.
+HOPPING = (
+    "up seconds:10 beat seconds:1 up:x seconds:10 beat:x seconds:1 up:y expire"
+    " seconds:10 beat:y seconds:1 up:z expire:x seconds:14 expire:y"
+)
+UNRENEWED = "up seconds:15 up:x expire seconds:1 up:y seconds:15 expire:x expire:y"
 STORIES = {
+    HOPPING: "down crashing",
+    f"expect:1 {HOPPING}": "down crashing",
+    f"{HOPPING} expire:z": "down crashing",
+    f"{HOPPING} minutes:3": "healthy",
+    f"{HOPPING} dismiss": "healthy",
+    f"{HOPPING} leave:z": "idle",
+    f"up:b minutes:90 {HOPPING}": "degraded crashing",
+    f"up:b minutes:90 {HOPPING} minutes:3": "healthy",
+    f"expect:0 {HOPPING}": "healthy",
+    f"{UNRENEWED} seconds:1 up:z seconds:15 up:w expire:z": "down crashing",
+    # Instances that ran side by side are no crash loop, nor each other's successors.
+    "up beat up:b beat:b up:c beat:c up:d seconds:15 expire expire:b expire:c": (
+        "degraded lost"
+    ),
+    "up seconds:20 up:b seconds:15 beat seconds:15 expire": "degraded lost",
+    "up minutes:3 up:b minutes:1 crash": "degraded lost",
+    # A rollback, and a restart at another port, soon after a start.
+    "up up:b seconds:40 up:c up:d seconds:2 crash crash:b": "healthy",
+    "up seconds:35 beat seconds:1 up:b seconds:14 expire": "healthy",
     # A successor replaces only one instance.
     f"{OLD_PAIR} expire up:c minutes:5 expire:b": "degraded lost",
     f"{OLD_PAIR} expire minutes:30 up minutes:5 expire:b": "degraded lost",

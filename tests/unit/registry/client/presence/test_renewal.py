@@ -41,3 +41,8 @@ def test_refused_heartbeat_waits_for_an_interval() -> None:
 
 def test_permanent_registration_is_checked_every_minute() -> None:
     assert Renewal(0.0, lambda: 0.0).acknowledged(0.0) == PERMANENT_S
+
+
+@pytest.mark.parametrize(("ttl_s", "due_s"), [(TTL_S, 1), (1.5, 0.5), (0, PERMANENT_S)])
+def test_the_first_heartbeat_comes_early(ttl_s, due_s) -> None:
+    assert Renewal(ttl_s, lambda: 0.0).registered(0.0) == due_s
