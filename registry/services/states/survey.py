@@ -41,6 +41,9 @@ class Survey:
     unwell: list[Verdict]
     # All that are in ``unwell`` or have an instance.
     counts: Counter[HealthState]
+    # Instances that are lost or unhealthy, unless their service may be empty or is
+    # dismissed.
+    failed: int
 
     @property
     def down(self) -> list[Verdict]:
@@ -67,15 +70,19 @@ async def survey_of(
                 suspects.add(name)
             elif sees(name):
                 counts[HealthState.HEALTHY] += 1
-    unwell = []
+    unwell, failed = [], 0
     async for suspect in lane.paced(filter(sees, suspects)):
         verdict = verdict_of(catalog, traffic, suspect)
+        is_dismissed = verdict.health is HealthState.DISMISSED
+        if not may_be_empty(catalog, suspect) and not is_dismissed:
+            failed += verdict.tally.lost + verdict.tally.unhealthy
         if verdict.problems or catalog.service_record(suspect) is not None:
             counts[verdict.health] += 1
             if verdict.health is not HealthState.HEALTHY:
                 unwell.append((_rank(catalog, verdict), verdict))
     runs = [sorted(part) async for part in lane.slices(unwell)]
-    return Survey([verdict async for _, verdict in lane.paced(merge(*runs))], counts)
+    ranked = [verdict async for _, verdict in lane.paced(merge(*runs))]
+    return Survey(ranked, counts, failed)
 
 
 async def down_of(
@@ -128,6 +135,12 @@ def _common_host(addresses: list[str]) -> str:
 def since_ms(verdict: Verdict) -> int:
     """Return when the oldest problem of a service began; 0 if that is not known."""
     return min(filter(None, (one.since_ms for one in verdict.problems)), default=0)
+
+
+def may_be_empty(catalog: Catalog, name: str) -> bool:
+    """True if a service is declared to need no instance."""
+    expectation = catalog.expectation(name)
+    return expectation is not None and not expectation.instances
 
 
 def _may_be_down(catalog: Catalog) -> set[str]:
