@@ -35,6 +35,7 @@ from registry.catalog.limits import GONE_FOR_S
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
 from registry.catalog.records import POSITION_BITS, Lease
+from registry.catalog.views import Catalog
 from registry.errors import RegistryError
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.clock import MAX_OWED_S, LeaseClock
@@ -86,15 +87,19 @@ class MassExpiry:
 
     def __init__(
         self,
+        catalog: Catalog,
         leases: ExpiryQueue,
         observer: DutyObserver,
         now_s: Callable[[], float],
         lane: Lane,
     ) -> None:
+        self._catalog = catalog
         self._leases = leases
         self._observer = observer
         self._now_s = now_s
         self._lane = lane
+        # The leases at risk whose end would be a loss, as last counted in a hold.
+        self.silent = 0
 
     async def begins_with(self, due: list[ServiceId]) -> bool:
         """Begin a hold if these due leases are part of a mass expiry."""
@@ -106,6 +111,7 @@ class MassExpiry:
         await self._each_at_risk(leases.refresh)
         if not leases.is_mass_expiry():
             return False
+        await self._count_silent()
         leases.is_holding = True
         self._observer.observe_hold()
         log.warning(
@@ -122,10 +128,23 @@ class MassExpiry:
             if not leases.is_holding:
                 continue
             await self._each_at_risk(leases.refresh)
-            if not leases.is_mass_expiry():
+            if leases.is_mass_expiry():
+                await self._count_silent()
+            else:
                 leases.is_holding = False
                 log.info("Evictions no longer held back")
                 await self._each_at_risk(leases.extend)
+
+    async def _count_silent(self) -> None:
+        at_risk = self._lane.paced(self._leases.at_risk())
+        self.silent = sum([self._is_needed(one) async for one in at_risk])
+
+    def _is_needed(self, service_id: ServiceId) -> bool:
+        instance = self._catalog.instance(service_id)
+        if instance is None or instance.status is Status.DRAINING:
+            return False
+        expectation = self._catalog.expectation(instance.registration.name)
+        return expectation is None or expectation.instances > 0
 
     async def _each_at_risk(self, do: Callable[[ServiceId, float], None]) -> None:
         async for service_id in self._lane.paced(self._leases.at_risk()):
@@ -162,7 +181,7 @@ class LeaseExpiry(Listener):
     def _reset(self) -> None:
         self._leases = ExpiryQueue(self._catalog, self._apply_times, self._settings)
         self._mass_expiry = MassExpiry(
-            self._leases, self._observer, self._now_s, self._lane
+            self._catalog, self._leases, self._observer, self._now_s, self._lane
         )
         self._drains: Deadlines[Key] = Deadlines()
         # The leases that were entered, by instance; the catalog's own tuples.
@@ -184,6 +203,9 @@ class LeaseExpiry(Listener):
         return {
             "registry_leases": float(len(self._leases)),
             "registry_evictions_held": float(self._leases.is_holding),
+            "registry_leases_silent": float(
+                self._mass_expiry.silent if self._leases.is_holding else 0
+            ),
         }
 
     def spare_s(self, lease: Lease) -> float:

@@ -10,6 +10,7 @@ from registry.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
+    Expect,
     Expire,
     Renew,
     needing,
@@ -156,6 +157,24 @@ async def test_mass_expiry_is_held_back_for_one_more_ttl_at_most() -> None:
         assert not any(map(world.lives, range(80, 90)))
         assert world.expiry.problems() == ()
     assert world.observer.holds == 1
+
+
+@virtually
+async def test_jobs_and_drained_instances_do_not_count_as_silent() -> None:
+    world = World()
+    async with world.leading():
+        for port in range(80, 90):
+            await world.register(port, ttl_s=30.0)
+        await world.drain(limit_s=0.0)
+        await asyncio.sleep(31.0)
+        assert world.expiry.counters()["registry_leases_silent"] == 9
+        for instances, silent in ((0, 0), (1, 9)):
+            await world.propose(Expect(name=KEY_80[0], instances=instances, at_ms=1))
+            await asyncio.sleep(2.0)
+            assert world.expiry.problems() == (EVICTIONS_HELD,)
+            assert world.expiry.counters()["registry_leases_silent"] == silent
+        await asyncio.sleep(30.0)
+        assert world.expiry.counters()["registry_leases_silent"] == 0
 
 
 @virtually
