@@ -47,6 +47,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " their own, because of a limit or `auth.open_metrics`", "state"),
         "registry_services_down": (GAUGE, "Services that are down: ended, failing or"
             " missed", "reason"),
+        "registry_services_unserved": (GAUGE, "Services whose calls fail, and unknown"
+            " names that callers ask for; not those that may be empty"),
+        "registry_instances_failed": (GAUGE, "Instances that are lost or unhealthy,"
+            " unless their service may be empty or is dismissed"),
         "registry_service_down": (GAUGE, "1 for each service that is down, up to 200",
             "service_name"),
         "registry_service_down_together": (GAUGE, "How many services went down within"
@@ -247,8 +251,10 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_leases": (GAUGE, "Leases whose expiry the leader tracks"),
         "registry_evictions_total": (COUNTER, "Registrations that the leader ended, by"
             " cause", "cause"),
-        "registry_evictions_held": (GAUGE, "Expired leases whose eviction is on hold,"
-            " because too many expired at once"),
+        "registry_evictions_held": (GAUGE, "1 while evictions are on hold, because too"
+            " many leases ran out at once"),
+        "registry_leases_silent": (GAUGE, "During such a hold, the leases that lack"
+            " heartbeats, unless they are drained or their service may be empty"),
         "registry_eviction_holds_total": (COUNTER, "Times that evictions were put on"
             " hold"),
         "registry_revivals_total": (COUNTER, "Expired registrations that a heartbeat"

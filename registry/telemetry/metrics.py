@@ -161,7 +161,7 @@ async def services_text(
     for name, (kind, text, *_) in GROUPS[SERVICES].items():
         parts.append(f"# HELP {name} {text}\n# TYPE {name} {kind}\n".encode())
         labels = ",".join(f'{label}="%s"' for label in labels_of(name))
-        line = f"{name}{{{labels}}} %r\n"
+        line = f"{name}{{{labels}}} %r\n" if labels else f"{name} %r\n"
         async for part in lane.slices(samples.get(name, {}).items()):
             lines = [line % (*map(_escaped, key), float(value)) for key, value in part]
             parts.append("".join(lines).encode())

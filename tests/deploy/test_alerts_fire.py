@@ -63,6 +63,7 @@ WELL: Series = {
     "registry_snapshot_saved_timestamp_seconds@b": _for_ever("0+60"),
     'registry_certificate_ends_soon{purpose="raft"}': _for_ever("0"),
     "registry_evictions_held": _for_ever("0"),
+    "registry_leases_silent": _for_ever("_"),
     "registry_services_healthy": _for_ever("100"),
     "registry_health_check_lag_seconds": _for_ever("0"),
     'registry_requests_shed_total{kind="costly"}': _for_ever("0"),
@@ -230,9 +231,24 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
         },
         {"RegistryCertificateEnds", "RegistryReplicaDown"},
     ),
-    "many silent services": (
-        {"registry_evictions_held@a": _for_ever("40")},
+    "many silent services, at a leader of 0.3.0": (
+        {"registry_evictions_held@a": _for_ever("1")},
         {"RegistryEvictionsHeld"},
+    ),
+    "many silent services": (
+        {
+            "registry_evictions_held@a": _for_ever("1"),
+            "registry_leases_silent": _for_ever("0"),
+            "registry_leases_silent@a": _for_ever("5"),
+        },
+        {"RegistryEvictionsHeld"},
+    ),
+    "many silent jobs and drained instances, and a few others": (
+        {
+            "registry_evictions_held@a": _for_ever("1"),
+            "registry_leases_silent@a": _for_ever("4"),
+        },
+        set(),
     ),
     "services that vanish": (
         {"registry_services_healthy": _lately("100", "60")},

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from registry.catalog.commands import (
+    SCHEMA,
     CallCounts,
     Dependency,
     Deregister,
@@ -26,8 +27,8 @@ from tests.support.fakes.context import replica_context
 class Platform(CatalogDriver):
     """The instance `a` of `shop` has the id and the host `shop-a`."""
 
-    def __init__(self, max_services=500):
-        super().__init__()
+    def __init__(self, max_services=500, schema=SCHEMA):
+        super().__init__(schema=schema)
         self.clock, self.view = FakeClock(), LEADING
         self.max_services = max_services
         consensus = FakeConsensus(self.machine, self.clock)
@@ -94,6 +95,12 @@ class Platform(CatalogDriver):
             NoteCallers, replica="a", expected=0, steady_ms=0, dependencies=(caller,),
             missed=((name, self.index),),
         )  # fmt: skip
+
+    def ask_for_unknown(self, name):
+        caller = Dependency((name, "itself", "web"), "", ("read",), 1, is_unknown=True)
+        self._now(
+            NoteCallers, replica="a", expected=0, steady_ms=0, dependencies=(caller,)
+        )
 
     def call(self, calls, errors, name="shop"):
         """Report the calls of five seconds, each of 38.3 ms."""

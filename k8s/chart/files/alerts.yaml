@@ -200,7 +200,10 @@ groups:
           try: Replace the certificate and its key; no restart is needed.
           runbook: docs/security.md#renew-the-certificates
       - alert: RegistryEvictionsHeld
-        expr: max by (job) (registry_evictions_held{job="service-registry"}) > 0
+        # Finished jobs and drained machines fall silent, too. A leader of 0.3.0 does not count the others, so its holds all page.
+        expr: >-
+          max by (job) (registry_evictions_held{job="service-registry"}
+            unless on (job, instance) registry_leases_silent{job="service-registry"} < 5) > 0
         for: 1m
         labels:
           severity: page
@@ -365,17 +368,47 @@ groups:
           summary: "The sync {{ $labels.sync }} is gone or cannot read its source, so its copies may be outdated"
           try: "`registry sync list` says which of the two, and what to do."
           runbook: docs/operations.md#a-sync-is-stale-or-gone
-      - alert: RegistryServicesVanish
-        # Only the leader's number counts: a replica that is cut off keeps an old one.
+      - record: registry:totals
+        # While no current replica can be read, the last numbers stay. So there is always something to compare with.
         expr: >-
-          max by (job) (registry_services_healthy{job="service-registry"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1)
-          < 0.7 * max by (job) (registry_services_healthy{job="service-registry"} offset 10m and on (job, instance) registry_raft_is_leader{job="service-registry"} offset 10m == 1)
+          max by (job, kind) (
+            (label_replace(registry_services_healthy{job="service-registry"}, "kind", "healthy", "", "")
+              or label_replace(registry_instances_failed{job="service-registry"}, "kind", "failed", "", "")
+              or label_replace(registry_services_unserved{job="service-registry"}, "kind", "unserved", "", ""))
+            and on (job, instance) registry:chosen_replica
+            unless on (job, instance) registry_raft_contact_age_seconds{job="service-registry"} > 5)
+          or on (job) registry:totals{job="service-registry"} and on (job) count_over_time(up{job="service-registry"}[15m])
+      - record: registry:healthy_10m_ago
+        # The second part counts in the first ten minutes after these rules were loaded.
+        expr: >-
+          max by (job) (registry:totals{job="service-registry", kind="healthy"} offset 10m)
+          or max by (job) (registry_services_healthy{job="service-registry"} offset 10m and on (job, instance) registry_raft_is_leader{job="service-registry"} offset 10m == 1)
+      - alert: RegistryServicesVanish
+        # Three of ten healthy instances are gone, unless few have failed and few services have begun to fail their callers.
+        # Before `upgrade finalize` from 0.3.0 nothing counts these, so each such fall pages.
+        expr: >-
+          max by (job) (registry:totals{job="service-registry", kind="healthy"}) < 0.7 * registry:healthy_10m_ago{job="service-registry"}
+            unless on (job) (
+              registry:totals{job="service-registry", kind="failed"} - min_over_time(registry:totals{job="service-registry", kind="failed"}[10m])
+                < on (job) clamp_min(0.3 * registry:healthy_10m_ago{job="service-registry"}, 5)
+              and on (job) registry:totals{job="service-registry", kind="unserved"} - min_over_time(registry:totals{job="service-registry", kind="unserved"}[10m])
+                < on (job) clamp_max(registry:totals{job="service-registry", kind="healthy"} + 1, 5)
+              and on (job) registry:totals{job="service-registry", kind="failed"} offset 10m)
+          or max by (job) (ALERTS{job="service-registry", alertname="RegistryServicesVanish", alertstate="firing"})
+            unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+            and on (job) count_over_time(up{job="service-registry"}[15m])
         for: 2m
         labels:
           severity: page
         annotations:
-          summary: Three of ten healthy instances are gone within ten minutes
-          try: "`registry services`, then `registry why NAME`: it shows the cause of each change."
+          summary: >-
+            Three of ten healthy instances are gone within ten minutes
+            {{- if query (printf "registry:totals{job=%q, kind='failed'} offset 10m" $labels.job) -}}
+            : they have failed, or callers miss them
+            {{- else -}}
+            ; so soon after an upgrade, this may be a scale-down
+            {{- end }}
+          try: "`registry services`, then `registry why NAME`: it shows the cause of each change. `registry doctor` looks for a common cause."
           runbook: docs/operations.md#many-instances-disappeared
       - alert: RegistryChecksLate
         expr: max by (job) (registry_health_check_lag_seconds{job="service-registry"}) > 5

@@ -13,18 +13,25 @@ from itertools import chain
 from msgspec.structs import asdict
 
 from registry.catalog.declarations import NO_CONTACT
-from registry.catalog.outages import Reason
+from registry.catalog.outages import Reason, ServiceState
+from registry.model import ServiceName
 from registry.replication.context import ReplicaContext
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.states.answers import link_in
 from registry.services.states.survey import (
     TOGETHER_MS,
     Survey,
+    may_be_empty,
     since_ms,
     survey_of,
     together,
 )
-from registry.services.states.verdict import HealthState, Verdict, verdict_of
+from registry.services.states.verdict import (
+    HealthState,
+    ProblemCode,
+    Verdict,
+    verdict_of,
+)
 
 # So many services that are down have series, and so many that have just come back.
 MAX_DOWN = 200
@@ -73,6 +80,7 @@ class ServiceSeries:
             "registry_service_down_together": _together(survey, down),
             "registry_service_was_down": {(name,): 1 for name in back},
             **await self._totals(survey, verdicts),
+            **await self._harm(survey),
         }
         async for verdict in self._lane.paced(verdicts):
             of_contact = self._of_contact(verdict.name) if with_details else ()
@@ -139,6 +147,27 @@ class ServiceSeries:
             "registry_services_down": {(r.value,): reasons[r] for r in Reason},
             "registry_services_in_state": _by_state(survey.counts),
             "registry_services_left_out": _by_state(left_out),
+        }
+
+    async def _harm(self, survey: Survey) -> Samples:
+        """Return what tells a failure from a scale-down, if the catalog knows it."""
+        catalog = self._catalog
+        if not catalog.rules.service_states:  # It would show no loss.
+            return {}
+        unserved = {
+            one.name
+            async for one in self._lane.paced(survey.unwell)
+            if any(problem.code is ProblemCode.CALLS_FAIL for problem in one.problems)
+            and not may_be_empty(catalog, one.name)
+        }
+        asked = {key[0] for key in catalog.callers.unknown}
+        async for name in self._lane.paced(map(ServiceName, asked)):
+            is_unknown = catalog.state_of(name) is ServiceState.UNKNOWN
+            if is_unknown and not may_be_empty(catalog, name):
+                unserved.add(name)
+        return {
+            "registry_instances_failed": {(): survey.failed},
+            "registry_services_unserved": {(): len(unserved)},
         }
 
     def _of_calls(self, name: str) -> Iterable[_Sample]:
