@@ -11,6 +11,7 @@ import pytest
 from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support.processes.duties import register
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import TOP, environment
@@ -63,8 +64,10 @@ def present(replica: Replica) -> Surface:
 
 @pytest.fixture(scope="module")
 def scraped(replica_url: str, present: Surface) -> dict[str, Metric]:
-    """Scrape after ``present`` has used every protocol."""
+    """Scrape after ``present`` has used every protocol, while a service is there."""
+    service_id = register(replica_url, "scraped")
     text = ask(replica_url, "/metrics").body.decode()
+    ask(replica_url, f"/deregister/{service_id}", method="DELETE")
     return {
         family.name + "_total" * (family.type == "counter"): family
         for family in text_string_to_metric_families(text)

@@ -18,6 +18,7 @@ FIRST = {
     "pages-for-one-look": 3,
     "counts-no-looks": 3,
     "forgets-relapses": 2,
+    "overlooks-new-addresses": 8,
     "pulses-for-the-silent": 3,
     "trusts-late-appends": 35,
     "admits-late-writes": 2,

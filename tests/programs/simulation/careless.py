@@ -361,9 +361,9 @@ def _pages_for_maintenance() -> None:
     """A catalog that forgets, when an instance ends, that it was drained."""
     right = State.follow_outage
 
-    def follow(own, service, line, before=None) -> None:
+    def follow(own, service, line, before=None, alive_ms=0) -> None:
         is_drained = before is not None and before.status is Status.DRAINING
-        right(own, service, line, None if is_drained else before)
+        right(own, service, line, None if is_drained else before, alive_ms)
 
     _replace(State, "follow_outage", follow)
 
