@@ -1,9 +1,9 @@
 """The workload of outages: small services that come and go, and their callers.
 
 Instances die, crash again and again, turn unhealthy, are drained, are switched off in a
-maintenance, or end in order. Some are killed, and come back with a new id or port before
-their lease expires. That must not be confused with a client that registers instead of sending
-heartbeats, or with workers that share an address.
+maintenance, or end in order. Some are killed, and come back with a new id or port
+before their lease expires. That must not be confused with a client that registers
+instead of sending heartbeats, or with workers that share an address.
 
 Callers read or watch, often or seldom, at one replica or at any, and a person has a
 look now and then. Operators set expectations, and dismiss trouble, sometimes late. Each
