@@ -300,13 +300,13 @@ async def test_failing_calls_are_one_ticket_also_if_they_dip_below_the_limit(at)
 
 
 async def test_a_rolling_deployment_of_ten_minutes_makes_no_ticket(at):
-    at.expect(2)
-    at.up(one=0)
-    at.up(one=1)
+    at.expect(10)
+    for old in range(10):
+        at.up(one=old)
     for old in range(10):
         at.lose(one=old)
         await at.passes(MINUTE, fires=[], each=lambda: at.call(100, 10))
-        at.up(one=old + 2)
+        at.up(one=old + 10)
     await at.passes(10 * MINUTE, fires=[], each=lambda: at.call(100, 0))
     at.check()
 
