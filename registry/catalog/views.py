@@ -400,6 +400,10 @@ class Catalog:
             return None
         return state.expectations.of(wanted, state.services.get(wanted))
 
+    def may_be_empty(self, name: str) -> bool:
+        """True if a service is declared to need no instance."""
+        return self._state.may_be_empty(ServiceName(name))
+
     def contact(self, name: str) -> Contact:
         """Return the owner and the runbook of a service, also after its end."""
         if (service := self.service_record(name)) is not None:

@@ -123,10 +123,8 @@ async def _lost(context: ReplicaContext) -> list[Registration]:
 
 def _is_excused(catalog: Catalog, name: str) -> bool:
     """True if a service is dismissed, or may be empty."""
-    expectation = catalog.expectation(name)
-    if expectation is not None and not expectation.instances:
-        return True
-    return catalog.state_of(name) is ServiceState.DISMISSED
+    is_dismissed = catalog.state_of(name) is ServiceState.DISMISSED
+    return is_dismissed or catalog.may_be_empty(name)
 
 
 def _is_accepted(catalog: Catalog, gone: Gone) -> bool:

@@ -143,8 +143,7 @@ class MassExpiry:
         instance = self._catalog.instance(service_id)
         if instance is None or instance.status is Status.DRAINING:
             return False
-        expectation = self._catalog.expectation(instance.registration.name)
-        return expectation is None or expectation.instances > 0
+        return not self._catalog.may_be_empty(instance.registration.name)
 
     async def _each_at_risk(self, do: Callable[[ServiceId, float], None]) -> None:
         async for service_id in self._lane.paced(self._leases.at_risk()):

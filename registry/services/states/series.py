@@ -21,7 +21,6 @@ from registry.services.states.answers import link_in
 from registry.services.states.survey import (
     TOGETHER_MS,
     Survey,
-    may_be_empty,
     since_ms,
     survey_of,
     together,
@@ -158,12 +157,12 @@ class ServiceSeries:
             one.name
             async for one in self._lane.paced(survey.unwell)
             if any(problem.code is ProblemCode.CALLS_FAIL for problem in one.problems)
-            and not may_be_empty(catalog, one.name)
+            and not catalog.may_be_empty(one.name)
         }
         asked = {key[0] for key in catalog.callers.unknown}
         async for name in self._lane.paced(map(ServiceName, asked)):
             is_unknown = catalog.state_of(name) is ServiceState.UNKNOWN
-            if is_unknown and not may_be_empty(catalog, name):
+            if is_unknown and not catalog.may_be_empty(name):
                 unserved.add(name)
         return {
             "registry_instances_failed": {(): survey.failed},

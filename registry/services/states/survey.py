@@ -36,7 +36,7 @@ class Together(Struct):
 class Survey:
     """The services that a client may discover."""
 
-    # Those that are down or degraded, and those with instances that list none. The
+    # The services that have a problem, or that list none of their instances. The
     # worst come first, and among equals those with callers, then the newest.
     unwell: list[Verdict]
     # All that are in ``unwell`` or have an instance.
@@ -74,7 +74,7 @@ async def survey_of(
     async for suspect in lane.paced(filter(sees, suspects)):
         verdict = verdict_of(catalog, traffic, suspect)
         is_dismissed = verdict.health is HealthState.DISMISSED
-        if not may_be_empty(catalog, suspect) and not is_dismissed:
+        if not catalog.may_be_empty(suspect) and not is_dismissed:
             failed += verdict.tally.lost + verdict.tally.unhealthy
         if verdict.problems or catalog.service_record(suspect) is not None:
             counts[verdict.health] += 1
@@ -135,12 +135,6 @@ def _common_host(addresses: list[str]) -> str:
 def since_ms(verdict: Verdict) -> int:
     """Return when the oldest problem of a service began; 0 if that is not known."""
     return min(filter(None, (one.since_ms for one in verdict.problems)), default=0)
-
-
-def may_be_empty(catalog: Catalog, name: str) -> bool:
-    """True if a service is declared to need no instance."""
-    expectation = catalog.expectation(name)
-    return expectation is not None and not expectation.instances
 
 
 def _may_be_down(catalog: Catalog) -> set[str]:

@@ -149,7 +149,7 @@ class _Judge:
         self._service = catalog.service_record(name)
         self._outage = catalog.outage_of(name)
         self._expectation = catalog.expectation(name)
-        self._may_be_empty = bool(self._expectation and not self._expectation.instances)
+        self._may_be_empty = catalog.may_be_empty(name)
         self._losses = catalog.setbacks.losses.get(name)
         self._unhealthy: list[Instance] = []
         self._cut_off: list[Instance] = []

@@ -89,6 +89,17 @@ async def test_a_lost_instance_degrades_its_service_until_it_is_dismissed():
         assert (await at.get("/states"))["services"] == []
 
 
+async def test_a_dismissal_says_if_the_service_still_has_a_problem():
+    async with bed() as at:
+        await at.start("shop", "10.0.0.2")
+        await at.crash("shop")
+        await at.send("PUT", "/services/shop/expectation", {"instances": 2})
+
+        answer = await at.send("POST", "/services/shop/dismiss")
+
+        assert (answer.status, answer.json["health"]) == (200, "degraded")
+
+
 async def test_failing_calls_are_a_problem_with_the_callers_that_suffer_first():
     async with bed() as at:
         await at.start("shop")

@@ -111,7 +111,10 @@ class OutagesApi(Endpoints):
         applied = await context.proposals.propose(command, deadline_s=deadline_s)
         if applied.outcome.code is not Code.OK:
             raise NotDown(f"an instance of {name} has returned or failed meanwhile")
-        body = _encode({"service_name": name, "state": ServiceState.DISMISSED})
+        health = verdict_of(context.catalog, context.traffic, name).health
+        body = _encode(
+            {"service_name": name, "state": ServiceState.DISMISSED, "health": health}
+        )
         return json_response(body, {INDEX_HEADER: str(context.catalog.index)})
 
     async def _reach(self, wanted: Consistency) -> dict[str, str]:

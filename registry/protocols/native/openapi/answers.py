@@ -20,6 +20,7 @@ from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
 from registry.services.states.answers import ServiceHealth
+from registry.services.states.verdict import HealthState
 from registry.services.syncs import SyncState
 
 TEMPLATE = "#/components/schemas/{name}"
@@ -710,10 +711,14 @@ class Upgrade(Struct):
 
 
 class Dismissed(Struct):
-    """The service no longer counts as down, and its losses are forgotten."""
+    """Its outage, losses and crashes are dismissed. `health` is its state afterwards.
+
+    A service that lists instances may still have other problems.
+    """
 
     service_name: str
     state: Literal["dismissed"]
+    health: HealthState
 
 
 class Sync(Struct):
