@@ -111,6 +111,8 @@ MAX_SYNC_PROBLEMS = 10
 MAX_COPIES_AT_ONCE = 100
 MAX_COPIES_BYTES = 512 * 1024
 MAX_COPIES_ENDED = 500
+# The names and addresses of the machine of one copy.
+MAX_MACHINE_NAMES = 8
 
 # Records of services that are down; as many dismissed ones, and as many idle ones.
 MAX_OUTAGES = 20_000

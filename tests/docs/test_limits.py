@@ -309,6 +309,7 @@ BOUNDS = {
     "problems that the registry": f"{limits.MAX_SYNC_PROBLEMS}",
     "characters of a problem": f"{limits.MAX_ORIGIN_LENGTH}",
     "lost pods of one": f"{MAX_LOSSES:,}",
+    "names and addresses of a copy": f"{limits.MAX_MACHINE_NAMES}",
     "copies in one request": f"{limits.MAX_COPIES_AT_ONCE}",
     "body of a request": f"{limits.MAX_COPIES_BYTES >> 10} KiB",
     # Import from Eureka or Consul

@@ -6,6 +6,7 @@ import click
 
 from registry.addresses import is_wildcard
 from registry.commands.failures import WrongSetting
+from registry.commands.replicas import parse_urls
 from registry.commands.syncing.starting import checked_name, start, sync_options
 
 
@@ -48,4 +49,5 @@ def files(folder: str, name: str | None, host: str, **options: Any) -> None:
             f"--host {host!r} must be one machine's name or address, without a port"
         )
     name = "" if name is None else checked_name(name, "--name")
-    start(FileSource(folder, name, host, once=options["once"]), **options)
+    urls, once = parse_urls(options["url"]), options["once"]
+    start(FileSource(folder, name, host, urls=urls, once=once), **options)

@@ -68,6 +68,7 @@ class Reconciler:
         process = f"{socket.gethostname()[:64]} pid {os.getpid()}"
         self._holder = f"{process} #{secrets.token_hex(4)}"
         self._term = 0
+        self._keeps_machines = True
         # True until the registry has accepted a report with the source's identity.
         self._must_report = not is_dry_run
         self._refused: dict[str, tuple[Wanted, Remark]] = {}
@@ -107,8 +108,10 @@ class Reconciler:
         self._term, self._must_report = held.term, bool(report["source_error"])
         self._registry_problems = held.problems
         expected = sum(checksum_of(i, one.digest) for i, one in self.known.items())
-        if held.checksum != expected and not is_stopping:
+        is_upgraded = held.keeps_machines and not self._keeps_machines
+        if (held.checksum != expected or is_upgraded) and not is_stopping:
             await self.read_copies()
+        self._keeps_machines = held.keeps_machines
         self.report_due_s = now_s + REPORT_EACH_S
 
     async def read_copies(self) -> None:
@@ -143,7 +146,7 @@ class Reconciler:
         put = []
         for service_id, one in wanted.items():
             known = self.known.get(service_id)
-            if (known and known.digest == one.digest) or service_id in self._refused:
+            if (known and known.equals(one)) or service_id in self._refused:
                 continue
             if is_too_large(one):
                 remark = Remark(service_id, BodyTooLarge.code, "it is far too large")

@@ -9,6 +9,7 @@ from typing import Self
 import msgspec
 
 from registry.catalog import limits
+from registry.catalog.indexes import host_value
 from registry.texts.visible import visible
 
 _DIGEST_CHARS = 12
@@ -27,6 +28,8 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
     health_problem: str
     # Changes with each of the fields above.
     digest: str
+    # The names and addresses of the sync's machine, if the instance runs there.
+    machine: tuple[str, ...] = ()
 
     @classmethod
     def of(
@@ -45,6 +48,11 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
         service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
         digest = _digest(origin, body, health_problem)
         return cls(service_id, origin, body, health_problem, digest)
+
+    def on(self, *machine: str) -> Self:
+        """Return it as an instance on the sync's machine. Empty names are left out."""
+        names = map(host_value, filter(None, (*machine, str(self.body["host"]))))
+        return msgspec.structs.replace(self, machine=tuple(dict.fromkeys(names)))
 
 
 def unique_name(readable: str, *parts: str) -> str:

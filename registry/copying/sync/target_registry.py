@@ -39,6 +39,8 @@ class Known(msgspec.Struct, frozen=True, gc=False):
     port: int
     # Its ``health_problem``; None from a replica of 0.3.0.
     trouble: str | None = None
+    # None, too, from such a replica.
+    machine: tuple[str, ...] | None = None
 
     @classmethod
     def of(cls, wanted: Wanted) -> "Known":
@@ -46,7 +48,18 @@ class Known(msgspec.Struct, frozen=True, gc=False):
         name, host, port = map(wanted.body.get, ("name", "host", "port"))
         where = (str(name), str(host), scalars.whole_number(port) or 0)
         known = (wanted.service_id, wanted.origin, wanted.digest)
-        return cls(*known, *where, wanted.health_problem)
+        return cls(*known, *where, wanted.health_problem, wanted.machine)
+
+    def equals(self, wanted: Wanted) -> bool:
+        """True if the copy need not be written again.
+
+        It keeps an address that the sync cannot find now, as while its machine starts.
+        """
+        if self.digest != wanted.digest or self.machine is None:
+            return self.digest == wanted.digest
+        if not wanted.machine:
+            return not self.machine
+        return set(self.machine).issuperset(wanted.machine)
 
 
 class Held(msgspec.Struct, frozen=True):
@@ -57,6 +70,8 @@ class Held(msgspec.Struct, frozen=True):
     checksum: int
     # What only the registry knows, such as copies that the token has lost.
     problems: tuple[str, ...] = ()
+    # False from a replica of 0.3.0, which drops the machine of a copy.
+    keeps_machines: bool = False
 
 
 class Remark(msgspec.Struct, frozen=True):
@@ -181,4 +196,5 @@ def _item(wanted: Wanted) -> dict[str, object]:
         "origin": wanted.origin,
         "digest": wanted.digest,
         "trouble": wanted.health_problem,
+        "machine": wanted.machine,
     }

@@ -9,6 +9,7 @@ shows the stop. All times that are compared come from the engine's clock.
 """
 
 import asyncio
+import socket
 from collections.abc import Sequence
 
 import aiohttp
@@ -32,6 +33,7 @@ from registry.copying.sync.docker.places import (
     place_of,
 )
 from registry.copying.sync.docker.runs import KILL, TERM, Run
+from registry.copying.sync.own_machine import own_address
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted, unique_name
 
@@ -74,6 +76,8 @@ class DockerSource(Source):
         self._address, self._urls = address, urls
         self._round_s, self._retry_s = round_s, retry_s
         self._machine = Machine(host)
+        # Unlike the above, it is no address to list, so a likely one is enough.
+        self._machine_address = host
         self._engine_name = ""
         self._round_began_s = 0.0
         self._runs: dict[str, Run] = {}
@@ -141,6 +145,9 @@ class DockerSource(Source):
         if not self._given_host and not (host and Network().has(host)):
             own = await own_addresses(self._urls)
             self._machine = machine_of(info, running, own, Network().has)
+        self._machine_address = self._machine.host
+        if not self._machine.host and info.name == socket.gethostname():
+            self._machine_address = await own_address(self._urls)
 
     async def _read_events(
         self, engine: Engine, stream: aiohttp.StreamReader, group: asyncio.TaskGroup
@@ -241,7 +248,8 @@ class DockerSource(Source):
                 placed.add(one.prefix)
                 body = {"name": one.name, "host": host, "port": port, **one.fields}
                 key = (name, one.prefix, one.name)
-                wanted.append(Wanted.of(self.name, key, origin, body, health_problem))
+                copy = Wanted.of(self.name, key, origin, body, health_problem)
+                wanted.append(copy.on(self._machine_address, self._engine_name))
         marks = set(map(_mark, kept))
         crashes = {_mark(one): run.crash for one, run in self._runs.items()}
         return SourceListing(

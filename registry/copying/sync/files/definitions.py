@@ -179,6 +179,8 @@ class File:
 
         def add(definition: _Definition, body: Body, *key: str) -> None:
             new = Wanted.of(sync, (*key, canonical_host(body["host"])), origin, body)
+            # Only our own definitions have `host`. The source adds the machine's names.
+            new = new if _has(definition.fields, "host") else new.on()
             if wanted.setdefault(new.service_id, new) != new:
                 cause = (
                     f"{key[0]} is defined twice: remove one, or give each its own id"

@@ -5,11 +5,13 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 
+from registry.catalog.indexes import host_value
 from registry.copying.sync.files.folder import Folder, Unusable
+from registry.copying.sync.own_machine import is_in_container, own_address
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, unique_name
 
@@ -18,13 +20,17 @@ LOOK_DEADLINE_S = 30.0
 # A large folder is looked at less often, so that it takes this share of a core at rest.
 IDLE_CPU_SHARE = 0.05
 MAX_PAUSE_S = 2.0
+ADDRESS_EACH_S = 30.0
 
 # None: the folder has not settled.
 _Result = SourceListing | Exception | None
 
 
 class FileSource(Source):
-    """The definitions in one folder. An empty ``name`` stands for the default."""
+    """The definitions in one folder. An empty ``name`` stands for the default.
+
+    ``urls`` are those of the registry.
+    """
 
     kind = "files"
 
@@ -34,12 +40,13 @@ class FileSource(Source):
         name: str = "",
         host: str = "",
         *,
+        urls: Sequence[str] = (),
         once: bool = False,
         deadline_s: float = LOOK_DEADLINE_S,
     ) -> None:
         # Links are not resolved: a deployment may point `current` at another release.
         self._path = path = os.path.abspath(folder)
-        machine, in_container = socket.gethostname(), _is_in_container()
+        machine, in_container = socket.gethostname(), is_in_container()
         readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
         super().__init__(name or unique_name(readable, machine, path))
         # The identity has only what the rightful successor of this process shares: a
@@ -54,6 +61,10 @@ class FileSource(Source):
                 " or remove these copies: set --name in a pipeline or a container"
             )
         self._host = host
+        # A pipeline's machine runs none of the services.
+        self._host_name = "" if once or in_container else machine
+        self._urls = () if once or host else urls
+        self._address = host
         self._deadline_s = deadline_s
         self._listing = SourceListing(())
 
@@ -61,6 +72,39 @@ class FileSource(Source):
         return self._listing
 
     async def follow(self) -> None:
+        await self._find_address()
+        finding = asyncio.create_task(self._follow_address())
+        try:
+            await self._follow_folder()
+        finally:
+            finding.cancel()
+
+    async def _follow_address(self) -> None:
+        while self._urls:
+            await asyncio.sleep(ADDRESS_EACH_S)
+            await self._find_address()
+
+    async def _find_address(self) -> None:
+        address = await own_address(self._urls) if self._urls else ""
+        if address and address != self._address:
+            self._address = address
+            self._place(self._listing)
+            if not self.error:
+                self.changed()
+
+    def _place(self, listing: SourceListing) -> None:
+        """Take a list, and give this machine's names to the instances on it."""
+        names = (self._address, self._host_name)
+        own = set(map(host_value, filter(None, names)))
+        wanted = [
+            one.on(*names)
+            if one.machine or host_value(str(one.body["host"])) in own
+            else one
+            for one in listing.wanted
+        ]
+        self._listing = replace(listing, wanted=wanted)
+
+    async def _follow_folder(self) -> None:
         loop, stop = asyncio.get_running_loop(), threading.Event()
         results = asyncio.Queue[_Result]()
 
@@ -88,7 +132,7 @@ class FileSource(Source):
 
     def _take(self, result: SourceListing | Exception) -> None:
         if isinstance(result, SourceListing):
-            self._listing = replace(result, warnings=[*self._advice, *result.warnings])
+            self._place(replace(result, warnings=[*self._advice, *result.warnings]))
             self.changed()
         elif not isinstance(result, Unusable):
             raise result
@@ -109,8 +153,3 @@ class FileSource(Source):
                 pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
                 pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
                 former_cost_s = cost_s
-
-
-def _is_in_container() -> bool:
-    marks = ("/.dockerenv", "/run/.containerenv")
-    return "KUBERNETES_SERVICE_HOST" in os.environ or any(map(os.path.exists, marks))

@@ -70,6 +70,7 @@ class SyncsApi(Endpoints):
             holder=record.report.holder if record else "",
             checksum=writer.checksum(),
             problems=writer.problems,
+            keeps_machines=True,
         )
 
     @handles("DELETE /syncs/{sync}")
@@ -97,6 +98,7 @@ class SyncsApi(Endpoints):
                 "origin": r.copy.origin,
                 "digest": r.copy.digest,
                 "trouble": r.copy.trouble,
+                "machine": r.machine,
             }
             for r in map(catalog.registration, ids)
             if r and r.copy

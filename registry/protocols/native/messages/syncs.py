@@ -52,6 +52,7 @@ class Item(msgspec.Struct, frozen=True):
     origin: str
     digest: str
     trouble: str = ""
+    machine: tuple[str, ...] = ()
 
 
 def _list_of(kind: Kind[Any], max_items: int) -> Kind[tuple[Any, ...]]:
@@ -97,6 +98,11 @@ _ITEM: Table = (
     Field("origin", _LINE, "Where it comes from, for people", is_required=True),
     Field("digest", _SHORT, "Changes whenever the copy does", is_required=True),
     Field("trouble", _LINE, "Why the source finds it unhealthy"),
+    Field(
+        "machine",
+        _list_of(text(limits.MAX_HOST_LENGTH, 1), limits.MAX_MACHINE_NAMES),
+        "If it runs on its sync's machine: the names and addresses of that machine",
+    ),
 )
 _PUT = Field(
     "put", _list_of(Kind(_item, object_schema(_ITEM)), limits.MAX_COPIES_AT_ONCE)
@@ -183,6 +189,7 @@ def copy_of(
         ttl_seconds=0.0,
         is_separate=True,
         shares_address=True,
+        machine=item.machine,
         copy=Copy(sync, item.origin, item.digest, item.trouble),
     )
 

@@ -750,13 +750,14 @@ class SyncTerm(Struct):
 
     `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of its copies. Like the
     list of copies, it leaves out services that the client may not register. `problems`
-    then says so.
+    then says so. Without `keeps_machines`, the replica ignores the `machine` of a copy.
     """
 
     term: int
     holder: str
     checksum: int
     problems: list[str]
+    keeps_machines: bool
 
 
 class SyncRemoved(Struct):
@@ -776,6 +777,7 @@ class Copy(Struct):
     origin: str
     digest: str
     trouble: str
+    machine: list[str]
 
 
 class Copies(Struct):

@@ -188,7 +188,7 @@ async def test_a_hanging_file_system_is_an_error_until_it_answers(synced, monkey
 def test_machines_differ_but_a_new_pod_or_runner_may_take_over(monkeypatch):
     def on(machine, path="/a", *, in_container=False, **options):
         monkeypatch.setattr("socket.gethostname", lambda: machine)
-        where = f"{FileSource.__module__}._is_in_container"
+        where = f"{FileSource.__module__}.is_in_container"
         monkeypatch.setattr(where, lambda: in_container)
         return FileSource(path, **options)
 
