@@ -33,6 +33,7 @@ class CauseKind(StrEnum):
     UNHEALTHY_AT_SOURCE = auto()
     STARTING_AT_SOURCE = auto()
     ENDING_AT_SOURCE = auto()
+    PORT_CLOSED = auto()
     DRAINED = auto()
     UNDRAINED = auto()
     LEASE_EXPIRED = auto()
@@ -110,6 +111,7 @@ _BY_BEGINNING = (
     (texts.by_source(""), _K.UNHEALTHY_AT_SOURCE),
     (f"{texts.REPORTED}unhealthy", _K.REPORTED_UNHEALTHY),
     (texts.REPORTED, _K.REPORTED),
+    (texts.PORT_CLOSED, _K.PORT_CLOSED),
     (texts.DRAINED, _K.DRAINED),
     (texts.SYNC_EXPIRED, _K.SYNC_EXPIRED),
     (texts.SYNC_LOST_RIGHT, _K.SYNC_LOST_RIGHT),

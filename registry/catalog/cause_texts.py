@@ -40,6 +40,7 @@ UNREACHABLE = "unreachable from "
 DRAINED = "drained"
 MAINTENANCE = "drained: maintenance"
 CRASHED = "crashed: "
+PORT_CLOSED = "port_closed: "
 REPLACED = "replaced: "
 RESPELLED = "the same address as "
 # It is also the whole cause of the tombstones in a snapshot of schema 1.
@@ -220,6 +221,11 @@ def left_source(sync: str) -> str:
 def sync_expired(sync: str, ttl_s: float) -> str:
     """Return the cause of the end of a copy whose sync is silent."""
     return f"{SYNC_EXPIRED} {sync} for {ttl_s:g} s"
+
+
+def port_closed(sync: str, output: str) -> str:
+    """Return the cause of a copy that seems to have died together with its sync."""
+    return f"{PORT_CLOSED}{output}, and the sync {sync} is silent"[:MAX_CAUSE_LENGTH]
 
 
 def sync_lost_right(sync: str, ttl_s: float) -> str:

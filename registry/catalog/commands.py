@@ -38,7 +38,7 @@ BRINGS = {
     " copies end with their lease when a sync's token loses their service;"
     " a check fails whatever its note says; an incomplete snapshot is refused;"
     " `registry expect`, lost instances, services that keep crashing, no outage by a"
-    " maintenance or by one look-up",
+    " maintenance or by one look-up; copies that die with their sync leave the lists",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.

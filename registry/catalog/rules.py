@@ -65,6 +65,9 @@ class SchemaRules:
         # Losses, relapses and expectations are recorded. The end of a drained instance
         # is no outage, and neither is one look-up.
         self.service_states: Final = schema >= 12
+        # The leader unlists a silent sync's copies whose ports no longer answer. An
+        # older leader would never list them again.
+        self.port_probes: Final = schema >= 12
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -25,6 +25,8 @@ from registry.model import Registration, ServiceId, ServiceName
 REPORT_EACH_S = 5.0
 # A standby takes over from a holder that was silent, or without its source, so long.
 TAKE_OVER_S = 3 * REPORT_EACH_S
+# A sync counts as gone if no standby has taken over, either.
+GONE_S = TAKE_OVER_S + REPORT_EACH_S
 
 
 class SyncRecord(
@@ -45,6 +47,11 @@ class SyncRecord(
     def is_removed(self) -> bool:
         """True if this is no sync, and only keeps ``report.client`` from the name."""
         return not self.report.kind
+
+    @property
+    def is_applied(self) -> bool:
+        """True after `--once`: no process follows the source, and none is missed."""
+        return self.report.is_stopping and not self.report.ttl_seconds
 
     def is_held_by(self, report: SyncReport) -> bool:
         """True if a report continues the term. The holder's name is no secret."""

@@ -26,6 +26,7 @@ own questions.
 
 import asyncio
 from collections import OrderedDict
+from collections.abc import Awaitable
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -35,10 +36,11 @@ from registry.catalog.commands import Opinion, Suspect, Suspicion, Verdict
 from registry.catalog.machine import Listener
 from registry.errors import RegistryError
 from registry.health.guarded_prober import GuardedProber
+from registry.health.open_ports import OpenPorts, needs_port_probe, port_plan
 from registry.health.plan import CheckSettings, plans_of
 from registry.health.running_check import RunningCheck
 from registry.health.supervise import supervise
-from registry.ports import Prober, ProbeTarget
+from registry.ports import Prober, ProbeResult
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
 
@@ -291,12 +293,17 @@ class OpinionGiver(Listener):
     """Answers the questions of another replica that leads."""
 
     def __init__(
-        self, context: ReplicaContext, prober: Prober, settings: CheckSettings
+        self,
+        context: ReplicaContext,
+        prober: Prober,
+        settings: CheckSettings,
+        ports: OpenPorts,
     ) -> None:
         self._context = context
         self._clock = context.clock
         self._node_id = context.view().node_id
         self._prober = GuardedProber(prober, context.clock)
+        self._ports = GuardedProber(ports, context.clock)
         self._settings = settings
         self._questions: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
         # The verdicts to send, each with the position of its Suspect.
@@ -327,7 +334,7 @@ class OpinionGiver(Listener):
             group.create_task(self._questions.run(self._probe, in_flight=MAX_PROBES))
 
     async def _probe(self, asked: _Asked) -> None:
-        results = await asyncio.gather(*map(self._prober.probe, self._targets(asked)))
+        results = await asyncio.gather(*self._probes(asked))
         result = min(results, key=lambda r: (r.passed, r.is_inconclusive), default=None)
         if result is None or result.is_inconclusive:
             return  # The probe says nothing about the instance.
@@ -341,8 +348,8 @@ class OpinionGiver(Listener):
         )
         self._verdicts.put((asked.position, suspicion), (asked.position, verdict))
 
-    def _targets(self, asked: _Asked) -> list[ProbeTarget]:
-        """Return what to probe, or nothing if the answer would be useless."""
+    def _probes(self, asked: _Asked) -> list[Awaitable[ProbeResult]]:
+        """Return the probes to make, or none if the answer would be useless."""
         view = self._context.view()
         if not view.caught_up or view.leader != asked.leader:
             return []
@@ -353,9 +360,13 @@ class OpinionGiver(Listener):
             return []
         if registration.generation != asked.suspicion.generation:
             return []
-        plans = plans_of(registration, self._settings)
+        if needs_port_probe(registration):
+            plan = port_plan(registration.host, registration.port)
+            return [self._ports.probe(plan.target)]
         return [
-            p.target for p in plans if asked.suspicion.check_id in (None, p.check_id)
+            self._prober.probe(plan.target)
+            for plan in plans_of(registration, self._settings)
+            if asked.suspicion.check_id in (None, plan.check_id)
         ]
 
     async def _send(self, verdicts: list[tuple[int, Verdict]]) -> None:

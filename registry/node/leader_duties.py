@@ -1,8 +1,10 @@
 """Health checks and leases of one replica, wired together.
 
-    on every replica   apply times, lease clock, heartbeats, opinions about instances
-    while leading      lease expiry (also ends drains), lapses, health monitor, and once
-                       after an upgrade the merging of spellings of one address
+    on every replica   apply times, lease clock, heartbeats, opinions about instances,
+                       which ports of copies are open
+    while leading      lease expiry (also ends drains), lapses, health monitor, probes
+                       of silent syncs' copies, and once after an upgrade the merging of
+                       spellings of one address
 
 This module does not know the cluster, so the simulation uses it, too.
 """
@@ -19,12 +21,15 @@ from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.leases.lapses import Lapses
 from registry.health.monitor import HealthMonitor
+from registry.health.open_ports import OpenPorts
 from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
+from registry.health.silent_syncs import SilentSyncs
 from registry.ports import Prober
 from registry.protocols import machine_of
 from registry.replication.context import ReplicaContext
+from registry.replication.readiness import EVICTIONS_HELD
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
 
@@ -53,7 +58,15 @@ class Duties(Listener):
         self.monitor = HealthMonitor(
             context, prober, settings, max_probes, self.heartbeats
         )
-        self._opinions = OpinionGiver(context, prober, settings)
+        self._ports = OpenPorts(context, prober, max(1, max_probes // 16))
+        self._silent_syncs = SilentSyncs(
+            context,
+            self._ports,
+            max(1, max_probes // 4),
+            since_s=self._expiry.since_s,
+            are_leases_held=lambda: bool(self._expiry.problems()),
+        )
+        self._opinions = OpinionGiver(context, prober, settings, self._ports)
         self._respelling = Respelling(context)
         self._separating = Separating(context, machine_of)
         context.listen(self)
@@ -77,6 +90,7 @@ class Duties(Listener):
         add_duty("leases", self._end_leases)
         add_duty("lapses", self._lapses.run)
         add_duty("health", self.monitor.run)
+        add_duty("silent syncs", self._silent_syncs.run)
         add_duty("addresses", self._respelling.run)
         add_duty("separating", self._separating.run)
 
@@ -94,11 +108,17 @@ class Duties(Listener):
         async with asyncio.TaskGroup() as group:
             group.create_task(self._clock_feed.run())
             group.create_task(self._opinions.run())
+            group.create_task(self._ports.run())
 
     def problems(self) -> tuple[str, ...]:
         """Return the reasons for `/health` to report."""
-        return (*self._expiry.problems(), *self.monitor.problems())
+        held = () if self._silent_syncs.held is None else (EVICTIONS_HELD,)
+        return (*(held or self._expiry.problems()), *self.monitor.problems())
 
     def counters(self) -> dict[str, float]:
         """Return the values of metrics."""
-        return {**self._expiry.counters(), **self.monitor.counters()}
+        counters = {**self._expiry.counters(), **self.monitor.counters()}
+        if (held := self._silent_syncs.held) is not None:
+            counters["registry_evictions_held"] = 1.0
+            counters["registry_leases_silent"] += held
+        return counters

@@ -251,7 +251,7 @@ ADVICE = {
     "connections_low": f"find clients that open connections and do not close them, or"
     f" {_MORE_FILES}",
     "evictions_held": "check the network between the services and the registry; they"
-    " stay listed for one more TTL",
+    " stay listed for one more TTL, and copies for 5 minutes",
     "checks_late": "set longer intervals, or give the replicas more processor time",
     "checks_inconclusive": "its log says what is missing: `Health checks cannot tell"
     " how instances are`",
@@ -413,6 +413,8 @@ ADVICE = {
     "sync_problems": "`registry sync list` names the problems; most are at the source",
     "unhealthy_at_source": "look at it there; it is listed again as soon as its source"
     " finds it healthy",
+    "port_closed": "its machine may be off: see whether {address} runs. It is listed"
+    " again when that port answers, or when its sync is back",
     "no_copy_left": "a sync has listed it: see that its source has it, and that the"
     " sync runs. After `--once`, run that again",
     "listed_twice": "let it register under its IP address, so that the copy gives way,"

@@ -55,6 +55,7 @@ _ADVICE_BY_KIND = {
     CauseKind.REPORTED_UNHEALTHY: "reported_unhealthy",
     CauseKind.PARTLY_REACHABLE: "partly_reachable",
     CauseKind.FLAPPING: "flapping",
+    CauseKind.PORT_CLOSED: "port_closed",
     CauseKind.LEASE_EXPIRED: "lease_expired",
 }
 # The same for a probe that fails. Other failures get "check_failed".

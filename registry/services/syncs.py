@@ -30,7 +30,7 @@ from registry.catalog.commands import (
     Unrenewed,
 )
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.syncs import REPORT_EACH_S, TAKE_OVER_S, SyncRecord, checksum_of
+from registry.catalog.syncs import GONE_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
 from registry.errors import (
     NotPermitted,
@@ -45,8 +45,6 @@ from registry.services.advice import Finding, finding
 from registry.services.discovery import CONSISTENT, Discovery
 from registry.services.findings import time_of
 
-# A sync counts as gone if no standby has taken over, either.
-GONE_S = TAKE_OVER_S + REPORT_EACH_S
 # Another source with the same name waits longer than any restart of the holder takes.
 OTHER_SOURCE_S = 300.0
 # How long a client cannot take a name that an administrator has taken from it.
@@ -88,7 +86,7 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
     report = record.report
     if not record.term:
         return SyncState.EXPIRED
-    if report.is_stopping and not report.ttl_seconds:
+    if record.is_applied:
         return SyncState.APPLIED
     if report.is_stopping or silence_s(record, now_ms) > GONE_S:
         return SyncState.GONE

@@ -252,9 +252,9 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_evictions_total": (COUNTER, "Registrations that the leader ended, by"
             " cause", "cause"),
         "registry_evictions_held": (GAUGE, "1 while evictions are on hold, because too"
-            " many leases ran out at once"),
-        "registry_leases_silent": (GAUGE, "During such a hold, the leases that lack"
-            " heartbeats, unless they are drained or their service may be empty"),
+            " many leases ran out, or copies of silent syncs failed, at once"),
+        "registry_leases_silent": (GAUGE, "During such a hold, the leases and copies"
+            " that are silent, unless they are drained or their service may be empty"),
         "registry_eviction_holds_total": (COUNTER, "Times that evictions were put on"
             " hold"),
         "registry_revivals_total": (COUNTER, "Expired registrations that a heartbeat"

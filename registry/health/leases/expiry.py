@@ -420,7 +420,7 @@ class LeaseExpiry(Listener):
             return None
         end = partial(EndSync, name=name, at_ms=self._clock.wall_ms())
         ttl_s = record.report.ttl_seconds
-        late_s = self._since_s(record.position) - ttl_s
+        late_s = self.since_s(record.position) - ttl_s
         is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.copies_of(name)
         kept_s = 0.0 if record.is_removed else GONE_FOR_S
         is_old = not record.term and late_s >= kept_s
@@ -428,14 +428,15 @@ class LeaseExpiry(Listener):
             removes = is_old or record.is_removed
             return end(expected=record.position, removes_record=removes)
         for lease in record.report.unrenewed:
-            is_over = 0 < lease.ttl_seconds <= self._since_s(lease.position)
+            is_over = 0 < lease.ttl_seconds <= self.since_s(lease.position)
             if is_over and any(syncs.copies_in(name, lease.services)):
                 return end(
                     expected=lease.position, removes_record=False, only_unrenewed=True
                 )
         return None
 
-    def _since_s(self, position: int) -> float:
+    def since_s(self, position: int) -> float:
+        """Return the lease time that has surely passed since a position."""
         return self._now_s() - self._apply_times.at(position >> POSITION_BITS)
 
     async def _forget_old(self) -> None:

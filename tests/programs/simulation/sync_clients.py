@@ -4,11 +4,13 @@ Each sync has two processes, which are killed, stopped, paused, or lose their so
 Some requests arrive late or twice. Sources change, and sometimes claim the id of
 another sync or of a service. Operators remove syncs and deregister copies. The
 token of a sync loses the right for `db` and gets it back, at one replica after another.
-Some standbys have a token of their own.
+Some standbys have a token of their own. Syncs without a lease lose their network for
+longer than it takes to probe the ports of their copies.
 
 ``sync_judge`` judges each command. When all is calm, every replica must show the
 sources. Then the syncs with a lease lose `db`, and only these copies must end. At last
-those syncs are killed, and all their copies must end.
+those syncs are killed, and all their copies must end. If the first sync has no lease,
+its machine loses power, and comes back.
 """
 
 import asyncio
@@ -22,7 +24,7 @@ import structlog
 
 from registry.catalog.commands import Deregister, Register, SetStatus
 from registry.catalog.outcomes import Code
-from registry.catalog.syncs import REPORT_EACH_S
+from registry.catalog.syncs import GONE_S, REPORT_EACH_S
 from registry.copying.sync.source_listing import Wanted
 from registry.model import Status
 from registry.ports import ProbeResult, ProbeTarget
@@ -62,6 +64,7 @@ LATE_S = (0.05, 0.5, 1.2, 2.0, 6.0)
 # A takeover, a report that finds a difference, and two for refusals and checks.
 CALM_WITHIN_S = max(LATE_S) + TAKE_OVER_S + 3 * REPORT_EACH_S
 SLACK_S = 3.0
+UNPLUGGED_S = GONE_S + 5.0
 
 
 class HostProber(SimProber):
@@ -94,6 +97,7 @@ class SyncWorkload(LeaseWorkload):
         }
         # The pairs of a token and a replica at which it may not register `db`.
         self._lost: set[tuple[str, str]] = set()
+        self._unplugged: set[str] = set()
         # With wrong wall clocks a standby takes over at once, so few leases end.
         self._has_wrong_clocks = random.random() < 0.5
 
@@ -105,6 +109,8 @@ class SyncWorkload(LeaseWorkload):
         for sync in self._syncs:
             self._go_on(self._change_source(sync))
             self._go_on(self._change_rights(self._tokens[sync, 0]))
+            if not self._ttls_s[sync]:
+                self._go_on(self._unplug(sync))
             for place in range(2):
                 self._go_on(self._harm_process(sync, place))
         for service_id in OWN:
@@ -116,6 +122,7 @@ class SyncWorkload(LeaseWorkload):
         self._watchers.calm_down()
         self._has_wrong_clocks = False
         self._lost.clear()
+        self._unplugged.clear()
         for (sync, place), process in self._processes.items():
             process.is_paused = process.source.is_away = False
             if process.task.cancelling():
@@ -139,11 +146,25 @@ class SyncWorkload(LeaseWorkload):
                 self._sources[sync] = {}
         within_s = max(LATE_S) + max(LEASES_S) + SLACK_S
         await self._demand_sources(nodes, within_s, "the syncs with a lease are killed")
+        if not self._ttls_s[self._syncs[0]]:
+            await self._lose_power(self._syncs[0], nodes)
         for process in self._processes.values():
             process.kill()
         await self._watchers.check()
         for task in self._background:
             task.cancel()
+
+    async def _lose_power(self, sync: str, nodes: list[SimNode]) -> None:
+        body = {"service_id": f"{sync}-0", "name": "web", "host": "10.2.1.1", "port": 1}
+        self._sources[sync].clear()
+        self._sources[sync][0] = Wanted.of(sync, (), "pod 0", body).on()
+        await self._demand_sources(nodes, CALM_WITHIN_S, f"{sync} has one copy")
+        await asyncio.sleep(SLACK_S)
+        self._unplugged.add(sync)
+        self.lease_judge.failing.add(body["host"])
+        await self._demand_sources(nodes, 60.0, f"the machine of {sync} loses power")
+        self._unplugged.clear()
+        await self._demand_sources(nodes, CALM_WITHIN_S, f"{sync} is back")
 
     async def _demand_sources(self, nodes: list[SimNode], within_s: float, since: str):
         judge, ends_s = self.caller.judge, self.caller.now_s() + within_s
@@ -158,7 +179,8 @@ class SyncWorkload(LeaseWorkload):
         truth = {(service_id, None, Status.HEALTHY) for service_id in self._beating}
         for pod in (pod for pods in self._sources.values() for pod in pods.values()):
             has_check = "checks" in pod.body or "health_endpoint" in pod.body
-            fails = has_check and pod.body["host"] in self.lease_judge.failing
+            is_probed = has_check or pod.service_id[:-2] in self._unplugged
+            fails = is_probed and pod.body["host"] in self.lease_judge.failing
             status = Status.UNHEALTHY if fails or pod.health_problem else Status.HEALTHY
             if (pod.body["name"], pod.body["host"]) not in own:
                 truth.add((pod.service_id, pod.digest, status))
@@ -197,6 +219,16 @@ class SyncWorkload(LeaseWorkload):
                 body = {**old.body, "version": str(next(self._serials))}
             trouble = "not ready" if random.random() < 0.25 else ""
             pods[number] = Wanted.of(sync, (), f"pod {number}", body, trouble)
+            if number:
+                pods[number] = pods[number].on(f"machine-of-{sync}")
+
+    async def _unplug(self, sync: str) -> None:
+        if await self._is_rough_after(5.0):
+            self.caller.judge.say(f"{sync} loses its network")
+            self._unplugged.add(sync)
+            await asyncio.sleep(UNPLUGGED_S)
+            if not self._is_calm.is_set():
+                self._unplugged.discard(sync)
 
     async def _change_rights(self, token: str) -> None:
         is_lost = False
@@ -218,7 +250,8 @@ class SyncWorkload(LeaseWorkload):
         source = SimSource(sync, self._sources[sync])
         token = self._tokens[sync, place]
         client = Client(sync, token, partial(self._covers, token))
-        process = SyncProcess(holder, client, source, self._ttls_s[sync], self._send)
+        send = partial(self._send, sync)
+        process = SyncProcess(holder, client, source, self._ttls_s[sync], send)
         process.task.add_done_callback(self._ended)
         self._processes[sync, place] = process
         return process
@@ -240,7 +273,10 @@ class SyncWorkload(LeaseWorkload):
             if process.task.cancelling():
                 process = self._start(sync, place)
 
-    async def _send(self, request: Request) -> object:
+    async def _send(self, sync: str, request: Request) -> object:
+        if sync in self._unplugged:
+            return None
+
         async def late() -> None:
             await asyncio.sleep(self._random.choice(LATE_S))
             await self._ask(self.caller.some_node(), request)

@@ -6,7 +6,9 @@ and leases from the commands alone, and not from the catalog's records.
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from math import inf
 
+from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.commands import (
     AnyCommand,
     Deregister,
@@ -16,11 +18,13 @@ from registry.catalog.commands import (
     Register,
     Renew,
     ReportSync,
+    SetStatus,
     SyncReport,
 )
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import key_of
+from registry.catalog.syncs import GONE_S
 from registry.model import Registration, Status
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import (
@@ -54,6 +58,9 @@ class SyncJudge(LeaseJudge):
         self._holdings: dict[str, Holding] = {}
         # The last report of each sync that has renewed its copies of a service.
         self._renewals: dict[tuple[str, str], Holding] = {}
+        # The syncs that were silent and have had no list since; when that has ended.
+        self._mute: set[str] = set()
+        self._heard_s: dict[str, float] = {}
         self._before: dict[str, Registration] = {}
 
     def _weigh(
@@ -74,6 +81,8 @@ class SyncJudge(LeaseJudge):
                 self._took_effect(sync, command, decision)
             elif before != after:
                 violated(f"a refused command has changed registrations: {command}")
+        if isinstance(command, SetStatus) and outcome.code is Code.OK:
+            self._demand_silence(command, after[command.service_id], decision)
         own = {key_of(one) for one in after.values() if one.copy is None}
         for service_id, old in before.items():
             if old == after.get(service_id) or not (sync or old.copy):
@@ -96,6 +105,21 @@ class SyncJudge(LeaseJudge):
             if one.copy and one.copy.trouble and status is not Status.UNHEALTHY:
                 violated(f"{command} overrules the source of {one}")
 
+    def _demand_silence(
+        self, command: SetStatus, one: Registration, decision: Decision
+    ) -> None:
+        if kind_of(command.cause) is not CauseKind.PORT_CLOSED:
+            return
+        self._judge.counts["sync:ports closed"] += 1
+        if one.is_probed or not one.machine:
+            self._judge.violated(f"{command} probes the port of {one}")
+        held, ended_s = self._holdings.get(one.copy.sync), self._heard_s
+        is_silent = held is None or _is_silent(held, decision.at_s)
+        is_silent = is_silent or one.copy.sync in self._mute
+        # The leader looks once a second, and its command takes time.
+        if not is_silent and decision.at_s > ended_s.get(one.copy.sync, -inf) + 3.0:
+            self._judge.violated(f"FALSE VERDICT: {command}, although {held}")
+
     def _demand_cause(
         self, machine: CatalogMachine, command: EndCopies, old: Registration
     ) -> None:
@@ -114,6 +138,12 @@ class SyncJudge(LeaseJudge):
         held = self._holdings.get(sync)
         if isinstance(command, ReportSync):
             report, fence = command.report, (self._last_position, 0)
+            was_silent = held and _is_silent(held, self._now_s())
+            if was_silent or (sync in self._mute and held):
+                self._heard_s[sync] = self._now_s()
+                self._mute.add(sync)
+            if not report.source_error and not report.is_stopping:
+                self._mute.discard(sync)
             if held and held.report.holder == report.holder:
                 fence = held.fence
             elif held:
@@ -145,6 +175,10 @@ class SyncJudge(LeaseJudge):
                 f"after a report, of which {good_s:.3f} s were good for writes; its "
                 f"lease is {ttl_s:g} s"
             )
+
+
+def _is_silent(held: Holding, at_s: float) -> bool:
+    return at_s - held.at_s + held.report.source_age_s > GONE_S - ROUNDING_S
 
 
 def _sync_of(command: AnyCommand) -> str:

@@ -133,7 +133,10 @@ async def _copies(client: Client, _: bytes, replica: DutyReplica, deadline_s: fl
     await replica.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     ids = sorted(client.writer_at(replica, deadline_s).copies())
     found = [
-        Known(r.service_id, r.copy.origin, r.copy.digest, r.name, r.host, r.port)
+        Known(
+            *(r.service_id, r.copy.origin, r.copy.digest, r.name, r.host, r.port),
+            machine=r.machine,
+        )
         for r in map(replica.catalog.registration, ids)
     ]
     return {"copies": found}

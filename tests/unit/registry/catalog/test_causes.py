@@ -42,6 +42,7 @@ STORED = {
     "lease_expired: only expired registrations are left": "lease_expired",
     "lease_expired: no report of the sync pods for 60 s": "sync_expired",
     "lease_expired: the token of the sync pods has had no right": "sync_lost_right",
+    "port_closed: timed out, and the sync vm is silent": "port_closed",
     "deregistered": "deregistered",
     "deregistered: failing for 60 s: ttl": "failing_too_long",
     "deregistered: unhealthy for 3600 s": "unhealthy_too_long",

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from cluster.status import Role
 from registry.catalog.commands import (
+    SCHEMA,
     AnyCommand,
     Deregister,
     Expire,
@@ -15,6 +16,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.outcomes import Outcome
 from registry.health.monitor import HealthMonitor
+from registry.health.open_ports import OpenPorts
 from registry.health.plan import CheckSettings
 from registry.health.second_opinion import OpinionGiver
 from registry.model import Check, Instance, ServiceId, Status
@@ -120,10 +122,11 @@ class World:
         settings: CheckSettings | None = None,
         random: Callable[[], float] = lambda: 0.0,
         max_at_once: int = 1_024,
+        schema: int = SCHEMA,
     ) -> None:
         self.settings = settings or CheckSettings()
         self.clock = VirtualClock()
-        self.machine = AgreedMachine()
+        self.machine = AgreedMachine(schema=schema)
         self.consensus = FakeConsensus(self.machine, self.clock)
         self.observer = Observer()
         self.context = replica_context(
@@ -223,4 +226,7 @@ class World:
             return replace(self.view(), node_id=name, role=Role.FOLLOWER)
 
         context = replace(self.context, view=view)
-        return OpinionGiver(context, self.probers[name], self.settings)
+        prober = self.probers[name]
+        return OpinionGiver(
+            context, prober, self.settings, OpenPorts(context, prober, 1)
+        )

@@ -1,0 +1,167 @@
+"""Learns which ports of copies answer this replica. It runs on every replica.
+
+It concerns the copies that are on their sync's own machine and have no check. Their
+ports may speak UDP, or lie in a network that no replica reaches. So a failed probe says
+something only if an earlier one has passed: ``silent_syncs`` relies on that.
+
+A port is probed until it answers once, at ever longer intervals. Each replica learns by
+itself, since the machine that loses power may be the leader's, and since each replica
+has its own routes and its own limits on networks.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from itertools import chain
+
+from registry.catalog.commands import InstanceKey
+from registry.catalog.machine import Listener
+from registry.health.plan import Plan
+from registry.health.scheduler import Scheduler
+from registry.health.supervise import supervise
+from registry.model import Registration
+from registry.ports import Prober, ProbeResult, ProbeTarget
+from registry.replication.context import ReplicaContext
+
+INTERVAL_S, TIMEOUT_S, FAILURES = 10.0, 3.0, 2
+# The pauses between the probes of a port that has never answered.
+FIRST_PAUSE_S, LONGEST_PAUSE_S = 1.0, 300.0
+LOOK_EACH_S = 1.0
+
+Address = tuple[str, int]
+
+
+def needs_port_probe(registration: Registration) -> bool:
+    """True for a copy whose death only its sync would tell, which may die with it."""
+    copy = registration.copy
+    is_local = copy is not None and not copy.trouble and bool(registration.machine)
+    return is_local and not registration.is_probed
+
+
+def port_plan(host: str, port: int) -> Plan:
+    """Return how the port of such a copy is probed."""
+    return Plan(
+        kind="tcp",
+        host=host,
+        port=port,
+        path="",
+        interval_s=INTERVAL_S,
+        timeout_s=TIMEOUT_S,
+        failures=FAILURES,
+        successes=1,
+        expected_status=0,
+        lease_s=0.0,
+    )
+
+
+@dataclass(slots=True)
+class _Port:
+    # How many copies have this address.
+    copies: int = 0
+    has_answered: bool = False
+    pause_s: float = FIRST_PAUSE_S
+
+
+class OpenPorts(Listener):
+    """Knows these copies, and is the ``Prober`` of their ports."""
+
+    def __init__(
+        self, context: ReplicaContext, prober: Prober, max_probes: int
+    ) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._prober = prober
+        self._lane = context.pacer.lane("open ports")
+        self._scheduler: Scheduler[Address] = Scheduler(
+            self, self, context.clock, max_probes
+        )
+        self._ports: dict[Address, _Port] = {}
+        # The sync of each copy, and the copies of each sync. No entry is empty.
+        self.syncs: dict[InstanceKey, str] = {}
+        self.copies: dict[str, dict[InstanceKey, None]] = {}
+        # What has changed since the last look; None: everything.
+        self._changed: dict[InstanceKey, None] | None = None
+        # Called after each change of one of these copies. It must not block or raise.
+        self.on_change: Callable[[InstanceKey], None] = lambda _: None
+        context.listen(self)
+
+    def restored(self) -> None:
+        self._changed = None
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        addresses, changed = self._catalog.syncs.at, self._changed
+        if changed is not None and (addresses or self.syncs):
+            for key in keys:
+                if key in self.syncs or key[:3] in addresses:
+                    changed[key] = None
+
+    async def probe(self, target: ProbeTarget) -> ProbeResult:
+        """Probe a port. A failure is inconclusive unless it has answered before."""
+        result = await self._prober.probe(target)
+        port = self._ports.get((target.host, target.port), _Port())
+        port.has_answered |= result.passed
+        return result if port.has_answered else replace(result, is_inconclusive=True)
+
+    def target(self, address: Address) -> ProbeTarget | None:
+        return port_plan(*address).target
+
+    def probed(self, address: Address, result: ProbeResult, started_s: float) -> None:
+        port = self._ports[address]
+        if not port.has_answered:
+            self._scheduler.enter(address, started_s + port.pause_s, is_ailing=True)
+            port.pause_s = min(2 * port.pause_s, LONGEST_PAUSE_S)
+
+    async def run(self) -> None:
+        """Learn until cancelled."""
+        await supervise(self._learn, name="open ports", observer=self._context.observer)
+
+    async def _learn(self) -> None:
+        self._changed = None
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._scheduler.run())
+            while True:
+                await asyncio.sleep(LOOK_EACH_S)
+                # An old part of the log has addresses that others may use by now.
+                if self._context.view().caught_up:
+                    await self._look()
+                else:
+                    self._changed = None
+
+    async def _look(self) -> None:
+        changed, self._changed = self._changed, {}
+        if changed is None:
+            keys = chain(list(self.syncs), self._catalog.instance_keys())
+        else:
+            keys = chain(changed)
+        async for key in self._lane.paced(keys):
+            slot, sync = self._catalog.slot(key), ""
+            own = slot and self._catalog.newest_lease(slot).registration
+            if own and own.copy and needs_port_probe(own):
+                sync = own.copy.sync
+            former = self.syncs.get(key, "")
+            if former and former != sync:
+                self._remove(key, former)
+            if sync and former != sync:
+                self._add(key, sync)
+            if sync or former:
+                self.on_change(key)
+
+    def _add(self, key: InstanceKey, sync: str) -> None:
+        self.syncs[key] = sync
+        self.copies.setdefault(sync, {})[key] = None
+        address = (key[1], key[2])
+        port = self._ports.setdefault(address, _Port())
+        port.copies += 1
+        if not port.has_answered:
+            port.pause_s = FIRST_PAUSE_S
+            self._scheduler.enter(address, self._context.clock.now_s(), is_ailing=False)
+
+    def _remove(self, key: InstanceKey, sync: str) -> None:
+        del self.syncs[key], self.copies[sync][key]
+        if not self.copies[sync]:
+            del self.copies[sync]
+        address = (key[1], key[2])
+        self._ports[address].copies -= 1
+        if not self._ports[address].copies:
+            del self._ports[address]
+            self._scheduler.drop(address)

@@ -1,0 +1,325 @@
+"""The leader's duty to unlist the copies that have died together with their sync.
+
+    sync silent --> probe the ports of its machine --> fail twice --> second opinion
+                                                                  --> unhealthy
+    the port answers, or the sync is back ----------------------------> healthy
+
+1. Silence alone unlists nothing. Only a replica at which the port has once answered
+   votes against a copy: see ``open_ports``.
+2. A sync that cannot read its source is silent, too: it says nothing of its copies.
+3. Silence is measured in lease time, so a registry without a leader silences no sync.
+4. If most of these copies fail together, on several machines, the network is the
+   likelier cause. Then the verdicts are held back, like a mass expiry.
+5. A new leader takes a verdict back only if the port answers, or if it has itself seen
+   the sync report. After a restart, every sync seems to have just reported.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import Enum, auto
+
+import structlog
+
+from registry.catalog import cause_texts
+from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.commands import InstanceKey, Opinion, Suspect
+from registry.catalog.machine import Listener
+from registry.catalog.records import Slot
+from registry.catalog.syncs import GONE_S, REPORT_EACH_S, SyncRecord
+from registry.health.check_writes import StatusChanges
+from registry.health.leases.expiry_queue import LEAST_AT_RISK
+from registry.health.open_ports import OpenPorts, port_plan
+from registry.health.running_check import RunningCheck
+from registry.health.scheduler import Scheduler
+from registry.health.second_opinion import SecondOpinion
+from registry.health.supervise import supervise
+from registry.health.thresholds import Action, Judgement
+from registry.model import Status
+from registry.ports import ProbeResult, ProbeTarget
+from registry.replication.context import ReplicaContext
+
+LOOK_EACH_S = 1.0
+# How often the others are asked about a port that has never answered the leader.
+ASK_EACH_S = 30.0
+# As long as the leases of a mass expiry are held back by default.
+HOLD_S = 300.0
+
+log = structlog.get_logger()
+
+
+class SilentSyncs(Listener):
+    """Probes the copies of silent syncs while this replica leads."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        ports: OpenPorts,
+        max_probes: int,
+        *,
+        since_s: Callable[[int], float],
+        are_leases_held: Callable[[], bool],
+    ) -> None:
+        """``since_s`` returns the lease time that has passed since a position."""
+        self.context = context
+        self.ports = ports
+        self.max_probes = max_probes
+        self.since_s = since_s
+        self.are_leases_held = are_leases_held
+        self._leadership: _Leadership | None = None
+        ports.on_change = self._changed
+        context.listen(self)
+
+    def restored(self) -> None:
+        """Only followers get snapshots, and each leadership reads the catalog again."""
+
+    def suspected(self, position: int, command: Suspect) -> None:
+        if self._leadership is not None:
+            self._leadership.opinions.suspected(position, command)
+
+    def opined(self, position: int, command: Opinion) -> None:
+        if self._leadership is not None:
+            self._leadership.opinions.opined(command)
+
+    def _changed(self, key: InstanceKey) -> None:
+        if self._leadership is not None:
+            self._leadership.outdated[key] = None
+
+    @property
+    def held(self) -> int | None:
+        """During a hold, the copies whose end would be a loss; otherwise None."""
+        leadership = self._leadership
+        return leadership.needed if leadership and leadership.is_holding else None
+
+    async def run(self) -> None:
+        """Probe until cancelled."""
+        await supervise(self._lead, name="silent syncs", observer=self.context.observer)
+
+    async def _lead(self) -> None:
+        self._leadership = _Leadership(self)
+        try:
+            await self._leadership.run()
+        finally:
+            self._leadership = None
+
+
+class _Voice(Enum):
+    """What a leader has heard of a sync."""
+
+    SILENT = auto()
+    # Its last report is recent, but it may not have corrected its copies yet.
+    UNSURE = auto()
+    HEARD = auto()
+
+
+@dataclass(slots=True)
+class _Sync:
+    voice: _Voice
+    # The report with which it got this voice.
+    position: int
+
+
+class _Leadership:
+    """What the duty knows while this replica leads."""
+
+    def __init__(self, duty: SilentSyncs) -> None:
+        self._duty = duty
+        self._context = context = duty.context
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._ports = duty.ports
+        self._lane = context.pacer.lane("silent syncs")
+        self._syncs: dict[str, _Sync] = {}
+        self._checks: dict[InstanceKey, tuple[RunningCheck]] = {}
+        self._scheduler: Scheduler[RunningCheck] = Scheduler(
+            self, duty.ports, self._clock, duty.max_probes
+        )
+        self._verdicts = StatusChanges(context, self._checks, failed=self._look_again)
+        # The checks that most replicas have found dead since the last look.
+        self._dead: dict[RunningCheck, None] = {}
+        self._held_since_s: float | None = None
+        # When to judge again whether that hold goes on.
+        self._judge_s = 0.0
+        self.opinions = SecondOpinion(context, self)
+        # The copies to compare with the catalog at the next look.
+        self.outdated: dict[InstanceKey, None] = {}
+        self.needed = 0
+
+    @property
+    def is_holding(self) -> bool:
+        since_s = self._held_since_s
+        return since_s is not None and self._clock.now_s() < since_s + HOLD_S
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            for part in (self._scheduler, self._verdicts, self.opinions):
+                group.create_task(part.run())
+            while True:
+                await asyncio.sleep(LOOK_EACH_S)
+                if not self._catalog.rules.port_probes:
+                    self.outdated = {}
+                    continue
+                await self._listen_to_syncs()
+                outdated, self.outdated = self.outdated, {}
+                async for key in self._lane.paced(outdated):
+                    self._follow(key)
+                await self._unlist_dead()
+
+    async def _listen_to_syncs(self) -> None:
+        known, self._syncs = self._syncs, {}
+        async for name in self._lane.paced(list(self._ports.copies)):
+            if (record := self._catalog.syncs.records.get(name)) is None:
+                continue
+            sync = known.get(name)
+            voice = self._voice_of(record, sync)
+            if sync is None or sync.voice is not voice:
+                sync = _Sync(voice, record.position)
+                self.outdated.update(self._ports.copies.get(name, {}))
+            self._syncs[name] = sync
+
+    def _voice_of(self, record: SyncRecord, known: _Sync | None) -> _Voice:
+        report, since_s = record.report, self._duty.since_s
+        if record.is_applied:
+            return _Voice.HEARD
+        if self._age_s(record) > GONE_S:
+            return _Voice.SILENT
+        if known is None or known.voice is _Voice.HEARD:
+            return known.voice if known else _Voice.UNSURE
+        if report.source_error or report.is_stopping:
+            return known.voice
+        is_next = record.position != known.position
+        has_written = is_next and since_s(known.position) >= REPORT_EACH_S
+        if known.voice is _Voice.UNSURE and has_written:
+            return _Voice.HEARD
+        return _Voice.UNSURE
+
+    def _age_s(self, record: SyncRecord) -> float:
+        return self._duty.since_s(record.position) + record.report.source_age_s
+
+    def _follow(self, key: InstanceKey) -> None:
+        """Begin, continue or end the probes of one copy."""
+        slot = self._catalog.slot(key)
+        sync = self._syncs.get(self._ports.syncs.get(key, ""))
+        if slot is None or sync is None or not _is_probed(slot, sync.voice):
+            self._drop(key)
+            return
+        lease, now_s = self._catalog.newest_lease(slot), self._clock.now_s()
+        if key not in self._checks or not self._checks[key][0].is_of(lease):
+            self._drop(key)
+            own, plan = lease.registration, port_plan(key[1], key[2])
+            judgement = Judgement(plan, slot.status)
+            new = RunningCheck(key, own.service_id, own.generation, plan, judgement)
+            self._checks[key] = (new,)
+            self._scheduler.enter(new, now_s, is_ailing=False)
+        (checked,) = self._checks[key]
+        checked.judgement.follow(slot.status, is_expired=False, now_s=now_s)
+        if sync.voice is _Voice.HEARD:
+            self._verdicts.put(checked, Status.HEALTHY, cause_texts.NOT_CHECKED)
+
+    def _drop(self, key: InstanceKey) -> None:
+        for checked in self._checks.pop(key, ()):
+            self._scheduler.drop(checked)
+            self.opinions.withdraw(checked)
+            self._dead.pop(checked, None)
+
+    def _look_again(self, checked: RunningCheck) -> None:
+        self.outdated[checked.key] = None
+
+    def target(self, checked: RunningCheck) -> ProbeTarget | None:
+        return checked.plan.target
+
+    def probed(
+        self, checked: RunningCheck, result: ProbeResult, started_s: float
+    ) -> None:
+        checked.result = result
+        step = checked.judgement.observe(result, self._clock.now_s())
+        delay_s = ASK_EACH_S if result.is_inconclusive else step.delay_s
+        self._scheduler.enter(checked, started_s + delay_s, is_ailing=not result.passed)
+        if result.passed:
+            self.opinions.withdraw(checked)
+            self._dead.pop(checked, None)
+            self._verdicts.withdraw(checked, but=Status.HEALTHY)
+            if step.action is Action.PASS:
+                self._list_again(checked)
+        elif result.is_inconclusive:
+            # The port may have answered the others. Surer questions come first.
+            has_others = len(self._context.view().voters) > 1
+            if has_others and self.opinions.has_room and not self.is_holding:
+                self.opinions.ask(checked)
+        elif step.action is Action.SUSPECT and not self.is_holding:
+            self.opinions.ask(checked)
+
+    def decided(
+        self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
+    ) -> None:
+        if dead:
+            self._dead[checked] = None
+        else:
+            checked.judgement.others_disagreed(self._clock.now_s())
+            self._list_again(checked)
+
+    def undecided(self, checked: RunningCheck) -> None:
+        """The next failed probe asks again."""
+
+    def _list_again(self, checked: RunningCheck) -> None:
+        if (slot := self._catalog.slot(checked.key)) and _is_unlisted(slot):
+            self._verdicts.put(checked, Status.HEALTHY, cause_texts.CHECK_PASSED)
+
+    async def _unlist_dead(self) -> None:
+        """Give the verdicts, unless they are held back. Later probes repeat them."""
+        is_due = self._held_since_s is not None and self._clock.now_s() >= self._judge_s
+        if self._dead or is_due:
+            await self._judge_hold()
+            self._judge_s = self._clock.now_s() + REPORT_EACH_S
+        dead, self._dead = self._dead, {}
+        for checked in () if self.is_holding else dead:
+            key, own = checked.key, checked.result if checked.fails_here else None
+            name, slot = self._ports.syncs.get(key), self._catalog.slot(key)
+            if name and slot and slot.status is Status.HEALTHY:
+                output = own.cause if own else "no answer to the other replicas"
+                cause = cause_texts.port_closed(name, output)
+                self._verdicts.put(checked, Status.UNHEALTHY, cause)
+
+    async def _judge_hold(self) -> None:
+        listed, at_risk, needed, syncs = 0, 0, 0, set[str]()
+        async for key in self._lane.paced(list(self._ports.syncs)):
+            instance, name = self._catalog.instance_at(key), self._ports.syncs.get(key)
+            if name and instance and instance.status is Status.HEALTHY:
+                listed += 1
+                if self._is_at_risk(key, name):
+                    at_risk += 1
+                    needed += not self._catalog.may_be_empty(key[0])
+                    syncs.add(name)
+        self.needed = needed
+        is_mass = len(syncs) > 1 and at_risk >= LEAST_AT_RISK and 2 * at_risk > listed
+        if not is_mass and not (at_risk and self._duty.are_leases_held()):
+            if self.is_holding:
+                log.info("Copies no longer held back")
+            self._held_since_s = None
+        elif self._held_since_s is None:
+            self._held_since_s = self._clock.now_s()
+            self._context.observer.observe_hold()
+            log.warning(
+                "Copies held back: many syncs and their ports are silent at once",
+                at_risk=at_risk,
+                syncs=len(syncs),
+            )
+
+    def _is_at_risk(self, key: InstanceKey, sync: str) -> bool:
+        """The syncs of one broken network fall silent within one report's time."""
+        record = self._catalog.syncs.records.get(sync)
+        if record is None or record.is_applied:
+            return False
+        results = [checked.result for checked in self._checks.get(key, ())]
+        has_passed = any(result and result.passed for result in results)
+        return not has_passed and self._age_s(record) > 2 * REPORT_EACH_S
+
+
+def _is_unlisted(slot: Slot) -> bool:
+    """True if this duty has made a copy unhealthy."""
+    return kind_of(slot.cause) is CauseKind.PORT_CLOSED
+
+
+def _is_probed(slot: Slot, voice: _Voice) -> bool:
+    is_listed = slot.status is Status.HEALTHY
+    return _is_unlisted(slot) or (is_listed and voice is _Voice.SILENT)
