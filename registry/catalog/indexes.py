@@ -25,9 +25,12 @@ from registry.model import (
 # An annotation: the id that a registration did not get, because a service of another
 # token had it. The key is stored in the log, so it never changes.
 STANDS_FOR = "stands_for"
+# An annotation of a record, with its value: the machine has left, and the leader
+# removes the record once it applies to no instance.
+LEFT = ("machine.left", "true")
 # The annotations that registrations can be found by. The field ``machine`` cannot serve
 # for that, as registrations from before schema 9 lack it.
-INDEXED = ("consul.origin", "consul.node", "consul.id")
+INDEXED = ("consul.origin", "consul.node", "consul.id", LEFT[0])
 
 
 class SortedNames:
@@ -116,6 +119,10 @@ class Addresses:
         if not isinstance(ports, dict):
             return iter((ports,))
         return (key for port in ports for key in self.at(host, port))
+
+    def hosts(self) -> Collection[str]:
+        """Return each ``host_value``; no copy."""
+        return self._hosts.keys()
 
     def add_all(self, keys: Iterable[Key]) -> None:
         """Add keys."""

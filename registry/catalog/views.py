@@ -351,6 +351,18 @@ class Catalog:
         """How many records of machines there are."""
         return len(self._state.machines.slots)
 
+    @property
+    def has_troubled_machines(self) -> bool:
+        """True if a machine is in maintenance, or its checks do not pass."""
+        return bool(self._state.machines.blocking.entries)
+
+    def hosts(self) -> list[str]:
+        """Return the hosts of instances, and the machines that they name; a copy.
+
+        Each is a ``host_value``, and may be there twice.
+        """
+        return [*self._state.addresses.hosts(), *self._state.machines.guests.entries]
+
     def instance_or_machine(self, key: InstanceKey) -> Instance | None:
         """Return the instance, or the record of a machine, that has this key."""
         return self.machine_record(key) if is_machine(key) else self.instance_at(key)

@@ -23,6 +23,7 @@ from registry.commands.replicas import ask, ask_pages, parse_urls, target_option
 from registry.commands.why import check_words, machine_line, probe_lines
 
 COLUMNS = ("name", "addresses", "status", "instances", "taken off", "cause")
+WIDE_COLUMNS = (*COLUMNS[:4], "listed", "unhealthy", "cut off", "lost", "cause")
 INSTANCE_COLUMNS = ("service", "service_id", "address", "status", "cause")
 
 _name_argument = click.argument("name", shell_complete=machine_names)
@@ -34,16 +35,32 @@ def machine() -> None:
 
 
 @machine.command("list")
+@click.option("--with-record", is_flag=True, help="Only machines that have a record.")
 @target_options
-def list_(url: str, output: str) -> None:
-    """List the machines that have a record."""
-    listed = ask_pages(parse_urls(url), "machines")
+def list_(url: str, output: str, *, with_record: bool) -> None:
+    """List the machines, as the console does.
+
+    These have a record or an instance, or have lost an instance in the last hour.
+    """
+    listed = ask_pages(
+        parse_urls(url), "machines", hosts=None if with_record else "true"
+    )
     if output == "json":
         print_json({"machines": listed})
-    elif listed:
-        print_objects(COLUMNS, listed, instances="instance_count")
+    elif not listed:
+        say("no machine has a record" + ("" if with_record else " or an instance"))
+    elif is_terminal() and "usage" in listed[0]:
+        print_objects(
+            WIDE_COLUMNS, map(_for_people, listed), instances="instance_count"
+        )
     else:
-        say("no machine has a record; `registry why HOST` shows what is on a host")
+        print_objects(COLUMNS, listed, instances="instance_count")
+
+
+def _for_people(one: dict[str, object]) -> dict[str, object]:
+    """Without a record, nothing says that the machine itself is healthy."""
+    usage = next(iter(objects_in([one.get("usage")])), {})
+    return {**usage, **one} | ({} if usage.get("has_record") else {"status": None})
 
 
 @machine.command()

@@ -59,6 +59,7 @@ from registry.services.callers.reporter import CallerReporter
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.discovery import Discovery
 from registry.services.drains import Drains
+from registry.services.left_machines import LeftMachines
 from registry.services.refusals import Refusals
 from registry.services.registration import CheckRules, Registrar, Settings, service_ids
 from registry.services.watch import Watch
@@ -252,6 +253,7 @@ class RegistryNode:
         )
         self.duties.add_to(replica.add_duty)
         replica.add_duty("breakers", self.routing.outliers.run)
+        replica.add_duty("left machines", LeftMachines(shared).run)
         replica.add_duty("catalog events", events.run)
 
         # What others see of the replica: the protocols and the metrics.

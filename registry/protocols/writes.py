@@ -28,6 +28,7 @@ from registry.protocols.registrations import registration
 from registry.protocols.scope import Scope
 from registry.services.barred_names import barred_warnings
 from registry.services.discovery import CONSISTENT
+from registry.services.machines import maintenance_warnings
 
 # Only one of several concurrent writes wins each round, and a service may add all its
 # checks at once.
@@ -153,7 +154,11 @@ class BaseWriter:
             may_replace=may_replace,
             rights=rights,
         )
-        for text in barred_warnings(self.catalog.registration(service_id)):
+        self.warn_about(self.catalog.registration(service_id))
+
+    def warn_about(self, made: Registration | None) -> None:
+        """Tell the client why callers may not find its registration."""
+        for text in barred_warnings(made) + maintenance_warnings(self.catalog, made):
             self.warn(text)
 
     async def end(self, ending: Registration) -> None:

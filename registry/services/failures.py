@@ -71,12 +71,12 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
     async for keys in lane.slices(catalog.keys()):
         for instance in filter(None, map(catalog.shown, keys)):
             r = instance.registration
-            has_failed = _has_failed(instance) and not _is_excused(catalog, r.name)
+            is_failure = has_failed(instance) and not _is_excused(catalog, r.name)
             if sees(r.name):
-                hosts.add(r.host, has_failed=has_failed)
-                zones.add(r.zone, has_failed=has_failed)
+                hosts.add(r.host, has_failed=is_failure)
+                zones.add(r.zone, has_failed=is_failure)
     lost: defaultdict[str, list[Registration]] = defaultdict(list)
-    async for r in lane.paced(await _lost(context)):
+    async for r in lane.paced(await lost_registrations(context)):
         if sees(r.name):
             lost[r.host].append(r)
             hosts.add(r.host, has_failed=True)
@@ -95,13 +95,14 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
     return Failures(hosts.failed.total(), worst, host or zone)
 
 
-def _has_failed(instance: Instance) -> bool:
+def has_failed(instance: Instance) -> bool:
+    """True if an instance is unhealthy, or cut off without an operator."""
     if instance.status is Status.HEALTHY:
         return instance.is_cut_off and not is_forced_open(instance)
     return instance.status is Status.UNHEALTHY
 
 
-async def _lost(context: ReplicaContext) -> list[Registration]:
+async def lost_registrations(context: ReplicaContext) -> list[Registration]:
     """Return the last registration of each empty address, if it ended in a loss."""
     catalog, since_ms = context.catalog, context.clock.wall_ms() - LOST_FOR_MS
     lane = context.pacer.lane("failures")

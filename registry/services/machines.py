@@ -1,25 +1,18 @@
-"""Machines: what a reader sees of them, and writes to their records and maintenance.
+"""Machines: what a reader sees of them, and what their records look like.
 
-``registry.catalog.machines`` says how they are stored. A writer is known by its
-*services*: the names, or prefixes with `*`, that it may register. What it writes
-applies to those services only, and it can end only what reaches no further.
-
-A maintenance has a record of its own, which ends with it. So it never races with a
-change of the machine's checks. All of this needs schema 9, else UpgradePending. The
-caller must first wait until this replica holds every acknowledged write.
+``registry.catalog.machines`` says how they are stored.
 """
 
-from collections.abc import Callable, Collection, Iterable
-from contextlib import suppress
+import shlex
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import islice
 
 import msgspec
-from msgspec.structs import replace
 
 from registry.addresses import canonical_host, is_loopback
 from registry.catalog import cause_kinds, machines
 from registry.catalog.indexes import host_value
 from registry.catalog.views import Catalog
-from registry.errors import UnknownServiceId
 from registry.model import (
     NO_SERVICE,
     Drain,
@@ -29,12 +22,15 @@ from registry.model import (
     ServiceId,
     Status,
 )
-from registry.services.registration import Registrar
 
-# How many machines with the same address are looked at.
-MAX_AT_AN_ADDRESS = 5
-# Ends the id of the record that holds a maintenance.
-_MAINTENANCE = "/maintenance"
+# How many machines a request reaches by one address.
+MAX_AT_AN_ADDRESS = 100
+_MAX_LOOKED_AT = 1_000
+# Ends the id of a record that holds a maintenance.
+MAINTENANCE = "/maintenance"
+# An annotation of a record that reaches fewer services than its writer may register:
+# the writer's services, with spaces between them. The key is stored in the log.
+WRITER = "machine.writer"
 
 # Tells if a reader may know of a service, or of all that a pattern covers.
 Sees = Callable[[str], bool]
@@ -67,7 +63,7 @@ class Machine(msgspec.Struct, frozen=True):
     @property
     def addresses(self) -> list[str]:
         """The addresses in all of its records."""
-        return _addresses(record.shown.registration for record in self.records)
+        return addresses_in(record.shown.registration for record in self.records)
 
     def holds(self, instance: Instance) -> bool:
         """True if the instance has its status and its cause from this machine."""
@@ -91,7 +87,7 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
     seen: dict[ServiceId, Instance] = {}
     for shown in catalog.machine_records(name):
         r = shown.registration
-        if not _is_named(r, name):
+        if not is_named(r, name):
             continue
         if r.machine not in guests:
             guests[r.machine] = _seen(catalog.instances_on(r), sees)
@@ -114,32 +110,66 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
     return Machine(name, tuple(records), tuple(seen.values()))
 
 
-def machines_known_as(catalog: Catalog, word: str, sees: Sees) -> list[Machine]:
-    """Return the machine with this name, or else a few that have this address.
+def nodes_at(catalog: Catalog, word: str, sees: Sees) -> Iterator[Machine]:
+    """Yield the machines of other names that have this address."""
+    records = (each.registration for each in catalog.machine_records(word))
+    wanted = host_value(word)
+    names = sorted({host_value(r.machine[0]) for r in records} - {wanted})
+    for name in names[:_MAX_LOOKED_AT]:
+        machine = machine_named(catalog, name, sees)
+        if wanted in map(host_value, machine.addresses):
+            yield machine
+
+
+def machines_known_as(
+    catalog: Catalog, word: str, sees: Sees, limit: int = 5
+) -> list[Machine]:
+    """Return the machine with this name, and up to ``limit`` that have this address.
 
     If none has a record, the word names a machine as long as instances are on it.
     """
     named = machine_named(catalog, word, sees)
-    if named.records:
-        return [named]
-    records = (each.registration for each in catalog.machine_records(word))
-    names = sorted({host_value(record.machine[0]) for record in records})
-    found = (machine_named(catalog, name, sees) for name in names[:MAX_AT_AN_ADDRESS])
-    wanted = host_value(word)
-    others = [one for one in found if wanted in map(host_value, one.addresses)]
-    return others or ([named] if named.instances else [])
+    others = list(islice(nodes_at(catalog, word, sees), limit))
+    is_known = named.records or (named.instances and not others)
+    return [named, *others] if is_known else others
+
+
+def as_one(word: str, found: list[Machine]) -> Machine:
+    """Join the result of ``machines_known_as``."""
+    if len(found) == 1:
+        return found[0]
+    records = [record for machine in found for record in machine.records]
+    records.sort(key=lambda record: _WORST_FIRST.index(record.shown.status))
+    guests = {i.registration.service_id: i for one in found for i in one.instances}
+    return Machine(word, tuple(records), tuple(guests.values()))
+
+
+def maintenance_warnings(catalog: Catalog, made: Registration | None) -> list[str]:
+    """Tell a client that its registration has landed in a maintenance."""
+    if made is None or made.is_machine or not catalog.has_troubled_machines:
+        return []
+    return [
+        f"the instance is not listed while the machine {name} is in maintenance:"
+        f" `registry machine maintenance {shlex.quote(name)} --end` ends that"
+        for name in dict.fromkeys(
+            record.registration.machine[0]
+            for record in catalog.machine_records_over(made)
+            if record.status is Status.DRAINING
+        )
+    ]
 
 
 def _seen(instances: Iterable[Instance], sees: Sees) -> list[Instance]:
     return [instance for instance in instances if sees(instance.registration.name)]
 
 
-def _is_named(record: Registration, name: str) -> bool:
+def is_named(record: Registration, name: str) -> bool:
     """False for the record of another machine that has this name as an address."""
     return host_value(record.machine[0]) == host_value(name)
 
 
-def _addresses(records: Iterable[Registration]) -> list[str]:
+def addresses_in(records: Iterable[Registration]) -> list[str]:
+    """Return each address of these records once."""
     found = (address for r in records for address in (r.host, *r.machine[1:]))
     return list(dict.fromkeys(filter(None, found)))
 
@@ -170,82 +200,10 @@ def record_request(
 
 def is_maintenance(record: Registration) -> bool:
     """True if a record only holds a maintenance, and describes nothing."""
-    return record.service_id.endswith(_MAINTENANCE)
+    return record.service_id.endswith(MAINTENANCE)
 
 
 def is_within(record: Registration, services: Collection[str]) -> bool:
     """True if a writer of these services may change a record."""
-    return all(machines.matches(services, pattern) for pattern in record.tags)
-
-
-class MachineWriter:
-    """The writes of one client. They raise like ``Registrar``."""
-
-    def __init__(
-        self, catalog: Catalog, registrar: Registrar, services: Collection[str]
-    ) -> None:
-        self._catalog = catalog
-        self._registrar = registrar
-        self._services = services
-
-    def records(self, name: str) -> list[Instance]:
-        """Return the records with this name or address that the client may change."""
-        found = self._catalog.machine_records(name)
-        return [each for each in found if is_within(each.registration, self._services)]
-
-    def names_for(self, word: str) -> list[str]:
-        """Return the name, then the addresses, that a maintenance of a machine covers.
-
-        Only records count whose writers may register all of the client's services.
-        Otherwise a narrow token could aim the maintenance at other services.
-        """
-        trusted = [
-            r
-            for r in (each.registration for each in self._catalog.machine_records(word))
-            if all(machines.matches(r.tags, own) for own in self._services)
-        ]
-        named = [r for r in trusted if _is_named(r, word)]
-        others = [r for r in trusted if not _is_named(r, word)]
-        if len({host_value(r.machine[0]) for r in others}) != 1:
-            return [named[0].machine[0] if named else word, *_addresses(named)]
-        return [others[0].machine[0], *_addresses((*others, *named)), word]
-
-    async def begin_maintenance(
-        self, name: str, reason: str, *, deadline_s: float
-    ) -> int:
-        """Take the client's services on a machine off the lists; return the index.
-
-        ``name`` may be one of its addresses.
-        """
-        own, *addresses = self.names_for(name)
-        request = record_request(own, self._services, addresses)
-        service_id = ServiceId(f"{request.service_id}{_MAINTENANCE}")
-        request = replace(request, service_id=service_id)
-        await self._registrar.register(request, deadline_s=deadline_s)
-        return await self._registrar.set_maintenance(
-            service_id, is_on=True, reason=reason, deadline_s=deadline_s
-        )
-
-    async def end_maintenance(self, name: str, *, deadline_s: float) -> int:
-        """End each maintenance that the client may end; return how many."""
-        records = (each.registration for each in self.records(name))
-        return await self._end(list(filter(is_maintenance, records)), deadline_s)
-
-    async def remove(self, name: str, *, deadline_s: float) -> int:
-        """Remove the records that the client may remove; return how many.
-
-        The machine's instances stay.
-        """
-        return await self._end(self._named(name), deadline_s)
-
-    def _named(self, name: str) -> list[Registration]:
-        records = (each.registration for each in self.records(name))
-        return [r for r in records if _is_named(r, name)]
-
-    async def _end(self, records: list[Registration], deadline_s: float) -> int:
-        for record in records:
-            with suppress(UnknownServiceId):
-                await self._registrar.deregister(
-                    record.service_id, deadline_s=deadline_s
-                )
-        return len(records)
+    needed = (*record.tags, *dict(record.annotations).get(WRITER, "").split())
+    return all(machines.matches(services, pattern) for pattern in needed)

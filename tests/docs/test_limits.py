@@ -86,9 +86,15 @@ from registry.protocols.xds.grpc import stream
 from registry.routing.outcomes import pending
 from registry.routing.picks import leases
 from registry.routing.policies import rules
-from registry.services import client_troubles, refusals, registration_queue
+from registry.services import (
+    client_troubles,
+    machine_list,
+    refusals,
+    registration_queue,
+)
 from registry.services.callers import lookups
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
+from registry.services.machines import MAX_AT_AN_ADDRESS
 from registry.services.states.series import MAX_DOWN
 from registry.services.syncs import MAX_UNRENEWED_BYTES, MAX_WITH_METRICS
 from registry.services.watch import MAX_REMEMBERED
@@ -204,6 +210,8 @@ BOUNDS = {
     "`Ports` of a service": f"{MAX_PORTS}",
     "`catalog/deregister` of a whole": f"{MAX_OF_A_NODE:,} registrations",
     "machines, when": f"{MAX_DESCRIBED_NODES:,}",
+    "machines that a request": f"{MAX_AT_AN_ADDRESS}",
+    "services, and zones, of": f"{machine_list.MAX_NAMES}",
     "`TaggedAddresses` of a node": f"{MAX_NODE_ADDRESSES}",
     # Consul's reads
     "queries that a replica": f"{QUERIES.queries:,}",

@@ -20,6 +20,8 @@ from registry.services.machines import is_maintenance
 MAINTENANCE = "_node_maintenance"
 # With the id of a service, the same for that service.
 SERVICE_MAINTENANCE = "_service_maintenance:"
+# Stands in the ids of the records of a maintenance that `agent/maintenance` has begun.
+BY_AGENT = "/agent"
 
 
 def registrations_at(catalog: Catalog, key: Key) -> Iterator[Registration]:

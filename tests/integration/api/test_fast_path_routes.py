@@ -105,6 +105,8 @@ ENDS = {
     "DELETE /eureka/apps/WEB/e1": None,
     "PUT /v1/agent/service/maintenance/c1?enable=true": None,
     "PUT /v1/agent/maintenance?enable=true": None,
+    "PUT /v1/agent/leave": None,
+    "PUT /v1/agent/force-leave/n1": None,
     "PUT /v1/agent/check/deregister/x/y": None,
     "PUT /v1/agent/service/deregister/c1": None,
     "PUT /v1/catalog/deregister": {"Node": "n1"},

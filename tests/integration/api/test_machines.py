@@ -1,5 +1,6 @@
 """Machines, through our own API and the command line."""
 
+import asyncio
 import json
 from typing import Any
 from urllib.parse import quote
@@ -8,8 +9,11 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 from registry.protocols.native.openapi import answers
-from registry.services.machines import record_request
+from registry.services.machines import MAX_AT_AN_ADDRESS, record_request
 from tests.integration.api.crowds import (
     DB,
     describe,
@@ -20,7 +24,7 @@ from tests.integration.api.crowds import (
     serving,
 )
 from tests.support.api.harness import Harness
-from tests.support.api.tokens import TOKENS, by, gate_of
+from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
 MAINTENANCE = "/machines/db-1/maintenance"
 WRITES = [("PUT", MAINTENANCE), ("DELETE", MAINTENANCE), ("DELETE", "/machines/db-1")]
@@ -99,7 +103,6 @@ async def test_machines_come_in_pages_and_one_without_instances_is_found() -> No
         first = await read(harness, "/machines?limit=2")
         second = await read(harness, f"/machines?limit=2&after={first['next']}")
         troubled = await read(harness, "/machines?troubled=true")
-        ambiguous = await harness.request("PUT", "/machines/10.0.0.5/maintenance")
         why = await run(harness, "why", "c")
 
     def names(page: Any) -> list[str]:
@@ -111,7 +114,6 @@ async def test_machines_come_in_pages_and_one_without_instances_is_found() -> No
         ["b/1"],
     ]
     assert "next" not in second
-    assert ambiguous.status == 400
     assert why.stdout == "c: 0 of 0 healthy\n- machine c is healthy\n"
 
 
@@ -274,3 +276,149 @@ async def test_an_instance_that_consuls_catalog_moves_leaves_its_machine() -> No
         await harness.request("PUT", "/machines/10.0.0.9/maintenance")
 
         assert status_of(harness, "pg-1") == "draining"
+
+
+def two_teams() -> Gate:
+    """The token `guest` may register and discover only `cafe`."""
+    rights = {Right.REGISTER: ["cafe"], Right.DISCOVER: ["cafe"]}
+    entries = ENTRIES | {"guest": token_file.entry("guest", rights, admin=False)}
+    return Gate(token_file.read("".join(e % TOKENS[n][1] for n, e in entries.items())))
+
+
+async def two_nodes(harness: Harness) -> None:
+    """Two tokens name 10.0.0.5 differently, and `pg` only has it as its host."""
+    for token, node, name in (("shop", "n1", "shop"), ("guest", "n2", "cafe")):
+        service = {"Service": name, "Port": 80}
+        entry = {"Node": node, "Address": "10.0.0.5", "Service": service}
+        await harness.request(
+            "PUT", "/v1/catalog/register", body=entry, headers=by(token)
+        )
+    await separate(harness, "pg")
+
+
+def held(harness: Harness) -> list[str]:
+    names = harness.context.catalog.names()
+    return [name for name in names if status_of(harness, name) == "draining"]
+
+
+async def test_an_address_with_two_names_reaches_everything_there() -> None:
+    at, ops = "/machines/10.0.0.5", by("ops")
+    async with serving(gate=two_teams()) as harness:
+        await two_nodes(harness)
+        assert (await read(harness, at, ops))["instance_count"] == 3
+
+        for _ in range(2):
+            began = await harness.request("PUT", f"{at}/maintenance", headers=ops)
+            assert began.json == {"name": "10.0.0.5", "instances": 3}
+        assert (await read(harness, at, ops))["taken_off"] == 3
+        for path in (f"{at}/maintenance", "/machines/n1/maintenance"):
+            answer = await harness.request("DELETE", path, headers=by("shop"))
+            assert answer.code == "not_permitted"
+        assert held(harness) == ["cafe", "pg", "shop"]
+        assert "shop" not in str(await read(harness, at, by("guest")))
+
+        await harness.request("PUT", "/machines/n2/maintenance", headers=ops)
+        ended = await harness.request("DELETE", f"{at}/maintenance", headers=ops)
+        assert (held(harness), ended.json.get("warnings")) == ([], None)
+
+        await harness.request("PUT", f"{at}/maintenance", headers=by("shop"))
+        assert held(harness) == ["shop"]
+        await harness.request("DELETE", at, headers=by("guest"))
+        assert held(harness) == ["shop"]
+        await harness.request("DELETE", at, headers=ops)
+        assert harness.context.catalog.machine_records() == []
+
+
+async def test_a_narrow_token_cannot_pull_another_machine_to_an_address() -> None:
+    at = "/machines/10.0.0.5/maintenance"
+    async with serving() as harness:
+        await describe(harness, "db-9", ("shop",))
+        await separate(harness, "pg", host="10.0.0.9", machine=("db-9",))
+
+        await harness.request("PUT", at)
+        assert held(harness) == []
+        await harness.request("PUT", "/machines/db-9/maintenance")
+        ended = await harness.request("DELETE", at)
+
+        assert held(harness) == ["pg"]
+    assert "a maintenance of db-9 stays" in ended.json["warnings"][0]
+
+
+async def test_an_address_of_very_many_machines_can_only_end_a_maintenance() -> None:
+    at = "/machines/10.0.0.5/maintenance"
+    async with serving() as harness:
+        await separate(harness, "pg")
+        await harness.request("PUT", at)
+        names = (f"n{n}" for n in range(MAX_AT_AN_ADDRESS + 1))
+        await asyncio.gather(*(describe(harness, name) for name in names))
+
+        assert (await harness.request("PUT", at)).status == 400
+        await harness.request("DELETE", at)
+        assert held(harness) == []
+
+
+async def test_the_list_has_hosts_on_request_and_each_machine_once() -> None:
+    async with serving(gate=gate_of("ops", "guest")) as harness:
+        await describe(harness)
+        await separate(harness, "pg", zone="eu")
+        await separate(harness, "cafe", name="cafe", host="10.0.0.6")
+        await separate(harness, "spring", host="Web-1", machine=("Web-1", "10.0.0.7"))
+        await separate(harness, "box", host="172.17.0.2", machine=("172.17.0.2", "h"))
+        await separate(harness, "dead", host="10.0.0.8")
+        await harness.request("DELETE", "/deregister/dead?crashed=1", headers=by("ops"))
+
+        plain = await read(harness, "/machines", by("ops"))
+        narrow = await read(harness, "/machines?hosts=true", by("guest"))
+        paged, after = {}, ""
+        while after is not None:
+            path = f"/machines?hosts=true&limit=2&after={after}"
+            page = await read(harness, path, by("ops"))
+            msgspec.convert(page, answers.Machines)
+            paged |= {one["name"]: one["usage"] for one in page["machines"]}
+            after = page.get("next")
+        lists = [
+            (
+                await run(harness, "machine", "list", *more, token=TOKENS["ops"][0])
+            ).stdout
+            for more in ((), ("--with-record",))
+        ]
+
+    assert [(m["name"], "usage" in m) for m in plain["machines"]] == [("db-1", False)]
+    assert [one["name"] for one in narrow["machines"]] == ["10.0.0.6"]
+    assert list(paged) == ["10.0.0.6", "10.0.0.8", "172.17.0.2", "db-1", "h", "web-1"]
+    assert (paged["db-1"]["listed"], paged["db-1"]["zones"]) == (1, ["eu"])
+    assert (paged["10.0.0.8"]["lost"], paged["10.0.0.8"]["services"]) == (1, ["pg"])
+    every, recorded = ([row.split() for row in text.splitlines()] for text in lists)
+    assert [row[0] for row in every[1:]] == list(paged)
+    assert recorded == [every[0], every[4]]
+
+
+@pytest.mark.parametrize("way", ["own", "command", "agent", "catalog", "eureka"])
+async def test_a_registration_that_lands_in_a_maintenance_is_warned(way: str) -> None:
+    host = "10.0.0.5"
+    eureka = {"app": "PG", "hostName": "pg-1", "ipAddr": host, "port": {"$": 80}}
+    eureka["dataCenterInfo"] = {"name": "MyOwn"}
+    requests = {
+        "own": ("POST", "/register", {"name": "pg", "host": host, "port": 80}),
+        "agent": ("PUT", "/v1/agent/service/register", {"Name": "pg", "Address": host}),
+        "catalog": (
+            "PUT",
+            "/v1/catalog/register",
+            {"Node": host, "Address": host, "Service": {"Service": "pg"}},
+        ),
+        "eureka": ("POST", "/eureka/apps/PG", {"instance": eureka}),
+    }
+
+    async def said() -> str:
+        if way == "command":
+            return (await run(harness, "register", "pg", host, "80")).stderr
+        method, path, body = requests[way]
+        answer = await harness.request(method, path, body=body)
+        assert answer.status < 300, answer.body
+        return f"{answer.headers.get('X-Registry-Warning')} {answer.body!r}"
+
+    async with serving() as harness:
+        await harness.request("PUT", MAINTENANCE)
+        assert "maintenance" not in await said()
+        await harness.request("PUT", f"/machines/{host}/maintenance")
+        assert f"`registry machine maintenance {host} --end`" in await said()

@@ -1,5 +1,5 @@
-// What a person can do to instances: drain, deregister, and set breakers; and to services: dismiss, and expect instances.
-// Each dialog says what will happen, given the current state.
+// What a person can do to instances: drain, deregister, and set breakers; to machines: maintenance; and to services: dismiss,
+// and expect instances. Each dialog says what will happen, given the current state.
 
 import { address } from "../stream.js";
 import { useAnswer } from "./answer.js";
@@ -27,6 +27,7 @@ export const OBSTACLES = {
   drain: (name) => pageRefusal() || (may(session.access?.tokens ? "register" : "admin", name) ? "" : denied(`register = ["${name}"]`)),
   register: (name) => pageRefusal() || (may("register", name) ? "" : denied(`register = ["${name}"]`)),
   registerAny: () => pageRefusal() || (may("admin") || session.access.register.length ? "" : denied('register = ["NAME"]')),
+  maintenance: () => session.access?.tokens ? OBSTACLES.registerAny() : OBSTACLES.admin(),
   policy: (name) => pageRefusal() || (may("policy", name) ? "" : denied(`policy = ["${name}"]`)),
   admin: () => pageRefusal() || (may("admin") ? "" : denied("admin = true")),
 };
@@ -46,8 +47,8 @@ export function Buttons({ id, of }) {
 // What a dialog shows, and since when: a click must not confirm something that nobody has read.
 class Shown {
   constructor(look) {
-    this.look = look; // (policy, registration) -> facts
-    this.known = []; // the latest policy and registration, if the dialog needs them
+    this.look = look; // (policy, registration, machine) -> facts
+    this.known = []; // the latest policy, registration and machine, if the dialog needs them
     this.keys = null;
     this.changedAt = -Infinity;
     this.hasChanged = false;
@@ -71,11 +72,12 @@ class Shown {
   }
 }
 
-function Facts({ shown, name, id }) {
+function Facts({ shown, name, id, machine }) {
   useCatalog();
   const { body: policy } = useAnswer(name && path("services", name, "policy"));
   const { body: registration } = useAnswer(id && path("instances", id), "", LOOK_EACH_MS);
-  const facts = shown.facts(policy, registration);
+  const onMachine = useAnswer(machine && path("machines", machine), "", LOOK_EACH_MS);
+  const facts = shown.facts(policy, registration, onMachine.refused?.code === "unknown_machine" ? {} : onMachine.body);
   const worstFirst = [...facts.filter((one) => one.isBad), ...facts];
   const affected = new Set(worstFirst.flatMap((one) => one.affects ?? []));
   return html`
@@ -87,12 +89,12 @@ function Facts({ shown, name, id }) {
 }
 
 // Opens a dialog that cannot be confirmed right after its facts have changed. The facts may depend on the policy of the service
-// `name` and on the registration `id`.
-function askFirst({ name, id, look, more, run, ...dialog }) {
+// `name`, on the registration `id` and on the `machine` of that name.
+function askFirst({ name, id, machine, look, more, run, ...dialog }) {
   const shown = new Shown(look);
   openDialog({
     ...dialog,
-    body: html`<${Facts} shown=${shown} name=${name} id=${id} />${more}`,
+    body: html`<${Facts} shown=${shown} name=${name} id=${id} machine=${machine} />${more}`,
     run: (fields) => {
       shown.confirm();
       return run(fields);
@@ -262,18 +264,27 @@ export function onHost(host) {
   return found;
 }
 
+// What callers will notice without these instances. found: [service, instances] for each service.
+function withoutAll(found) {
+  const count = found.reduce((sum, [, instances]) => sum + instances.length, 0);
+  const failing = found.filter(([name, instances]) =>
+    withoutInstances(name, new Set(instances.map(address)), null).some((fact) => fact.key === "last")).map(([name]) => name);
+  const affects = found.filter(([name, instances]) =>
+    instances.some((one) => catalog.picture.services.get(name)?.get(address(one))?.listed)).map(([name]) => name);
+  const unseen = found.map(([name]) => name).filter((name) => !catalog.picture.services.has(name));
+  const facts = [{ key: "count", isBad: false, affects, text: `${plural(count, "instance")} of ${some(found.map(([name]) => name))} will get no new calls.` }];
+  if (failing.length) {
+    facts.push({ key: `last ${failing}`, isBad: true, affects: failing, text: `${some(failing)} will have no healthy instance: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
+  }
+  if (unseen.length) facts.push({ key: "unseen", isBad: true, text: `This page cannot tell whether other instances of ${some(unseen)} take the calls.` });
+  return facts.length > 1 ? facts : [...facts, { key: "others", isBad: false, text: "No service loses its last healthy instance." }];
+}
+
 export function drainHost(host) {
   const look = () => {
     const found = [...onHost(host)];
     if (!found.length) return [{ key: "gone", isBad: true, text: `Nothing is registered on ${host} any more.` }];
-    const count = found.reduce((sum, [, instances]) => sum + instances.length, 0);
-    const failing = found.filter(([name, instances]) =>
-      withoutInstances(name, new Set(instances.map(address)), null).some((fact) => fact.key === "last")).map(([name]) => name);
-    const affects = found.filter(([, instances]) => instances.some((one) => one.listed)).map(([name]) => name);
-    const facts = [{ key: "count", isBad: false, affects, text: `${plural(count, "instance")} of ${some(found.map(([name]) => name))} will get no new calls.` }];
-    if (failing.length) {
-      facts.push({ key: `last ${failing}`, isBad: true, affects: failing, text: `${some(failing)} will have no healthy instance: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
-    } else facts.push({ key: "others", isBad: false, text: "No service loses its last healthy instance." });
+    const facts = withoutAll(found);
     if (catalog.query) facts.push({ key: "some", isBad: true, text: "This page shows only some services. Instances of other services on this host will be drained, too." });
     return facts;
   };
@@ -308,6 +319,75 @@ export function undrainHost(host) {
       return `${plural(body.undrained, "drain")} on ${host} ended.`;
     },
   });
+}
+
+// -- a machine. shown: the answer of GET /machines/NAME, or {} if nothing is there; done() is called after the change
+
+const namesOf = (instances) => [...new Set(instances.map((one) => one.service_name))];
+const withWarnings = (text, { warnings = [] }) => [text, ...warnings.map((one) => `Note: ${one}.`)].join(" ");
+
+function beginMaintenance(name, shown, done) {
+  const look = (_policy, _registration, now) => {
+    const { instances = [], instance_count: count = 0 } = now ?? shown;
+    const own = instances.filter((one) => may("register", one.service_name));
+    const others = namesOf(instances).filter((service) => !may("register", service));
+    const facts = own.length
+      ? withoutAll(namesOf(own).map((service) => [service, own.filter((one) => one.service_name === service)]))
+      : [{ key: "empty", isBad: false, text: `This page sees no instance on ${name} that you may register.` }];
+    if (others.length) facts.push({ key: "narrow", isBad: true, text: `This does not apply to ${some(others)}, which your token may not register.` });
+    if (count > instances.length) facts.push({ key: "more", isBad: true, text: `The machine has ${plural(count - instances.length, "more instance")}, not counted here.` });
+    if (!may("discover")) facts.push({ key: "some", isBad: true, text: "It also applies to services that your token may register but not see." });
+    return facts;
+  };
+  askFirst({
+    machine: name,
+    title: `Put ${name} into maintenance?`,
+    look,
+    more: html`
+      <p class="dim">Calls in progress are not interrupted. Instances that register there later are not listed either, until the maintenance is ended.</p>
+      <div class="fields"><${Reason} /></div>`,
+    label: "Begin the maintenance",
+    run: async (fields) => {
+      const { body } = await ask(path("machines", name, "maintenance"), { method: "PUT", body: order(fields) });
+      done();
+      return withWarnings(`${body.name} is in maintenance with ${plural(body.instances, "instance")}.`, body);
+    },
+  });
+}
+
+function endMaintenance(name, shown, done) {
+  const look = (_policy, _registration, now) => {
+    const { instances = [], maintenance = [] } = now ?? shown;
+    if (!maintenance.length) return [{ key: "over", isBad: false, text: `${name} is no longer in maintenance.` }];
+    const held = instances.filter((one) => one.status === "draining" && may("register", one.service_name));
+    const facts = [held.length
+      ? { key: "back", isBad: false, text: `Instances of ${some(namesOf(held))} receive calls again immediately if they are healthy and not drained.` }
+      : { key: "later", isBad: false, text: `Instances that register on ${name} are listed again.` }];
+    if (!maintenance.every(mayEnd)) facts.push({ key: "stays", isBad: true, text: "A maintenance stays, as it applies to services that your token may not register." });
+    return facts;
+  };
+  askFirst({
+    machine: name,
+    title: `End the maintenance of ${name}?`,
+    look,
+    label: "End the maintenance",
+    run: async () => {
+      const { body } = await ask(path("machines", name, "maintenance"), { method: "DELETE" });
+      done();
+      return withWarnings(body.ended ? `The maintenance of ${name} has ended.` : `No maintenance of ${name} has ended.`, body);
+    },
+  });
+}
+
+const mayEnd = ({ services }) => services.every((service) => may("register", service));
+
+export function MaintenanceButtons({ name, shown, done }) {
+  const { maintenance = [] } = shown, why = OBSTACLES.maintenance();
+  const wider = maintenance.some(mayEnd) ? "" : denied(`register = ${JSON.stringify(maintenance[0]?.services)}`);
+  return html`<${Buttons} id="maintenance" of=${[
+    !maintenance.some((one) => one.services.includes("*")) && { label: "Begin a maintenance …", act: () => beginMaintenance(name, shown, done), why },
+    maintenance.length > 0 && { label: "End the maintenance …", act: () => endMaintenance(name, shown, done), why: why || wider },
+  ].filter(Boolean)} />`;
 }
 
 // -- a service. state: the answer of GET /services/NAME/state

@@ -15,9 +15,9 @@ document.addEventListener("visibilitychange", () => {
 
 export class Question {
   // isCostly: it is asked less often while its answers are slow. goesOnHidden: it is asked in a hidden tab, too.
-  // whenOverdue() is called when the last answer has become too old.
-  constructor(path, everyMs, tell, { leastMs = LEAST_MS, isCostly = false, goesOnHidden = false, whenOverdue = () => {} } = {}) {
-    Object.assign(this, { path, everyMs, tell, leastMs, isCostly, goesOnHidden, whenOverdue });
+  // whenOverdue() is called when the last answer has become too old. read(path) gets the answer, like ask().
+  constructor(path, everyMs, tell, { leastMs = LEAST_MS, isCostly = false, goesOnHidden = false, whenOverdue = () => {}, read = ask } = {}) {
+    Object.assign(this, { path, everyMs, tell, leastMs, isCostly, goesOnHidden, whenOverdue, read });
     Object.assign(this, { askedAt: -Infinity, tookMs: [0, 0, 0], dueAt: Infinity, isBusy: false, isOutdated: false, isUrgent: false, isOver: false });
   }
 
@@ -50,7 +50,7 @@ export class Question {
     }
     paused.delete(this);
     Object.assign(this, { askedAt: performance.now(), isBusy: true, isOutdated: false, isUrgent: false });
-    const heard = await ask(this.path).then(({ body, headers }) => ({ body, headers, refused: null, heardAt: Date.now() }), (refused) => ({ refused }));
+    const heard = await this.read(this.path).then(({ body, headers }) => ({ body, headers, refused: null, heardAt: Date.now() }), (refused) => ({ refused }));
     this.isBusy = false;
     if (this.isOver) return;
     this.tookMs = [...this.tookMs.slice(1), performance.now() - this.askedAt];

@@ -1,9 +1,10 @@
 // One machine: its instances, its checks and its maintenance.
 
+import { MaintenanceButtons } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { catalog, useCatalog } from "./catalog.js";
-import { html } from "./dom.js";
+import { html, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { HostButtons, Known, NamedCheck } from "./instance.js";
 import { HIDDEN_SERVICES, RECORD_STATES, useFailures } from "./machines.js";
@@ -31,7 +32,9 @@ function row(registered) {
 export function Machine({ name }) {
   const { picture } = useCatalog();
   const isNarrow = useNarrow();
-  const { body, refused } = useAnswer(path("machines", name), picture.lastId, ASK_EACH_MS);
+  // No event tells of the maintenance of an empty machine.
+  const [writes, setWrites] = useState(0);
+  const { body, refused } = useAnswer(path("machines", name), `${picture.lastId} ${writes}`, ASK_EACH_MS);
   const isEmpty = refused?.code === "unknown_machine";
   const machine = isEmpty ? null : body;
   const { addresses = [], instances = [], maintenance = [], checks = [], metadata = {}, instance_count: count = 0 } = machine ?? {};
@@ -60,6 +63,7 @@ export function Machine({ name }) {
         ${!may("discover") && html`<p class="dim">${HIDDEN_SERVICES}</p>`}
         ${checks.length > 0 && html`<h3>Checks</h3><${Known} rows=${checks.map((one) => [one.id, html`<${NamedCheck} one=${one} probe=${one.interval_seconds && one} />`])} />`}
         ${Object.keys(metadata).length > 0 && html`<h3>Metadata</h3><${Known} rows=${Object.entries(metadata).map(([key, value]) => [key, String(value)])} />`}
+        <${MaintenanceButtons} name=${name} shown=${machine ?? {}} done=${() => setWrites((now) => now + 1)} />
         ${hosts.length === 1 && html`<${HostButtons} host=${hosts[0]} />`}
       </section>`}
     <${LongList} items=${instances} height=${isNarrow ? 64 : 44} keyOf=${(one) => one.service_id} label="Instances" draw=${row} />

@@ -1,20 +1,19 @@
-// The list of machines: every host that has or has just lost an instance, and the machines that have a record.
+// The list of machines. The registry says which machines there are, so `registry machine list` shows the same ones.
 
 import { useAnswer } from "./answer.js";
+import { ask } from "./api.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo } from "./dom.js";
 import { wordsOf } from "./filter.js";
 import { link, replace } from "./router.js";
 import { may, maySeeAny } from "./session.js";
 import { STATE, Table, listColumn } from "./table.js";
-import { byLevel, judge } from "./verdicts.js";
-import { Mark, causeText, naturally, plural } from "./words.js";
+import { byLevel } from "./verdicts.js";
+import { Mark, Since, causeText, naturally, plural } from "./words.js";
 
-const MAX_RECORDS = 1_000; // in one answer
-const MAX_FAILING_HOSTS = 100; // in GET /failures
+const MAX_PAGES = 100; // of 1,000 machines each
 const MANY_INSTANCES = 5_000;
 const ASK_EACH_MS = 10_000;
-const LOOPBACK = /^(localhost$|127\.|::1$)/;
 
 // [level, word] by the status of a machine's record.
 export const RECORD_STATES = { draining: ["calm", "in maintenance"], unhealthy: ["bad", "check fails"], starting: ["calm", "not checked yet"] };
@@ -38,53 +37,36 @@ export function FailureSummary({ failures: { body, refused } }) {
 }
 
 // isWhole: this page sees all services, so it can tell that nothing on a host works.
-function stateOf({ record, total, listed, unhealthy, cutOff, lost }, isWhole) {
-  if (RECORD_STATES[record?.status]) return RECORD_STATES[record.status];
+function stateOf({ status, total, listed, unhealthy, cutOff, lost }, isWhole) {
+  if (RECORD_STATES[status]) return RECORD_STATES[status];
   if (unhealthy || cutOff || lost) return listed ? ["warn", "degraded"] : ["bad", !isWhole ? "has failures" : total ? "none listed" : "all lost"];
-  if (!total) return record?.instance_count ? ["ok", "healthy"] : ["calm", "no instances"];
+  if (!total) return ["calm", "no instances"];
   return listed < total ? ["calm", "not all listed"] : ["ok", "healthy"];
 }
 
 const failureCount = (row) => row.unhealthy + row.cutOff + row.lost;
 
-// One row for each machine, problems first.
-function machinesOf(services, records, failingHosts, isWhole) {
-  const byHost = new Map();
-  const machine = (name) => {
-    const key = name.toLowerCase();
-    if (!byHost.has(key)) byHost.set(key, { name, total: 0, listed: 0, unhealthy: 0, cutOff: 0, lost: 0, zones: new Set(), services: new Set() });
-    return byHost.get(key);
-  };
-  for (const record of records) machine(record.name).record = record;
-  for (const { name, addresses } of records) {
-    // Every machine has the loopback address.
-    for (const host of addresses) if (!LOOPBACK.test(host) && !byHost.has(host.toLowerCase())) byHost.set(host.toLowerCase(), machine(name));
+async function askPages(path) {
+  const machines = [];
+  let next = "";
+  for (let page = 0; page < MAX_PAGES && next !== undefined; page += 1) {
+    const { body } = await ask(next ? `${path}&after=${encodeURIComponent(next)}` : path);
+    machines.push(...body.machines);
+    next = body.next;
   }
-  for (const instances of services.values()) {
-    for (const one of instances.values()) {
-      const row = machine(one.host), [, word] = judge(one);
-      row.total += 1;
-      if (one.listed) row.listed += 1;
-      if (word === "unhealthy") row.unhealthy += 1;
-      if (word === "cut off" && one.breaker !== "forced_open") row.cutOff += 1;
-      if (one.zone) row.zones.add(one.zone);
-      row.services.add(one.service_name);
-    }
-  }
-  for (const host of failingHosts.filter((one) => one.lost)) {
-    const row = machine(host.name);
-    row.lost += host.lost;
-    for (const zone of host.lost_zones) row.zones.add(zone);
-    for (const name of host.lost_services) row.services.add(name);
-  }
-  return [...new Set(byHost.values())].map((row) => {
+  return { body: { machines, next } };
+}
+
+// One row for each machine, problems first. Behind a load balancer, a replica of an older version may answer without `usage`.
+function rowsOf(machines, isWhole) {
+  return machines.map(({ usage = { listed: 0, unhealthy: 0, cut_off: 0, lost: 0, zones: [], services: [] }, ...one }) => {
+    const row = { ...one, ...usage, total: one.instance_count, cutOff: usage.cut_off };
     const [level, word] = stateOf(row, isWhole);
-    return { ...row, level, word, zones: [...row.zones].sort(), services: [...row.services].sort() };
+    return { ...row, level, word };
   }).sort((a, b) => byLevel(a.level, b.level) || failureCount(b) - failureCount(a) || naturally(a.name, b.name));
 }
 
-const noteOf = ({ name, record }) => record
-  ? [...record.addresses.filter((host) => host !== name), causeText(record.cause)].filter(Boolean).join(" · ") : "";
+const noteOf = ({ name, addresses, cause }) => [...addresses.filter((host) => host !== name), causeText(cause)].filter(Boolean).join(" · ");
 
 const countColumn = (id, title) => ({
   id, title, width: "4.5rem", isCount: true, sortKey: (row) => row[id],
@@ -105,35 +87,30 @@ const COLUMNS = [
 ];
 
 export function Machines({ query }) {
-  const catalog = useCatalog();
-  const { services, lastId, isKnown } = catalog.picture;
+  const { lastId } = useCatalog().picture;
   const failures = useFailures();
-  // All records are a costly answer, so only those with a problem follow each change.
-  const all = useAnswer(maySeeAny() && `machines?limit=${MAX_RECORDS}`);
-  const troubled = useAnswer(maySeeAny() && `machines?troubled=true&limit=${MAX_RECORDS}`, lastId, ASK_EACH_MS);
-  const machines = useMemo(() => {
-    const described = (all.body?.machines ?? []).map((one) => troubled.body ? { ...one, status: "healthy", cause: "" } : one);
-    return machinesOf(services, [...described, ...troubled.body?.machines ?? []], failures.body?.hosts ?? [], may("discover") && !catalog.query);
-  }, [services, lastId, all.body, troubled.body, failures.body]);
+  const { body, refused, isOverdue, heardAt } = useAnswer(maySeeAny() && "machines?hosts=true", lastId, ASK_EACH_MS, { read: askPages, isCostly: true });
+  const machines = useMemo(() => rowsOf(body?.machines ?? [], may("discover")), [body]);
   const { find = "", sort } = Object.fromEntries(query);
   const change = (fields) => replace(["machines"], { find, sort, ...fields });
   const words = wordsOf(find);
   const textOf = (row) => [row.name, row.word, noteOf(row), ...row.zones, ...row.services].join(" ").toLowerCase();
-  const rows = isKnown ? machines.filter((row) => words.every((word) => textOf(row).includes(word))) : [];
+  const rows = machines.filter((row) => words.every((word) => textOf(row).includes(word)));
   const notes = [
-    failures.refused ? `Lost instances are unknown: ${failures.refused.message}.` : "Lost instances have crashed or expired in the last hour.",
-    failures.body?.hosts.length >= MAX_FAILING_HOSTS && `Lost instances are counted only for the ${MAX_FAILING_HOSTS} worst hosts.`,
-    troubled.refused && `Maintenance and machine checks are unknown: ${troubled.refused.message}.`,
-    all.body?.next && `Beyond ${plural(MAX_RECORDS, "named machine")}, the others appear under their addresses.`,
-    !may("discover") ? HIDDEN_SERVICES : catalog.query && "Only the instances of this page's services are counted.",
+    "Lost instances have crashed or expired in the last hour.",
+    body?.next && `Only the first ${plural(machines.length, "machine")} are shown.`,
+    !may("discover") && HIDDEN_SERVICES,
   ];
   return html`
     <div class="title">
       <h1 tabindex="-1">Machines</h1>
-      <span class="dim" role="status">${!catalog.isFollowing ? "This page cannot list the machines." : !isKnown ? "Loading …"
+      <span class="dim" role="status">${!body ? (refused || !maySeeAny() ? "This page cannot list the machines." : "Loading …")
         : `${find ? `${rows.length.toLocaleString("en")} of ` : ""}${plural(machines.length, "machine")}`}</span>
       <span />
     </div>
+    ${(refused || isOverdue) && html`
+      <p class="refused" role="alert">The machines cannot be read now: ${refused?.message ?? "the answer is late"}.
+        ${body && html` This list is <${Since} time=${new Date(heardAt).toISOString()} /> old.`}</p>`}
     <${FailureSummary} failures=${failures} />
     <div class="filters" role="search">
       <input type="search" name="find" aria-label="Search these machines" placeholder="Host, zone, service …" autocomplete="off" spellcheck="false"
@@ -141,5 +118,5 @@ export function Machines({ query }) {
       <small class="dim">${notes.filter(Boolean).join(" ")}</small>
     </div>
     <${Table} label="Machines" columns=${COLUMNS} rows=${rows} linkOf=${(row) => link(["machines", row.name])} sort=${sort} sorted=${(next) => change({ sort: next })} />
-    ${isKnown && !rows.length && html`<p>${machines.length ? "No machine matches this filter." : "No instance is registered on any machine."}</p>`}`;
+    ${body && !rows.length && html`<p>${machines.length ? "No machine matches this filter." : "No instance is registered on any machine."}</p>`}`;
 }

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 from registry.catalog import limits
-from registry.errors import UnknownCheck, UnknownServiceId
+from registry.errors import InvalidField, UnknownCheck, UnknownServiceId
 from registry.fields import FLAG
 from registry.http.access.grants import Right
 from registry.http.access.rules import Rule
@@ -24,6 +24,7 @@ from registry.protocols.consul.writing import (
     check_writes,
     checks,
     entry_writes,
+    leaving,
     node_writes,
     service_writes,
     services,
@@ -82,6 +83,8 @@ class Writes:
                 "reason",
             ),
             _put("agent/maintenance", self._set_node_maintenance, "enable", "reason"),
+            _put("agent/leave", self._leave),
+            _put("agent/force-leave/{node:.+}", self._force_leave, "prune"),
             _put("agent/check/register", self._add_check, priority=queued),
             _put(f"agent/check/deregister/{_CHECK}", self._remove_check),
             *[
@@ -137,6 +140,22 @@ class Writes:
     async def _set_node_maintenance(self, request: Request) -> Reply:
         request[parse.SUBJECT] = {"node": self._client(request).machine}
         await node_writes.set_maintenance(self._writer(request), *_maintenance(request))
+        return Reply()
+
+    async def _leave(self, request: Request) -> Reply:
+        request[parse.SUBJECT] = {"node": self._client(request).machine}
+        await leaving.leave(self._writer(request))
+        return Reply()
+
+    async def _force_leave(self, request: Request) -> Reply:
+        node = request.match_info["node"]
+        request[parse.SUBJECT] = {"node": node[: limits.MAX_HOST_LENGTH]}
+        if any(name.lower() == node.lower() for name, _ in self._replicas()):
+            raise InvalidField(
+                f"{shown(node)} is a replica: use `registry member remove`",
+                field="node",
+            )
+        await leaving.leave(self._writer(request, node))
         return Reply()
 
     async def _add_check(self, request: Request) -> Reply:

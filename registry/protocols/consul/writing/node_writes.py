@@ -69,7 +69,7 @@ async def _move_services(writer: Writer, entry: CatalogEntry, former_host: str) 
         return  # It only reports checks.
     if entry.service is None and not any(sent.consul_id for sent in entry.checks):
         behind = [one for one in look_ups.guests(writer) if _is_left_behind(one, host)]
-        await _for_each(behind, lambda one: _move(writer, one, host), "moved")
+        await for_each(behind, lambda one: _move(writer, one, host), "moved")
         staying = (
             one.host != host for one in look_ups.guests(writer) if _was_at_node(one)
         )
@@ -104,8 +104,11 @@ async def deregister(writer: Writer) -> None:
         # What the machine has registered without that setting is on other nodes.
         older = Client(writer.client.node).registrations(writer.catalog)
         found |= {r.service_id: r for r in older if writer.scope.covers(r.name)}
-    await _for_each(list(found.values()), writer.end_if_there, "deregistered")
-    await writer.machines().remove(writer.client.node, deadline_s=writer.deadline_s)
+    await for_each(list(found.values()), writer.end_if_there, "deregistered")
+    machines = writer.machines()
+    await machines.remove(
+        machines.named(writer.client.node), deadline_s=writer.deadline_s
+    )
     if nodes.describing(writer.client.node, look_ups.records_of_others(writer)):
         writer.warn("the Node stays, as a token with more rights has registered it")
 
@@ -116,9 +119,9 @@ async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
     await writer.catch_up()
     writer.need_machines("the maintenance of a node")
     if is_on:
-        await writer.machines().begin_maintenance(
-            writer.client.machine, reason, deadline_s=writer.deadline_s
-        )
+        machines = writer.machines()
+        wanted = machines.maintenance_of(writer.client.machine, nodes.BY_AGENT)
+        await machines.begin_maintenance(wanted, reason, deadline_s=writer.deadline_s)
         return
     await writer.end_node_maintenance()
     if any(map(is_maintenance, look_ups.records_of_others(writer))):
@@ -128,7 +131,7 @@ async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
         )
 
 
-async def _for_each(
+async def for_each(
     found: Sequence[Registration],
     write: Callable[[Registration], Awaitable[None]],
     done: str,

@@ -63,6 +63,7 @@ async def try_to_register(
     if holder is not None and holder.name != request.name:
         await writer.end_if_there(holder)  # An id cannot change its service.
     elif before and writer.client.node and _is_repeated(request, before):
+        writer.warn_about(before)
         return  # Registrators repeat everything at intervals.
     neighbours = _neighbours(writer, request)
     ending = None

@@ -4,6 +4,9 @@ Most writes read the catalog of this replica first, which may be behind. So a
 registration is written only if what it replaces is still there (compare-and-set).
 """
 
+from msgspec.structs import replace
+
+from registry.catalog.indexes import LEFT
 from registry.errors import UpgradePending
 from registry.http.warnings import Warn
 from registry.model import Registration, RegistrationRequest
@@ -12,7 +15,7 @@ from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.frontend import Context
 from registry.protocols.writes import BaseWriter, Rights
-from registry.services.machines import MachineWriter
+from registry.services.machine_writer import MachineWriter
 
 FINALIZE = "`registry upgrade finalize`"
 
@@ -35,7 +38,10 @@ class Writer(BaseWriter):
     async def write_record(
         self, request: RegistrationRequest, before: Registration | None
     ) -> None:
-        """Write the record of a node, unless it is unchanged."""
+        """Write the record of a node, unless it is unchanged. It has not left."""
+        if LEFT in request.annotations:
+            pairs = tuple(pair for pair in request.annotations if pair != LEFT)
+            request = replace(request, annotations=pairs)
         if before is None or not changes.is_same(request, before):
             await self.store(request, may_replace=False)
 

@@ -4,11 +4,12 @@ A client sees and changes only what concerns its own services. As with drains, t
 replica catches up with all acknowledged writes before it changes a machine.
 """
 
+from collections.abc import Iterable
 from functools import partial
 
+import msgspec
 import orjson
 from aiohttp import web
-from msgspec.structs import replace
 
 from registry.addresses import split_host_port
 from registry.catalog.indexes import host_value
@@ -18,16 +19,20 @@ from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import may
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
-from registry.model import Status
+from registry.model import Registration
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import explained, options, orders, parameters
 from registry.protocols.writes import Rights
 from registry.services.discovery import CONSISTENT
+from registry.services.machine_list import MachineList
+from registry.services.machine_writer import MachineWriter
 from registry.services.machines import (
+    MAX_AT_AN_ADDRESS,
     Machine,
-    MachineWriter,
+    Record,
     Sees,
-    machine_named,
+    as_one,
+    is_maintenance,
     machines_known_as,
 )
 
@@ -39,32 +44,27 @@ class MachinesApi(Endpoints):
 
     @handles("GET /machines")
     async def listed(self, request: web.Request) -> web.Response:
-        """List the machines that have a record, by name."""
+        """List machines by name."""
         page, consistency = options.services_options(request.rel_url)
-        only_troubled = options.TROUBLED.read(request.query)
+        only_troubled = bool(options.TROUBLED.read(request.query))
+        with_hosts = bool(options.HOSTS.read(request.query))
         provenance = await self._context.reach(consistency)
-        catalog, lane = self._context.catalog, self._context.pacer.lane("machines")
-        headers = read_headers(catalog.index, provenance)
-        names: set[str] = set()
-        async for part in lane.slices(catalog.machine_records()):
-            names.update(
-                host_value(record.registration.machine[0])
-                for record in part
-                if not only_troubled or record.status is not Status.HEALTHY
-            )
+        headers = read_headers(self._context.catalog.index, provenance)
+        machines = MachineList(self._context, _sees(request))
         found: list[dict[str, object]] = []
         document: dict[str, object] = {"machines": found}
         last = ""
-        async for name in lane.paced(sorted(n for n in names if n > page.after)):
-            machine = machine_named(catalog, name, _sees(request))
-            is_left_out = only_troubled and machine.status is Status.HEALTHY
-            if is_left_out or not machine.records:
-                continue
+        async for machine in machines.after(
+            page.after, with_hosts=with_hosts, only_troubled=only_troubled
+        ):
             if len(found) == page.limit:
                 document["next"] = last
                 break
-            found.append(explained.machine_summary(machine))
-            last = name
+            fields = explained.machine_summary(machine)
+            if with_hosts:
+                fields["usage"] = msgspec.to_builtins(machines.usage(machine))
+            found.append(fields)
+            last = host_value(machine.name)
         return json_response(orjson.dumps(document), headers)
 
     @handles("GET /machines/{machine}")
@@ -93,11 +93,10 @@ class MachinesApi(Endpoints):
                 field="machine",
             )
         word = parameters.MACHINE.read(request)
-        names = writer.names_for(word)
-        index = await writer.begin_maintenance(word, reason, deadline_s=deadline_s)
-        covers, catalog = Rights(request).covers, self._context.catalog
-        guests = (i.registration for name in names for i in catalog.instances_on(name))
-        count = len({guest.service_id for guest in guests if covers(guest.name)})
+        records = writer.maintenance_of(word)
+        index = await writer.begin_maintenance(records, reason, deadline_s=deadline_s)
+        count = len(writer.instances_under(records))
+        names = [name for r in records for name in (r.host, *r.machine)]
         known = {host_value(each) for each in (machine.name, *machine.addresses)}
         if left_out := sorted(known - set(map(host_value, names))):
             warn(
@@ -105,26 +104,21 @@ class MachinesApi(Endpoints):
                 f"the maintenance does not cover {', '.join(left_out)}, which only a"
                 " token for fewer services has given: begin one for that, too",
             )
-        machine = replace(machine, name=names[0])
+        name = records[0].machine[0] if len(records) == 1 else word
         if not count:
-            text = f"no instance that you may register is on {machine.name} now"
+            text = f"no instance that you may register is on {name} now"
             warn(request, f"{text}; the maintenance holds for those that come later")
-        return _written(machine, index, instances=count)
+        return _written(name, index, instances=count)
 
     @handles("DELETE /machines/{machine}/maintenance")
     async def end_maintenance(self, request: web.Request) -> web.Response:
-        machine, writer, deadline_s = await self._to_write(request)
-        own = {each.registration.service_id for each in writer.records(machine.name)}
-        ended = await writer.end_maintenance(machine.name, deadline_s=deadline_s)
-        if any(
-            record.maintenance and record.shown.registration.service_id not in own
-            for record in machine.records
-        ):
-            text = f"a maintenance of {machine.name} stays: it {_WIDER} ends it"
-            if not ended:
-                raise NotPermitted(text)
-            warn(request, text)
-        return _written(machine, self._context.catalog.index, ended=ended)
+        machine, writer, deadline_s = await self._to_write(request, is_bounded=False)
+        word = parameters.MACHINE.read(request)
+        records = list(filter(is_maintenance, writer.reached(word)))
+        ended = await writer.remove(records, deadline_s=deadline_s)
+        held = (record for record in machine.records if record.maintenance)
+        _tell_of_staying(request, writer, held, records, "a maintenance", "ends")
+        return _written(machine.name, self._context.catalog.index, ended=ended)
 
     @handles("DELETE /machines/{machine}")
     async def remove(self, request: web.Request) -> web.Response:
@@ -135,16 +129,15 @@ class MachinesApi(Endpoints):
             machine = self._find(machine.name, _sees(request))
         if not machine.records:
             raise UnknownMachine(f"no machine has a record as {machine.name}")
-        removed = await writer.remove(machine.name, deadline_s=deadline_s)
-        if removed < len(machine.records):
-            text = f"a record of {machine.name} stays: it {_WIDER} removes it"
-            if not removed:
-                raise NotPermitted(text)
-            warn(request, text)
-        return _written(machine, self._context.catalog.index, removed=removed)
+        records = writer.reached(parameters.MACHINE.read(request))
+        removed = await writer.remove(records, deadline_s=deadline_s)
+        _tell_of_staying(
+            request, writer, machine.records, records, "a record", "removes"
+        )
+        return _written(machine.name, self._context.catalog.index, removed=removed)
 
     async def _to_write(
-        self, request: web.Request
+        self, request: web.Request, *, is_bounded: bool = True
     ) -> tuple[Machine, MachineWriter, float]:
         """Return the machine in the path, the client's writer and the deadline."""
         word, rights = parameters.MACHINE.read(request), Rights(request)
@@ -154,21 +147,52 @@ class MachinesApi(Endpoints):
         if not context.catalog.rules.machines:
             raise UpgradePending("machines need `registry upgrade finalize` first")
         writer = MachineWriter(context.catalog, context.registrar, rights.services())
-        return self._find(word, rights.covers), writer, deadline_s
+        return (
+            self._find(word, rights.covers, is_bounded=is_bounded),
+            writer,
+            deadline_s,
+        )
 
-    def _find(self, word: str, sees: Sees) -> Machine:
-        found = machines_known_as(self._context.catalog, word, sees)
-        if len(found) > 1:
-            names = ", ".join(machine.name for machine in found)
-            detail = f"several machines have the address {word}; name one: {names}"
-            raise InvalidField(detail, field="machine")
-        return found[0] if found else Machine(word, (), ())
+    def _find(self, word: str, sees: Sees, *, is_bounded: bool = True) -> Machine:
+        """``is_bounded``: refuse an address that too many machines have."""
+        catalog = self._context.catalog
+        found = machines_known_as(catalog, word, sees, MAX_AT_AN_ADDRESS + 1)
+        others = [one for one in found if host_value(one.name) != host_value(word)]
+        if is_bounded and len(others) > MAX_AT_AN_ADDRESS:
+            raise InvalidField(
+                f"more than {MAX_AT_AN_ADDRESS} machines have the address {word}; name"
+                f" one, such as {others[0].name}",
+                field="machine",
+            )
+        return as_one(word, found)
+
+
+def _tell_of_staying(
+    request: web.Request,
+    writer: MachineWriter,
+    seen: Iterable[Record],
+    gone: list[Registration],
+    what: str,
+    verb: str,
+) -> None:
+    """Warn of the records that stay. Raise NotPermitted if none has gone."""
+    ids = {record.service_id for record in gone}
+    for r in (record.shown.registration for record in seen):
+        if r.service_id in ids:
+            continue
+        text = f"{what} of {r.machine[0]} stays: it"
+        if writer.may_change(r):
+            warn(request, f"{text} also applies elsewhere, so name that machine")
+        elif gone:
+            warn(request, f"{text} {_WIDER} {verb} it")
+        else:
+            raise NotPermitted(f"{text} {_WIDER} {verb} it")
 
 
 def _sees(request: web.Request) -> Sees:
     return partial(may, request, Right.DISCOVER)
 
 
-def _written(machine: Machine, index: int, **counts: int) -> web.Response:
-    body = orjson.dumps({"name": machine.name, **counts})
+def _written(name: str, index: int, **counts: int) -> web.Response:
+    body = orjson.dumps({"name": name, **counts})
     return json_response(body, {INDEX_HEADER: str(index)})

@@ -51,6 +51,7 @@ from registry.services.barred_names import barred_warnings
 from registry.services.callers.lookups import FOUND, READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
+from registry.services.machines import maintenance_warnings
 
 POLICY_HEADER = "X-Registry-Policy"
 
@@ -95,6 +96,10 @@ class ServicesApi(Endpoints):
         )
         if rights is not None and context.catalog.claims.barred:
             for text in barred_warnings(context.catalog.registration(service_id)):
+                warn(request, text)
+        if context.catalog.has_troubled_machines:
+            made = context.catalog.registration(service_id)
+            for text in maintenance_warnings(context.catalog, made):
                 warn(request, text)
         return written(service_id, "registered", index)
 

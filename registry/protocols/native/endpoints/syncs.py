@@ -28,6 +28,7 @@ from registry.protocols.native.messages import options, parameters, syncs
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
 from registry.services.barred_names import barred_warnings
+from registry.services.machines import maintenance_warnings
 from registry.services.syncs import SyncWriter, sync_metrics
 
 MAX_WARNINGS = 10
@@ -155,6 +156,7 @@ class SyncsApi(Endpoints):
                 )
                 made = context.catalog.registration(item.service_id)
                 warnings += barred_warnings(made)
+                warnings += maintenance_warnings(context.catalog, made)
             except _OF_ONE as error:
                 return {"code": error.code, "detail": error.detail}
             return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}

@@ -407,6 +407,9 @@ REGISTRATIONS: tuple[Option[Any], ...] = (
     *PAGE,
 )
 TROUBLED = Option("troubled", _FLAG, "Only machines that are not healthy")
+HOSTS = Option(
+    "hosts", _FLAG, "Also the hosts without a record, and the `usage` of each machine"
+)
 REFUSED_NAME = Option(
     "name", STRING, "Only writes for this service, id or host", if_empty=IGNORED
 )

@@ -19,6 +19,7 @@ from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
+from registry.services.machine_list import Usage
 from registry.services.states.answers import ServiceHealth
 from registry.services.states.verdict import HealthState
 from registry.services.syncs import SyncState
@@ -334,10 +335,16 @@ class MachineSummary(Struct):
     taken_off: int
 
 
+class ListedMachine(MachineSummary):
+    """A machine in the list. `usage` is there with `hosts=true`."""
+
+    usage: Usage | UnsetType = UNSET
+
+
 class Machines(Struct):
     """Machines, sorted by name. ``next`` is the ``after`` of the next page."""
 
-    machines: list[MachineSummary]
+    machines: list[ListedMachine]
     next: str | UnsetType = UNSET
 
 

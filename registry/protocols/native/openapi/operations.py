@@ -260,10 +260,10 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     },
     "Machines": {
         "GET /machines": Operation(
-            "All machines that have a record, by name",
+            "The machines that have a record, or all machines, by name",
             answers.Machines,
             problems.READ,
-            (options.TROUBLED, *options.PAGE, *_READ),
+            (options.HOSTS, options.TROUBLED, *options.PAGE, *_READ),
         ),
         "GET /machines/{machine}": Operation(
             "One machine, with its checks and its instances",

@@ -1,0 +1,134 @@
+"""`consul leave` and `consul force-leave`: a machine goes, and frees its address.
+
+In Consul the agent stops, and takes its services, checks and maintenance along. Here
+the machine's programs can still reach the registry, and a proxy may hide many machines
+behind one address. So only what has certainly gone ends at once.
+"""
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from registry.catalog.indexes import LEFT, host_value
+from registry.model import CheckState, NamedCheck, Registration, Status
+from registry.protocols.consul import annotations, nodes
+from registry.protocols.consul.writing import changes, look_ups
+from registry.protocols.consul.writing.checks import MIN_REMOVE_AFTER_S
+from registry.protocols.consul.writing.ids import Client
+from registry.protocols.consul.writing.node_writes import for_each
+from registry.protocols.consul.writing.nodes import with_checks
+from registry.protocols.consul.writing.writer import Writer
+from registry.protocols.writes import repeated
+from registry.services.left_machines import is_vacant
+from registry.services.machines import is_maintenance
+
+
+async def leave(writer: Writer) -> None:
+    """End what the machine has written on the agent's paths, as far as it may."""
+    writer.rights.permit_any()
+    await writer.catch_up()
+    machine = writer.client.machine
+    records = [
+        r for r in writer.machines().records(machine) if _is_of_agent(r, machine)
+    ]
+    due = [r for r in _services(writer) if _is_due(writer, records, r)]
+    await for_each(due, partial(_end_service, writer, records), "ended")
+    await for_each(records, partial(_end_record, writer), "ended")
+    if count := len(_services(writer)):
+        writer.warn(
+            f"{count} of the machine's services may still run, and stay registered:"
+            " to end them now, use agent/service/deregister"
+        )
+    left = (each.registration for each in writer.catalog.machine_records(machine))
+    for record in filter(is_maintenance, left):
+        if LEFT in record.annotations:
+            writer.warn("the maintenance ends when the machine's last instance is gone")
+        elif nodes.overlaps(record, writer.rights.services()):
+            writer.warn(
+                "a maintenance stays, as `registry machine maintenance` or a token for"
+                " other services has begun it"
+            )
+
+
+def _is_of_agent(record: Registration, machine: str) -> bool:
+    if is_maintenance(record):
+        return nodes.BY_AGENT in record.service_id
+    is_own = nodes.describing(machine, (record,)) is not None
+    return is_own and not nodes.is_registered(record)
+
+
+def _services(writer: Writer) -> list[Registration]:
+    """Return the machine's registrations that came through the agent's paths."""
+    found = {r.service_id: r for r in look_ups.guests(writer)}
+    if writer.client.node:
+        of_client = Client(writer.client.node).registrations(writer.catalog)
+        found |= {r.service_id: r for r in of_client if writer.scope.covers(r.name)}
+    return [r for r in found.values() if annotations.text(r, annotations.ORIGIN)]
+
+
+def _is_due(writer: Writer, records: list[Registration], r: Registration) -> bool:
+    """True if a service must end now, or must still get checks that end it."""
+    if _waits_for_checks(writer, records, r):
+        return _ending_soon(r) != r.checks
+    client = writer.client
+    states = {result.state for result in writer.catalog.results(r.service_id)}
+    if client.node and states and CheckState.FAILING not in states:
+        return False  # As in Consul, nobody can force a living machine out.
+    node = annotations.node_name(r)
+    return client.has_own_agent or host_value(node) == host_value(client.machine)
+
+
+def _waits_for_checks(
+    writer: Writer, records: list[Registration], service: Registration
+) -> bool:
+    """True if the records keep a service off the lists, and it has checks.
+
+    If it ended now, its program could register again, and would then be listed.
+    """
+    ids = {record.service_id for record in records}
+    return bool(service.checks) and any(
+        over.status is not Status.HEALTHY and over.registration.service_id in ids
+        for over in writer.catalog.machine_records_over(service)
+    )
+
+
+def _ending_soon(service: Registration) -> tuple[NamedCheck, ...]:
+    return tuple(
+        replace(check, remove_after_seconds=MIN_REMOVE_AFTER_S)
+        for check in service.checks
+    )
+
+
+async def _end_service(
+    writer: Writer, records: list[Registration], service: Registration
+) -> None:
+    async def attempt() -> None:
+        before = writer.scope.exact(service.service_id)
+        if before is None:
+            return
+        if _waits_for_checks(writer, records, before):
+            request = changes.with_checks(
+                writer.former(before), _ending_soon(before), rules=writer.catalog.rules
+            )
+            await writer.store(request, may_replace=before.exclusive, is_change=True)
+        else:
+            await writer.end_if_there(before)
+
+    await repeated(attempt)
+
+
+async def _end_record(writer: Writer, record: Registration) -> None:
+    """Remove a record, or have the leader remove it after its last instance."""
+
+    async def attempt() -> None:
+        before = writer.catalog.registration(record.service_id)
+        if before is None:
+            return
+        if is_vacant(writer.catalog, before):
+            await writer.end_if_there(before)
+        elif LEFT not in before.annotations:
+            request = with_checks(changes.repeating(before), before, before.checks)
+            marked = replace(request, annotations=(*before.annotations, LEFT))
+            await writer.store(marked, may_replace=False)
+
+    await repeated(attempt)
