@@ -299,6 +299,27 @@ def test_consul_maint_takes_the_machine_off_the_lists(server: Server) -> None:
     assert server.maint() == ""
 
 
+def test_consul_leave_ends_the_maintenance_after_the_last_instance(
+    tmp_path: Path,
+) -> None:
+    program = installed("conda") / "bin" / "consul"
+    with process_cluster(tmp_path, size=1) as cluster, Pages() as pages:
+        server = Server(cluster.leader().url, 0, program, pages)
+        server.put(REGISTER, {"Name": "shop", "ID": "old", "Port": 80})
+        server.put(REGISTER, {"Name": "shop", "ID": "last", "Address": "192.0.2.7"})
+        server.maint("-enable")
+
+        assert server.command("leave") == "Graceful leave complete\n"
+        assert server.passing("shop") == []
+        server.command("services", "deregister", "-id=last")
+        expect(server.maint, "")
+
+        server.put(REGISTER, {"Name": "shop", "ID": "new", "Port": 80})
+        assert server.passing("shop") == ["new"]
+        server.command("force-leave", LOOPBACK)
+        assert server.passing("shop") == []
+
+
 def test_the_command_line_registers_lists_and_deregisters(
     server: Server, tmp_path: Path
 ) -> None:

@@ -81,6 +81,8 @@ REQUESTS: tuple[tuple[str, object], ...] = (
     ("PUT /v1/agent/check/deregister/{check_id}", None),
     ("PUT /v1/agent/service/deregister/{service_id}", None),
     ("PUT /v1/catalog/deregister", {"Node": "rack-1"}),
+    ("PUT /v1/agent/force-leave/{node}", None),
+    ("PUT /v1/agent/leave", None),
 )
 # The keys of these answers are ids or names, not fields.
 MAPS = {"GET /v1/agent/checks", "GET /v1/agent/services", "GET /v1/catalog/services"}

@@ -186,7 +186,9 @@ def _machines(urls: list[str]) -> Iterator[ServiceNote]:
             count = f"{len(found)}{' or more' if answer.field('next') else ''}"
             text = f"machines that take instances off the list: {count}"
             lines = tuple(map(machine_line, found[:MAX_DESCRIBED]))
-            yield ServiceNote("machines", text, "`registry machine list`", lines)
+            yield ServiceNote(
+                "machines", text, "`registry machine list --with-record`", lines
+            )
 
 
 def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:

@@ -130,6 +130,17 @@ async def test_an_edit_does_not_list_a_copy_whose_check_fails():
         assert (bed.catalog.registration("db").tags, bed.listed()) == (("new",), [])
 
 
+async def test_a_copy_that_lands_in_a_maintenance_gets_a_warning():
+    async with registry() as bed:
+        east = bed.process()
+        await bed.api.request("PUT", "/machines/10.0.0.1/maintenance")
+
+        await east.has(pod(1), pod(2))
+
+        (warning,) = (text for change in east.changes for text in change.warnings)
+        assert "the machine 10.0.0.1 is in maintenance" in warning
+
+
 async def test_others_cannot_change_a_copy_for_good():
     async with registry() as bed:
         east, api = bed.process(), bed.api

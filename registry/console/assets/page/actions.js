@@ -382,10 +382,11 @@ function endMaintenance(name, shown, done) {
 const mayEnd = ({ services }) => services.every((service) => may("register", service));
 
 export function MaintenanceButtons({ name, shown, done }) {
-  const { maintenance = [] } = shown, why = OBSTACLES.maintenance();
+  const { maintenance = [], instances = [] } = shown, why = OBSTACLES.maintenance();
+  const isWhole = maintenance.some((one) => one.services.includes("*")) && instances.every((one) => one.status === "draining");
   const wider = maintenance.some(mayEnd) ? "" : denied(`register = ${JSON.stringify(maintenance[0]?.services)}`);
   return html`<${Buttons} id="maintenance" of=${[
-    !maintenance.some((one) => one.services.includes("*")) && { label: "Begin a maintenance …", act: () => beginMaintenance(name, shown, done), why },
+    !isWhole && { label: "Begin a maintenance …", act: () => beginMaintenance(name, shown, done), why },
     maintenance.length > 0 && { label: "End the maintenance …", act: () => endMaintenance(name, shown, done), why: why || wider },
   ].filter(Boolean)} />`;
 }
