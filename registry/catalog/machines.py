@@ -48,6 +48,12 @@ def names_of(registration: Registration) -> Iterable[str]:
     return dict.fromkeys(map(host_value, registration.machine or (registration.host,)))
 
 
+def site_of(registration: Registration) -> str:
+    """Return the host of an instance, or the machine of its sync if it runs there."""
+    is_local = registration.copy is not None and registration.machine
+    return registration.machine[0] if is_local else registration.host
+
+
 def reach_of(record: Instance) -> Iterable[str]:
     """Return the names of the machines whose instances show something of a record.
 

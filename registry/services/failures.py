@@ -15,6 +15,7 @@ from registry.catalog.cause_kinds import (
     kind_of,
 )
 from registry.catalog.commands import Key
+from registry.catalog.machines import site_of
 from registry.catalog.outages import ServiceState
 from registry.catalog.records import is_forced_open, is_machine, key_of
 from registry.catalog.tombstones import Gone
@@ -73,13 +74,13 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
             r = instance.registration
             is_failure = has_failed(instance) and not _is_excused(catalog, r.name)
             if sees(r.name):
-                hosts.add(r.host, has_failed=is_failure)
+                hosts.add(site_of(r), has_failed=is_failure)
                 zones.add(r.zone, has_failed=is_failure)
     lost: defaultdict[str, list[Registration]] = defaultdict(list)
     async for r in lane.paced(await lost_registrations(context)):
         if sees(r.name):
-            lost[r.host].append(r)
-            hosts.add(r.host, has_failed=True)
+            lost[site_of(r)].append(r)
+            hosts.add(site_of(r), has_failed=True)
             zones.add(r.zone, has_failed=True)
     worst = [
         FailingHost(

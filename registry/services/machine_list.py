@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from registry.addresses import is_loopback
 from registry.catalog.indexes import host_value
+from registry.catalog.machines import site_of
 from registry.catalog.views import is_listed
 from registry.model import Registration, Status
 from registry.replication.context import ReplicaContext
@@ -122,8 +123,10 @@ def _listed_under(registration: Registration) -> Sequence[str]:
     """Return the names of the machines that an instance puts into the list.
 
     Beside a host name, an address is that of the same machine. Beside another address,
-    it is that of a container's host, for example.
+    it may be that of a proxy. A sync knows the one machine of its copies.
     """
+    if registration.copy is not None:
+        return (host_value(site_of(registration)),)
     first, *others = map(host_value, registration.machine or (registration.host,))
     if not others or not _IP_ADDRESS.fullmatch(first):
         return (first,)

@@ -125,3 +125,15 @@ async def test_a_machine_has_a_bounded_number_of_names():
 
         with pytest.raises(Refused, match="machine must be a list of at most 8"):
             await east.has(many)
+
+
+async def test_an_operator_finds_failing_containers_under_their_machine():
+    async with registry() as bed:
+        failing = [pod(n, "it fails").on("10.0.1.7", "vm-7") for n in (1, 2, 3)]
+        await bed.process().has(*failing, pod(4).on("10.0.1.8", "vm-8"))
+
+        machines = (await bed.api.get("/machines?hosts=true")).json["machines"]
+        assert [one["name"] for one in machines] == ["10.0.1.7", "10.0.1.8"]
+        failures = (await bed.api.get("/failures")).json
+        assert failures["summary"]["text"] == "3 of 3 failures are on the host 10.0.1.7"
+        assert "it fails" in (await bed.findings("10.0.1.7"))["unhealthy"]
