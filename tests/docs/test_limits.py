@@ -12,6 +12,7 @@ from registry.catalog import limits
 from registry.client.asking import transport
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
+from registry.copying.sync.docker.sharing import MAX_OWNERS
 from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
@@ -318,6 +319,7 @@ BOUNDS = {
     "characters of a problem": f"{limits.MAX_ORIGIN_LENGTH}",
     "lost pods of one": f"{MAX_LOSSES:,}",
     "names and addresses of a copy": f"{limits.MAX_MACHINE_NAMES}",
+    "containers through which": f"{MAX_OWNERS}",
     "copies in one request": f"{limits.MAX_COPIES_AT_ONCE}",
     "body of a request": f"{limits.MAX_COPIES_BYTES >> 10} KiB",
     # Import from Eureka or Consul

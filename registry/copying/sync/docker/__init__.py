@@ -1,5 +1,6 @@
 """`registry sync docker`: lists the containers that have our labels.
 
-``engine`` speaks docker's API, ``labels`` reads what a container asks for, ``places``
-finds where it can be called, and ``source`` follows the engine's events.
+``engine`` speaks docker's API, ``answers`` reads its JSON, ``labels`` reads what a
+container asks for, ``places`` and ``sharing`` find where it can be called, ``runs``
+tells how it has ended, and ``source`` follows the engine's events.
 """

@@ -1,8 +1,8 @@
 """The part of docker's API that a sync reads.
 
 Requests use the engine's own version of the API, since old engines refuse new versions
-and new engines refuse old ones. Fields that decide whether a container is listed have
-no default, so an answer in another format is an error and not an empty list.
+and new engines refuse old ones. Podman serves the same API; this file evens out where
+it differs, except for the ends of containers.
 """
 
 import asyncio
@@ -10,9 +10,8 @@ import os
 import re
 import ssl
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
 from typing import Self, TypeVar
 from urllib.parse import urlsplit
@@ -25,18 +24,27 @@ from registry import client_tls
 from registry.addresses import host_port
 from registry.bounded_body import read_bounded
 from registry.copying.errors import UnusableSetting
+from registry.copying.sync.docker.answers import (
+    NEVER,
+    Container,
+    Event,
+    Info,
+    Summary,
+    decode,
+)
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 TIMEOUT_S = 10.0
 MAX_BODY_BYTES = 64 * 1024**2
 # An event has all labels of its container.
 MAX_EVENT_BYTES = 2 * 1024**2
+# Podman keeps its events for days, so only these are read.
+PODMAN_PAST_S = 3_600.0
 _SHOWN_BYTES = 200
-_ACTIONS = (
-    "start", "kill", "die", "destroy", "pause", "unpause", "rename", "health_status",
-    "connect", "disconnect", "oom", "stop",
+_OF_RUNS = ("start", "kill", "die", "oom", "stop", "restart")
+_OTHERS = (
+    "destroy", "pause", "unpause", "rename", "health_status", "connect", "disconnect",
 )  # fmt: skip
-_FILTERS = msgspec.json.encode({"type": ["container", "network"], "event": _ACTIONS})
 _TLS_HINT = "check DOCKER_TLS_VERIFY and the files in DOCKER_CERT_PATH"
 
 T = TypeVar("T")
@@ -46,98 +54,8 @@ class EngineFailed(Exception):
     """A request failed. The text says why, and what to do."""
 
 
-class NotFound(EngineFailed):
-    """The answer was 404."""
-
-
-class _Answer(msgspec.Struct, rename="pascal"):
-    pass
-
-
-class Info(_Answer):
-    """The engine. ``name`` is the name of its machine."""
-
-    name: str
-    system_time: datetime
-    id: str = msgspec.field(name="ID", default="")
-    operating_system: str = ""
-
-
-class Binding(_Answer):
-    """Where a port is published."""
-
-    host_ip: str
-    host_port: str
-
-
-class Attachment(_Answer):
-    """A container's addresses in one network."""
-
-    ipv4: str = msgspec.field(name="IPAddress", default="")
-    ipv6: str = msgspec.field(name="GlobalIPv6Address", default="")
-    gateway: str = ""
-
-
-class _NetworkSettings(_Answer):
-    networks: dict[str, Attachment] | None = None
-    # The keys are like "80/tcp".
-    ports: dict[str, list[Binding] | None] | None = None
-
-
-class Summary(_Answer):
-    """A container in the list."""
-
-    id: str
-    labels: dict[str, str] | None
-    network_settings: _NetworkSettings | None = None
-
-
-class _Health(_Answer):
-    status: str
-
-
-class _State(_Answer):
-    status: str
-    started_at: datetime
-    health: _Health | None = None
-
-
-class _Config(_Answer):
-    labels: dict[str, str] | None
-    exposed_ports: dict[str, object] | None = None
-    stop_signal: str | int = ""
-    stop_timeout: int | None = None
-
-
-class _HostConfig(_Answer):
-    network_mode: str
-    auto_remove: bool = False
-
-
-class Container(_Answer):
-    """The answer to `docker inspect`."""
-
-    id: str
-    name: str
-    state: _State
-    config: _Config
-    host_config: _HostConfig
-    network_settings: _NetworkSettings
-
-
-class _Actor(_Answer):
-    id: str = msgspec.field(name="ID")
-    # For a container: its labels, its name, and details of the event.
-    attributes: dict[str, str] | None = None
-
-
-class Event(_Answer):
-    """A change of a container or a network."""
-
-    type: str
-    action: str
-    actor: _Actor
-    time_ns: int = msgspec.field(name="timeNano")
+class Refused(EngineFailed):
+    """The answer was 4xx."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +127,7 @@ class Engine:
         self._session = session
         self._address = address
         self._url = address.url
+        self.is_podman = False
 
     @classmethod
     @asynccontextmanager
@@ -224,6 +143,7 @@ class Engine:
             engine = cls(session, address)
             async with engine._get("/_ping") as answer:
                 version = answer.headers.get("Api-Version", "")
+                engine.is_podman = "Libpod-Api-Version" in answer.headers
             if not re.fullmatch(r"\d+\.\d+", version):
                 raise EngineFailed("another program answers there; check DOCKER_HOST")
             engine._url += f"/v{version}"
@@ -231,30 +151,63 @@ class Engine:
 
     async def info(self) -> Info:
         """Describe the engine."""
-        return await self._read(Info, "/info")
+        info = await self._read(Info, "/info")
+        if not info.name or info.system_time == NEVER:
+            raise EngineFailed("its answer cannot be read: no Name or no SystemTime")
+        return info
 
     async def running(self) -> list[Summary]:
         """List the containers that run, are paused or restart."""
-        return await self._read(list[Summary], "/containers/json")
-
-    async def inspect(self, container_id: str) -> Container | None:
-        """Describe a container; None if it is gone.
-
-        A container that shares the network of another one gets that one's addresses.
-        """
-        found = await self._inspect(container_id)
-        if found is not None:
-            mode, _, owner_id = found.host_config.network_mode.partition(":")
-            if mode == "container" and (owner := await self._inspect(owner_id)):
-                found.host_config.network_mode = owner.host_config.network_mode
-                found.network_settings = owner.network_settings
+        # By default, Podman leaves out the paused ones.
+        query = _filters(status=("running", "paused")) if self.is_podman else {}
+        found = await self._read(list[Summary], "/containers/json", **query)
+        if found and not any(one.id for one in found):
+            raise EngineFailed("its answer cannot be read: no container has an Id")
         return found
 
-    async def past_events(self, until_s: float) -> list[Event]:
-        """Return the events that the engine remembers: at most its last 256."""
-        query = {"since": "1", "until": f"{until_s:.6f}", "filters": _FILTERS.decode()}
+    async def ids_at_podman(self) -> set[str]:
+        """Like ``running``, but with less work for Podman."""
+        query = _filters(status=("running", "paused"))
+        found = await self._read(list[Summary], "/libpod/containers/json", **query)
+        return {one.id for one in found}
+
+    async def inspect(self, container_id: str) -> Container | None:
+        """Describe a container; None if it is gone."""
+        found = await self._inspect(f"/containers/{container_id}/json")
+        if found is None:
+            return None
+        state = found.state
+        if not state.status:
+            raise EngineFailed("its answer cannot be read: no State.Status")
+        found.id = found.id or container_id
+        found.name = found.name or container_id[:12]
+        if self.is_podman:
+            if state.status == "running" and state.running is False:
+                state.status = "stopping"
+            # A proxy may refuse Podman's own API.
+            with suppress(Refused):
+                own = await self._inspect(f"/libpod/containers/{container_id}/json")
+                if own is None:
+                    return None
+                # A stop may have begun between the two answers.
+                if own.is_alive == found.is_alive:
+                    state.stopped_by_user = own.state.stopped_by_user
+        return found
+
+    async def past_events(self, since_s: float, until_s: float) -> list[Event]:
+        """Return the events of starts and ends, perhaps from a longer time.
+
+        Docker remembers only its last 256 events.
+        """
+        query = {"since": "1", "until": f"{until_s:.6f}"}
+        if self.is_podman:
+            # With an "until" that has passed, Podman stops before it has sent them all.
+            since_s = max(since_s, until_s - PODMAN_PAST_S)
+            query = {"since": f"{since_s:.6f}", "stream": "false"}
+        query |= _filters(type=("container",), event=_OF_RUNS)
         async with self._get("/events", **query) as answer:
-            return msgspec.json.Decoder(Event).decode_lines(await _body(answer))
+            lines = (await _body(answer)).splitlines()
+            return [decode(line, Event) for line in lines if line.strip()]
 
     @asynccontextmanager
     async def events(self, since_s: float) -> AsyncIterator[aiohttp.StreamReader]:
@@ -262,8 +215,8 @@ class Engine:
 
         The engine answers before it has subscribed. ``since_s`` closes that gap.
         """
-        query = {"since": f"{since_s:.6f}", "filters": _FILTERS.decode()}
-        async with self._get("/events", **query) as answer:
+        query = _filters(type=("container", "network"), event=_OF_RUNS + _OTHERS)
+        async with self._get("/events", since=f"{since_s:.6f}", **query) as answer:
             yield answer.content
 
     async def next_event(self, stream: aiohttp.StreamReader) -> Event:
@@ -271,20 +224,20 @@ class Engine:
         with self._explained():
             if not (line := await stream.readline()):
                 raise EngineFailed("it has ended its events; is it restarting?")
-            return msgspec.json.decode(line, type=Event)
+            return decode(line, Event)
 
-    async def _inspect(self, container_id: str) -> Container | None:
+    async def _inspect(self, path: str) -> Container | None:
         try:
-            return await self._read(Container, f"/containers/{container_id}/json")
-        except NotFound as error:
+            return await self._read(Container, path)
+        except Refused as error:
             # A proxy that has lost its route says 404, too.
             if "no such container" in str(error).lower():
                 return None
             raise
 
-    async def _read(self, kind: type[T], path: str) -> T:
-        async with self._get(path) as answer:
-            return msgspec.json.decode(await _body(answer), type=kind)
+    async def _read(self, kind: type[T], path: str, **query: str) -> T:
+        async with self._get(path, **query) as answer:
+            return decode(await _body(answer), kind)
 
     @asynccontextmanager
     async def _get(
@@ -299,7 +252,7 @@ class Engine:
                 if answer.status != 200:
                     said = (await _body(answer))[:_SHOWN_BYTES].decode(errors="replace")
                     text = f"GET {path} got {answer.status}: {' '.join(said.split())}"
-                    raise NotFound(text) if answer.status == 404 else EngineFailed(text)
+                    raise (Refused if answer.status // 100 == 4 else EngineFailed)(text)
                 yield answer
 
     @contextmanager
@@ -321,6 +274,10 @@ class Engine:
             raise EngineFailed(f"the connection broke ({kind}){hint}") from None
         except (msgspec.DecodeError, ValueError, HttpProcessingError) as error:
             raise EngineFailed(f"its answer cannot be read: {error}") from None
+
+
+def _filters(**values: tuple[str, ...]) -> dict[str, str]:
+    return {"filters": msgspec.json.encode(values).decode()}
 
 
 async def _body(answer: aiohttp.ClientResponse) -> bytes:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from registry.addresses import is_loopback, is_wildcard
 from registry.client.presence.hosts import Route, best_host
-from registry.copying.sync.docker.engine import Binding, Container, Info, Summary
+from registry.copying.sync.docker.answers import Binding, Container, Info, Summary
 from registry.copying.sync.docker.labels import Service
 
 
@@ -48,7 +48,6 @@ def machine_of(
     networks = [
         attached
         for one in running
-        if one.network_settings
         for attached in (one.network_settings.networks or {}).values()
     ]
     # These rules also find a sync in a container that has the machine's name.
@@ -66,7 +65,7 @@ def place_of(
     service: Service, container: Container, machine: Machine, network: str
 ) -> tuple[str, int]:
     """Return the host and the port to list. Raises ValueError."""
-    exposed = container.config.exposed_ports or {}
+    exposed = container.config.exposed_ports
     if container.host_config.network_mode == "host":
         port = _port(service, exposed, "exposes")
         return service.host or machine.required(), _number(port)
@@ -74,7 +73,9 @@ def place_of(
         address = _address_in(network, container)
         return service.host or address, _number(_port(service, exposed, "exposes"))
     published = {
-        p: at for p, at in (container.network_settings.ports or {}).items() if at
+        port: usable
+        for port, bindings in (container.network_settings.ports or {}).items()
+        if (usable := [one for one in bindings if one.host_port.isdecimal()])
     }
     if not published or (service.port and service.port not in published):
         raise ValueError(

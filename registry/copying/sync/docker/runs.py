@@ -6,11 +6,20 @@
     docker rm -f                    kill 9, die, destroy
 
 The inspection after "die" tells the last two apart, without a wait for "destroy".
+
+Podman's events say less:
+
+    a crash, stop, rm -f            die
+    a crash with a restart policy   die, restart, start
+    restart                         restart, die, start
+    podman kill                     kill (without the signal), die
+
+There the inspection after "die" tells whether a user has stopped the container.
 """
 
 from dataclasses import dataclass, field
 
-from registry.copying.sync.docker.engine import Container, Event
+from registry.copying.sync.docker.answers import Container, Event
 
 # The numbers of Linux, whatever system the sync runs on.
 INT, KILL, TERM = "2", "9", "15"
@@ -36,17 +45,20 @@ class Run:
 
     def after(self, event: Event) -> "Run":
         """Note an event, and return the present run. Events may be repeated."""
-        details = event.actor.attributes or {}
-        if event.action == "start" and event.time_ns > self.last_event_ns:
-            return Run(event.time_ns, self.stop_signal)
-        if event.time_ns >= self.last_event_ns:
-            self.last_event_ns = event.time_ns
-            self.actions.add(event.action)
-            if event.action == "kill":
-                self.signals[details.get("signal", "")] = event.time_ns / 1e9
-            elif event.action == "die":
-                self.exit_code = details.get("exitCode", "0")
+        time_ns = event.time_ns or self.last_event_ns
+        if event.action == "start" and time_ns > self.last_event_ns:
+            return type(self)(time_ns, self.stop_signal)
+        if time_ns >= self.last_event_ns:
+            self.last_event_ns = time_ns
+            self._note(event.action, event.actor.attributes)
         return self
+
+    def _note(self, action: str, details: dict[str, str]) -> None:
+        self.actions.add(action)
+        if action == "kill":
+            self.signals[details.get("signal", "")] = self.last_event_ns / 1e9
+        elif action == "die":
+            self.exit_code = details.get("exitCode") or self.exit_code
 
     def inspected(self, found: Container | None) -> None:
         """Note the answer to an inspection."""
@@ -55,9 +67,14 @@ class Run:
             return
         name = str(found.config.stop_signal).upper().removeprefix("SIG") or "TERM"
         self.stop_signal = _SIGNALS.get(name, name)
-        if "die" in self.actions:
+        if self.has_ended:
             is_going = found.state.status in ("removing", "dead")
             self.is_removed = is_going or found.host_config.auto_remove
+
+    @property
+    def has_ended(self) -> bool:
+        """True once its program has ended."""
+        return "die" in self.actions
 
     @property
     def is_undecided(self) -> bool:
@@ -71,12 +88,66 @@ class Run:
             return ""
         if KILL in self.signals:
             return "docker kill" if self.is_removed is False else ""
-        return f"exit code {self.exit_code}" + ", out of memory" * (
-            "oom" in self.actions
-        )
+        return self._exit
+
+    @property
+    def _exit(self) -> str:
+        memory = ", out of memory" if "oom" in self.actions else ""
+        return f"exit code {self.exit_code}{memory}"
 
     @property
     def _is_stopped(self) -> bool:
+        return "stop" in self.actions or any(map(self._is_a_stop, self.signals))
+
+    def _is_a_stop(self, signal: str) -> bool:
         # Ctrl-C in `docker run` sends INT.
-        asked = self.signals.keys() & {self.stop_signal, TERM, INT}
-        return bool(asked) or "stop" in self.actions
+        return signal in (self.stop_signal, TERM, INT)
+
+
+@dataclass(slots=True)
+class PodmanRun(Run):
+    """Adds the event "stop", which Podman leaves out."""
+
+    # Until an inspection says otherwise, a removal does not prove `rm -f`.
+    removes_itself: bool = True
+
+    def _note(self, action: str, details: dict[str, str]) -> None:
+        Run._note(self, action, details)
+        if action == "restart" and self.has_ended:
+            self.is_removed = False  # By its policy; the next run starts at once.
+        elif action == "restart":
+            self.signals[self.stop_signal] = self.last_event_ns / 1e9
+
+    def inspected(self, found: Container | None) -> None:
+        # Only the first answer after the end counts: an operator may clean up later.
+        if self.is_removed is not None:
+            return
+        if found is None:
+            is_stopped = not self.removes_itself
+        else:
+            state, self.removes_itself = found.state, found.host_config.auto_remove
+            if state.status == "exited":  # The event may still be on its way.
+                self._note("die", {"exitCode": str(state.exit_code)})
+            if state.oom_killed:
+                self.actions.add("oom")
+            if found.is_alive and state.stopped_by_user:
+                self.actions.add("kill")
+            by_user = state.stopped_by_user and "kill" not in self.actions
+            is_stopped = by_user or state.status == "stopping"
+        if is_stopped:
+            self.actions.add("stop")
+        Run.inspected(self, found)
+
+    @property
+    def is_undecided(self) -> bool:
+        return self.is_removed is None and bool(self.crash)
+
+    @property
+    def crash(self) -> str:
+        # A program that a signal has ended has the exit code 128 plus that signal.
+        signal = str(int(self.exit_code) - 128) if self.exit_code.isdecimal() else ""
+        if self.exit_code == "0" or self._is_stopped or self._is_a_stop(signal):
+            return ""
+        if signal == KILL and self.actions & {"kill", "oom"} == {"kill"}:
+            return "podman kill"
+        return self._exit

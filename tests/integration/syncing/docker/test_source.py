@@ -8,7 +8,8 @@ import msgspec
 import pytest
 
 from registry.copying.errors import UnusableSetting
-from registry.copying.sync.docker.engine import Address, Info, Summary
+from registry.copying.sync.docker.answers import Info, Summary
+from registry.copying.sync.docker.engine import Address
 from registry.copying.sync.docker.places import machine_of
 from tests.integration.links.certificates import Authority
 from tests.integration.syncing.docker.fake_engine import STARTED_S, FakeEngine
@@ -215,7 +216,8 @@ async def test_which_end_is_a_crash(engine, events, status, crash):
         ("/_ping", (200, "<html>"), "another program"),
         ("/events", (403, "Forbidden"), "GET /events got 403"),
         ("/containers/json", (200, "null"), "cannot be read"),
-        ("/containers/json", (200, '[{"Id": "web"}]'), "cannot be read"),
+        ("/containers/json", (200, '[{"id": "web"}]'), "cannot be read"),
+        ("/info", (200, "{}"), "cannot be read"),
     ],
 )
 async def test_a_wrong_answer_is_no_empty_list(engine, path, answer, told):
