@@ -19,7 +19,7 @@ SOURCES := registry cluster typings tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -97,6 +97,11 @@ test-lowest: install-lowest
 
 test-browser: $(VENV)/.installed-dev
 	$(PYTEST) -m browser $(ARGS)
+
+# Only a test before a release needs it.
+install-podman: $(VENV)/podman/bin/podman
+$(VENV)/podman/bin/podman: | $(VENV)/.created
+	micromamba create --quiet --yes --prefix $(abspath $(VENV))/podman --override-channels --channel conda-forge podman=5.8.2
 
 HANA_TESTS := tests/integration/sinks tests/e2e/test_hana.py
 install-hana: $(VENV)/cap/.installed

@@ -153,6 +153,38 @@ def test_dockers_health_and_networks_are_followed(bed):
     bed.expect()
 
 
+@pytest.mark.before_release
+def test_a_container_is_listed_only_while_its_shared_network_works(bed):
+    def answers():
+        found = bed.instances()["web"]
+        return bool(try_ask(f"http://{found['host']}:{found['port']}", "/"))
+
+    owner = bed.client.containers.run(
+        IMAGE,
+        SLEEP,
+        detach=True,
+        labels=engine.labels(bed.name),
+        ports={"8000/tcp": (LOOPBACK, None)},
+    )
+    mode = f"container:{owner.id}"
+    web = bed.run("web", "python -m http.server", network_mode=mode, ports=None)
+    bed.expect(web="healthy")
+    wait_until(answers, "an answer at the owner's port")
+    owner.restart(timeout=0)
+    bed.expect(web="has restarted")
+    assert not answers()
+    assert ask(bed.url, f"/services/{bed.name}/callers")["outage"]
+    web.restart(timeout=0)
+    bed.expect(web="healthy")
+    wait_until(answers, "an answer after its own restart")
+    owner.stop(timeout=0)
+    bed.expect(web="has ended")
+    assert bed.sync.stop() == 0
+    owner.remove()
+    bed.sync.start()
+    bed.expect(web="was removed")
+
+
 def test_restarts_remove_nothing_that_lives(bed):
     bed.run("stays", network_mode="host", ports=None)
     first, second, third = map(bed.run, "abc")
