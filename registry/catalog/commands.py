@@ -36,6 +36,8 @@ BRINGS = {
     11: "services that are down, and who calls whom",
     12: "no token takes over a name, or erases a tombstone, of another token's service;"
     " copies end with their lease when a sync's token loses their service;"
+    " a name stays with its Kubernetes namespace;"
+    " a sync that cannot read one namespace is stale;"
     " a check fails whatever its note says; an incomplete snapshot is refused;"
     " `registry expect`, lost instances, services that keep crashing, no outage by a"
     " maintenance or by one look-up; copies that die with their sync leave the lists",
@@ -54,6 +56,7 @@ SYNCS = 10
 OUTAGES = 11
 GUARDED_NAMES = 12
 SYNC_RIGHTS = 12
+SYNC_PARTS = 12
 SERVICE_STATES = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
@@ -465,6 +468,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     is_stopping: bool = False
     # Schema 12. The replica that takes the report sets it.
     unrenewed: tuple[Unrenewed, ...] = ()
+    # Schema 12: ``source_error`` concerns a part, and the process follows the rest.
+    is_partial: bool = False
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
@@ -503,6 +508,28 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     # Schema 12: the sync goes on, and only the copies end that are ``Unrenewed`` since
     # the report at ``expected``.
     only_unrenewed: bool = False
+
+
+class ReserveNames(Command, frozen=True, gc=False, tag="reserve_names", kw_only=True):
+    """Reserve names of services for parts of a sync's source, unless they are taken."""
+
+    schema: int = SYNC_PARTS
+    name: str
+    fence: Fence
+    # Each service with its owner, such as a namespace.
+    owners: tuple[tuple[ServiceName, str], ...]
+    at_ms: int
+
+
+class ReleaseName(Command, frozen=True, gc=False, tag="release_name", kw_only=True):
+    """End a reservation of a sync, or give the name to another owner."""
+
+    schema: int = SYNC_PARTS
+    name: str
+    # Empty: end all reservations of the sync.
+    service: ServiceName
+    to: str = ""
+    at_ms: int
 
 
 class Dependency(
@@ -621,6 +648,8 @@ AnyCommand = (
     | ReportSync
     | EndCopies
     | EndSync
+    | ReserveNames
+    | ReleaseName
     | NoteCallers
     | Dismiss
     | NoteTraffic
@@ -700,6 +729,8 @@ def needing(command: AnyCommand) -> int:
     if type(command) is ReportSync:
         if command.report.unrenewed or command.expected == SAME_CLIENT:
             return SYNC_RIGHTS
+        if command.report.is_partial:
+            return SYNC_PARTS
     elif type(command) is EndSync and command.only_unrenewed:
         return SYNC_RIGHTS
     return command.schema

@@ -113,6 +113,8 @@ MAX_COPIES_BYTES = 512 * 1024
 MAX_COPIES_ENDED = 500
 # The names and addresses of the machine of one copy.
 MAX_MACHINE_NAMES = 8
+# The names that all syncs together have reserved.
+MAX_RESERVED_NAMES = 50_000
 
 # Records of services that are down; as many dismissed ones, and as many idle ones.
 MAX_OUTAGES = 20_000
@@ -162,6 +164,7 @@ class Limits:
     events: int = MAX_EVENTS
     syncs: int = MAX_SYNCS
     copies_ended: int = MAX_COPIES_ENDED
+    reserved_names: int = MAX_RESERVED_NAMES
     outages: int = MAX_OUTAGES
     setbacks: int = MAX_SETBACKS
     expectations: int = MAX_EXPECTATIONS

@@ -40,9 +40,11 @@ from registry.catalog.commands import (
     Opinion,
     Outcomes,
     Register,
+    ReleaseName,
     Renew,
     ReportCheck,
     ReportSync,
+    ReserveNames,
     Respell,
     Separate,
     SetBreaker,
@@ -91,6 +93,8 @@ _HANDLERS: dict[type, Handler] = {
     ReportSync: sync_handlers.report_sync,
     EndCopies: sync_handlers.end_copies,
     EndSync: sync_handlers.end_sync,
+    ReserveNames: sync_handlers.reserve_names,
+    ReleaseName: sync_handlers.release_name,
     NoteCallers: caller_handlers.note_callers,
     Dismiss: caller_handlers.dismiss,
     NoteLooks: state_handlers.note_looks,
@@ -108,8 +112,8 @@ class Listener(ABC):
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
-       last heartbeat, bodies of checks, the reports of syncs, callers, outages,
-       setbacks and expectations.
+       last heartbeat, bodies of checks, the reports and reserved names of syncs,
+       callers, outages, setbacks and expectations.
     2. A listener reads the catalog and never another listener, so the order of
        ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
        the catalog either.

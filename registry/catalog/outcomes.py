@@ -49,7 +49,8 @@ class Outcome(
 ):
     """One command's answer. ``items`` holds one code per item of a command with many.
 
-    For Forget and EndSync, ``generation`` is the number of removed records.
+    For Forget and EndSync, ``generation`` is the number of removed records. For
+    ReserveNames, it is the number of names that found no room.
     """
 
     code: Code

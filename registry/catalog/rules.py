@@ -58,6 +58,8 @@ class SchemaRules:
         self.guarded_names: Final = schema >= 12
         # The copies of a sync have a lease only within the rights of its token.
         self.sync_rights: Final = schema >= 12
+        # A sync can reserve names for parts of its source, and be stale in part.
+        self.sync_parts: Final = schema >= 12
         # A reported failure counts even if its note reads "no report yet".
         self.any_note_fails: Final = schema >= 12
         # A snapshot has the agreed schema, and its header counts every section.

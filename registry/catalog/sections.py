@@ -22,6 +22,7 @@ from registry.catalog.commands import (
     SEPARATE_INSTANCES,
     SERVICE_STATES,
     SHIPPED_EVENTS,
+    SYNC_PARTS,
     SYNCS,
     Dependency,
     Key,
@@ -374,6 +375,13 @@ SECTIONS: tuple[Section[Any], ...] = (
         SERVICE_STATES,
         items=lambda state: state.outages.contacts.items(),
         load=lambda state, items: state.outages.contacts.update(items),
+    ),
+    Section(
+        "reservations",
+        tuple[str, ServiceName, str],
+        SYNC_PARTS,
+        items=lambda state: state.reservations.items(),
+        load=_each(lambda state, item: state.reservations.put(*item)),
     ),
 )
 

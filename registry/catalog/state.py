@@ -16,6 +16,7 @@ These maps decide everything, and a snapshot holds exactly them:
     breakers  (name, host, port) -> Breaker  of instances that were cut off once
     policies  name               -> Policy   also of services without instances
     syncs     name               -> SyncRecord
+    reservations  sync, service  -> its owner, such as a namespace
     outages   name               -> Outage   of services that list no instance
     setbacks  name               -> what has lately gone wrong with it
     expectations  name           -> Expectation
@@ -97,6 +98,7 @@ from registry.catalog.records import (
     is_machine,
     key_of,
 )
+from registry.catalog.reservations import Reservations
 from registry.catalog.rules import rules_of
 from registry.catalog.setbacks import Setbacks
 from registry.catalog.syncs import Syncs
@@ -140,6 +142,7 @@ class State:
         self.services: dict[ServiceName, Service] = {}
         self.machines = Machines()
         self.syncs = Syncs()
+        self.reservations = Reservations()
         self.outages = Outages(limits.outages)
         self.expectations = Expectations(limits.expectations)
         self.callers = Callers(limits)
@@ -788,6 +791,7 @@ class State:
             self.addresses, self.breakers, self.history, self.names, self.events,
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
             self.outages, self.callers, self.claims, self.setbacks, self.expectations,
+            self.reservations,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

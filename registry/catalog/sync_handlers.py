@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from heapq import nsmallest
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -12,7 +13,9 @@ from registry.catalog.commands import (
     EndSync,
     Fence,
     Register,
+    ReleaseName,
     ReportSync,
+    ReserveNames,
 )
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import Slot, When
@@ -82,6 +85,47 @@ def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) ->
     for service_id in ended:
         state.end_copy(service_id, when, cause)
     return len(ended)
+
+
+def reserve_names(state: State, _position: int, command: ReserveNames) -> Outcome:
+    """Reserve those of the names that are free; see ``reservations``."""
+    name, reserved, left_out = command.name, state.reservations, 0
+    if not is_by_holder(state, name, command.fence):
+        return Outcome(Code.NOT_THE_HOLDER)
+    advance(state, name, command.fence)
+    new = {s: o for s, o in command.owners if o and s not in reserved.of(name)}
+    _make_room(state, name, len(new))
+    for service, owner in new.items():
+        if len(reserved) < state.limits.reserved_names:
+            reserved.put(name, service, owner)
+        else:
+            left_out += 1
+    return Outcome(Code.OK, left_out)
+
+
+def _make_room(state: State, name: str, count: int) -> None:
+    reserved, most = state.reservations, state.limits.reserved_names - count
+    if len(reserved) <= most:
+        return
+    for sync in sorted(reserved.owners.keys() - state.syncs.records.keys()):
+        if len(reserved) > most:
+            reserved.end_all(sync)
+    listed = state.syncs.services.get(name, {})
+    unused = (service for service in reserved.of(name) if service not in listed)
+    for service in list(islice(unused, max(0, len(reserved) - most))):
+        reserved.put(name, service, "")
+
+
+def release_name(state: State, _position: int, command: ReleaseName) -> Outcome:
+    """End one reservation of a sync or all, or change an owner."""
+    name, reserved = command.name, state.reservations
+    if command.service in reserved.of(name):
+        reserved.put(name, command.service, command.to)
+    elif reserved.of(name) and not command.service:
+        reserved.end_all(name)
+    else:
+        return Outcome(Code.UNCHANGED)
+    return Outcome(Code.OK)
 
 
 def is_by_holder(state: State, name: str, fence: Fence) -> bool:

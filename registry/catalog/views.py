@@ -53,6 +53,7 @@ from registry.catalog.records import (
     is_machine,
     view_of,
 )
+from registry.catalog.reservations import Reservations
 from registry.catalog.rules import SchemaRules
 from registry.catalog.setbacks import Setbacks
 from registry.catalog.state import Bodies, State
@@ -385,6 +386,11 @@ class Catalog:
     def syncs(self) -> Syncs:
         """The syncs and their copies. Read-only, and valid until the next entry."""
         return self._state.syncs
+
+    @property
+    def reservations(self) -> Reservations:
+        """The names that syncs have reserved. Read-only, like ``syncs``."""
+        return self._state.reservations
 
     @property
     def outages(self) -> Outages:

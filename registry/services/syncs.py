@@ -64,7 +64,7 @@ class SyncState(StrEnum):
     CURRENT = "current"
     # By `--once`: no process follows the source, and the copies never expire.
     APPLIED = "applied"
-    # It runs, but cannot read its source.
+    # It runs, but cannot read its source, or a part of it.
     STALE = "stale"
     # No process reports. The copies stay until the lease ends.
     GONE = "gone"
@@ -125,8 +125,9 @@ def sync_findings(
         yield finding("sync_gone", text, sync=name)
     elif state is SyncState.STALE:
         since_ms = max(0, record.at_ms - int(report.source_age_s * 1000))
+        what = "a part of its source" if report.is_partial else "its source"
         text = (
-            f"the sync {name} has not been able to read its source since"
+            f"the sync {name} has not been able to read {what} since"
             f" {time_of(since_ms)}, so its copies may be outdated"
         )
         text += f": {report.source_error}" if has_details else ""
@@ -151,6 +152,11 @@ def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
         "registry_sync_copies": {n: len(catalog.syncs.copies_of(n)) for n in names},
         "registry_sync_problems": {n: records[n].report.problem_count for n in names},
     }
+
+
+def _sight(report: SyncReport) -> int:
+    """Return how much of its source a process can read: 2 all, 1 a part, 0 nothing."""
+    return int(report.is_partial) if report.source_error else 2
 
 
 def _unrenewed(
@@ -285,6 +291,10 @@ class SyncWriter:
 
         Raises SyncNameTaken or TooManySyncs.
         """
+        if report.is_partial and not self._context.proposals.agreed_rules().sync_parts:
+            report = replace(
+                report, source_error="", source_age_s=0.0, is_partial=False
+            )
         # After a refusal, this replica has applied the report that it had missed.
         for _ in range(3):
             record = self.record()
@@ -353,7 +363,7 @@ class SyncWriter:
     def _to_store(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
         """A process without a list may be a typing error, so it only renews."""
         report = replace(report, client=self._client)
-        if not report.source_error:
+        if _sight(report):
             return report
         if record is None or record.is_removed or not record.term:
             return replace(report, identity="")
@@ -369,7 +379,9 @@ class SyncWriter:
         old = record.report
         # A standby that has the right saves the copies that the holder does not renew.
         saves = bool(old.unrenewed and new.ttl_seconds) and not self._lost()
-        is_better = (saves or old.source_age_s >= TAKE_OVER_S) and not new.source_error
+        is_better = (saves and _sight(new) >= max(1, _sight(old))) or (
+            old.source_age_s >= TAKE_OVER_S and _sight(new) > _sight(old)
+        )
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:

@@ -111,7 +111,7 @@ class ApiServer:
             "--kubeconfig=kubeconfig",
             "--leader-elect=false",
             "--secure-port=0",
-            "--controllers=endpointslice,garbagecollector",
+            "--controllers=endpoint,endpointslice,endpointslicemirroring,garbagecollector",
         )
 
     def patch(self, path: str, **fields: object) -> None:

@@ -31,6 +31,14 @@ class Namespace:
             subjects=[{"kind": "ServiceAccount", "name": "sync"}],
         )
 
+    def share_with(self, other):
+        """Give these rights to the ServiceAccount of another namespace, too."""
+        path = f"/apis/{RBAC}/v1/namespaces/{self.name}/rolebindings"
+        account = {"kind": "ServiceAccount", "name": "sync", "namespace": other.name}
+        for binding in self.api.http.get(path).json()["items"]:
+            subjects = [*binding["subjects"], account]
+            self.api.patch(f"{path}/{binding['metadata']['name']}", subjects=subjects)
+
     def arguments(self, urls, cluster="prod"):
         """Return the words after `registry sync`."""
         return (
@@ -83,5 +91,5 @@ class Namespace:
             for one in self.slices(service)
             for endpoint in one["endpoints"] or ()
             for port in one["ports"]
-            if endpoint["conditions"]["serving"]
+            if endpoint["conditions"].get("serving", endpoint["conditions"]["ready"])
         }

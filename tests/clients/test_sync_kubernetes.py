@@ -11,7 +11,7 @@ from itertools import count
 import pytest
 
 from tests.clients.api_server import api_server
-from tests.clients.namespace import ZONE, Namespace
+from tests.clients.namespace import SYNC, ZONE, Namespace
 from tests.support.command_line import run
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.duties import register
@@ -53,6 +53,19 @@ class Bed:
 
     def lists(self, *hosts):
         wait_until(lambda: self.hosts() == set(hosts), f"the list {hosts}")
+
+    def shown(self):
+        return ask(self.url, "/syncs").json["syncs"][0]
+
+    def advice(self, beginning):
+        """Return the words of the command that a problem names."""
+
+        def commands():
+            parts = "".join(self.shown()["problems"]).split("`")[1::2]
+            return [one.split() for one in parts if one.startswith(beginning)]
+
+        wait_until(lambda: bool(commands()), f"a problem that names {beginning}")
+        return commands()[0]
 
     def deregister(self, service_id):
         ask(self.url, f"/deregister/{service_id}", method="DELETE")
@@ -152,12 +165,75 @@ def test_pitfall_13_a_role_is_enough_and_the_standby_replaces_a_killed_writer(be
     writer = bed.sync("--namespace=forbidden", says="namespace forbidden: ")
     bed.lists(A)
     api.pod(f"{bed.shop.name}/sync")  # Each pod has a token of its own.
-    standby = bed.sync(says=STANDS_BY)
+    standby = bed.sync("--namespace=forbidden", says=STANDS_BY)
+    wait_until(lambda: bed.shown()["state"] == "stale", "the state stale")
     writer.kill()
     bed.shop.start_pod("web", B)
     bed.lists(A, B)
     standby.stop()
     assert standby.lines("Copy removed") == []
+
+
+@pytest.mark.before_release
+def test_a_name_stays_with_its_namespace_until_an_operator_moves_it(bed, api):
+    staging, prod = bed.shop, Namespace(api, f"prod-{next(NUMBERS)}")
+    prod.share_with(staging)
+    path, both = f"{staging.path}/services/web", f"--namespace={prod.name}"
+    api.patch(path, metadata={"labels": None})
+    staging.start_pod("web", B)
+    prod.service("web")
+    prod.start_pod("web", A)
+    sync = bed.sync(both)
+    bed.lists(A)
+    api.patch(path, metadata={"labels": SYNC})
+    command = bed.advice("registry sync release")
+
+    api.http.delete(f"{prod.path}/services/web")
+    wait_until(lambda: not prod.slices("web"), "the end of the slices")
+    prod.service("web")
+    prod.start_pod("web", C)
+    bed.lists(A, C)
+    assert sync.lines("Copy removed") == []
+
+    api.http.delete(f"{prod.path}/services/web")
+    bed.lists()
+    standby = bed.sync(both, says=STANDS_BY)
+    sync.stop()
+    standby.wait_for_log(f"belongs to the namespace {prod.name}")
+    prod.service("web")
+    bed.lists(A, C)
+
+    assert run(bed.url, *command[1:]).exit_code == 0
+    bed.lists(B)
+    assert standby.stop() == 0
+    assert [line["host"] for line in standby.lines("Copy added")][2:] == [B]
+
+
+@pytest.mark.before_release
+def test_a_service_that_has_lost_its_selector_is_told_what_to_delete(bed, api):
+    shop = bed.shop
+    bed.allow_writes()
+    shop.service("vm", {})
+    shop.start_pod("vm", A)
+    register(bed.url, "db", D, 1, ttl_seconds=0)
+    bed.fills((A, 8080))
+    endpoints = f"{shop.path}/endpoints/vm"
+    wait_until(lambda: A in api.http.get(endpoints).text, "the Endpoints")
+    notes = {"annotations": {FROM: "db"}}
+    api.patch(f"{shop.path}/services/vm", metadata=notes, spec={"selector": None})
+    wait_until(lambda: len(shop.slices("vm")) == 2, "the mirrored slice")
+    shop.delete_pod(A, grace_s=0)
+    bed.sync(f"--write-slices={shop.name}")
+    bed.fills((A, 8080), (D, 1))
+
+    *verb, first, second = bed.advice("kubectl")
+    assert (verb, first) == (["kubectl", "-n", shop.name, "delete"], "endpoints/vm")
+    name = second.removeprefix("endpointslice/")
+    for path in (endpoints, f"{shop.slices_path}/{name}"):
+        api.http.delete(path).raise_for_status()
+
+    bed.fills((D, 1))
+    wait_until(lambda: not bed.shown()["problems"], "the end of the problem")
 
 
 def test_pitfall_14_pitfall_15_pitfall_16_service_gets_originals_only(bed, api):

@@ -314,6 +314,7 @@ BOUNDS = {
     f"{node.FOLLOWER_GONE_S:g} s without an answer",
     # Syncs
     "syncs": f"{limits.MAX_SYNCS:,}",
+    "names that all syncs": f"{limits.MAX_RESERVED_NAMES:,}",
     "syncs with metrics": f"{MAX_WITH_METRICS}",
     "problems that the registry": f"{limits.MAX_SYNC_PROBLEMS}",
     "characters of a problem": f"{limits.MAX_ORIGIN_LENGTH}",

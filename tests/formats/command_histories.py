@@ -70,15 +70,19 @@ def read(sample: Path) -> list[History]:
 def content(chunks: Iterable[bytes]) -> list[Any]:
     """Return the chunks of a snapshot without the order of their fields.
 
-    Fields with an empty list are left out: a later version may write a new one, which
-    releases ignore.
+    Fields with an empty list or False are left out: a later version may write a new
+    one, which releases ignore.
     """
     return [_without_empty(msgspec.msgpack.decode(chunk)) for chunk in chunks]
 
 
 def _without_empty(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: _without_empty(one) for key, one in value.items() if one != []}
+        return {
+            key: _without_empty(one)
+            for key, one in value.items()
+            if one != [] and one is not False
+        }
     return list(map(_without_empty, value)) if isinstance(value, list) else value
 
 

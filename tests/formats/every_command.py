@@ -37,6 +37,8 @@ class EveryCommand(RandomCommands):
             self._copy: 4,
             self._end_copies: 1.2,
             self._end_sync: 0.5,
+            self._reserve_names: 1,
+            self._release_name: 0.5,
             self._count_calls: 0.6,
             self._shipped: 0.3,
         }
@@ -103,6 +105,17 @@ class EveryCommand(RandomCommands):
         )
         expected = self._reported_at(sync)
         return commands.ReportSync(name=sync, report=report, expected=expected, at_ms=0)
+
+    def _reserve_names(self) -> AnyCommand:
+        sync = self._sync()
+        owners = tuple((self._name(), self._pick(("prod", "test"))) for _ in range(2))
+        fence = self._fence(sync)
+        return commands.ReserveNames(name=sync, fence=fence, owners=owners, at_ms=0)
+
+    def _release_name(self) -> AnyCommand:
+        sync, to = self._sync(), self._pick(("", "test"))
+        service = self._pick(["", "web", *self._machine.state.reservations.of(sync)])
+        return commands.ReleaseName(name=sync, service=service, to=to, at_ms=0)
 
     def _copy(self) -> AnyCommand:
         sync, pick = self._sync(), self._pick

@@ -81,7 +81,16 @@ AFTER = (
     register_command("barred", "Db", rights=None, keeps_bars=True, **USUAL),
     register_command("gone-1", "gone", rights=(), tags=("blue",), **USUAL),
     _end("gone-1"),
-    _report(commands.SAME_CLIENT, unrenewed=(LOST,)),
+    _report(
+        commands.SAME_CLIENT, unrenewed=(LOST,), source_error="403", is_partial=True
+    ),
+    commands.ReserveNames(
+        name="narrow",
+        fence=(TERM, 2),
+        owners=(("kept", "prod"), ("lost", "prod")),
+        at_ms=AT_MS,
+    ),
+    commands.ReleaseName(name="narrow", service="lost", to="test", at_ms=AT_MS),
     commands.EndSync(
         schema=12,
         name="narrow",
@@ -176,6 +185,8 @@ def test_the_stored_snapshot_keeps_its_meaning():
     (kept,) = catalog.substitutes("job")
     assert catalog.gone(kept).registration.name == "job"
     assert catalog.syncs.records["narrow"].report.unrenewed == (LOST,)
+    assert catalog.syncs.records["narrow"].report.is_partial
+    assert catalog.reservations.of("narrow") == {"kept": "prod", "lost": "test"}
     assert list(catalog.syncs.copies_of("narrow")) == ["copy-kept"]
     assert "has had no right" in catalog.gone("copy-lost").cause
     assert catalog.instance("noted").cause == "check_failed: ttl: no report yet"

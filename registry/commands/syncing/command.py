@@ -1,4 +1,4 @@
-"""The group `registry sync`, and its commands that look at syncs or remove one."""
+"""The group `registry sync`, and its commands that look at syncs or change one."""
 
 import click
 
@@ -15,7 +15,7 @@ from registry.commands.output import (
 from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.syncing.docker import docker
 from registry.commands.syncing.files import files
-from registry.commands.syncing.kubernetes import kubernetes
+from registry.commands.syncing.kubernetes import checked_namespace, kubernetes
 from registry.commands.syncing.starting import checked_name
 
 
@@ -63,6 +63,30 @@ def remove(name: str, url: str, output: str, *, force: bool) -> None:
     answer = ask(parse_urls(url), "DELETE", path, has="removed")
     ended = plain(answer.field("removed"))
     print_result(output, answer.body, f"{name} removed; copies ended: {ended}")
+
+
+@sync.command()
+@click.argument("name")
+@click.argument("service")
+@click.option(
+    "--to",
+    metavar="NAMESPACE",
+    help="Give the name to this namespace. The former pods stay listed until it has a"
+    " ready one.",
+)
+@target_options
+def release(name: str, service: str, to: str | None, url: str, output: str) -> None:
+    """Release a service's name from its namespace.
+
+    The sync NAME keeps the name SERVICE for the Kubernetes namespace that had it first.
+    Without --to, that namespace keeps the name as long as it uses it.
+    """
+    if to is not None:
+        to = checked_namespace(to, "--to")
+    path = path_of("syncs", checked_name(name, "NAME"), "names", service, to=to)
+    answer = ask(parse_urls(url), "DELETE", path, has="owner")
+    result = f"belongs to the namespace {to}" if to else "is released"
+    print_result(output, answer.body, f"{plain(service)} {result}")
 
 
 sync.add_command(docker)

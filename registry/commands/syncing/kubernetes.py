@@ -94,12 +94,16 @@ def kubernetes(
 
 def _namespaces(given: tuple[str, ...], option: str) -> list[str]:
     names = sorted({name.strip() for text in given for name in text.split(",")})
-    for name in names:
-        if not _NAMESPACE.fullmatch(name):
-            raise WrongSetting(
-                f"{option} {name!r} must be the name of a namespace: a-z, digits and -"
-            )
-    return names
+    return [checked_namespace(name, option) for name in names]
+
+
+def checked_namespace(name: str, option: str) -> str:
+    """Return the namespace that an option gives. Raises WrongSetting."""
+    if not _NAMESPACE.fullmatch(name):
+        raise WrongSetting(
+            f"{option} {name!r} must be the name of a namespace: a-z, digits and -"
+        )
+    return name
 
 
 def _checked_url(url: str, *, has_token: bool) -> str:

@@ -53,6 +53,7 @@ class Follower:
         return Condition(
             is_writer=is_writer,
             source_error=source.error,
+            partial_error=source.partial_error,
             registry_error=self._registry_error,
             problem_count=len(self._reconciler.problems()) if is_writer else 0,
             changes=self._changes,
@@ -97,7 +98,8 @@ class Follower:
             self._log_role("This process writes the copies")
             await reconciler.reconcile()
             self._log_remarks()
-            state = (bool(source.error), bool(reconciler.problems()))
+            errors = (source.error, source.partial_error, reconciler.problems())
+            state = tuple(map(bool, errors))
             if state != self._reported:
                 await reconciler.report()
                 self._reported = state

@@ -88,7 +88,8 @@ class Reconciler:
             for wanted, remark in self._refused.values()
             if remark.code != SelfRegistered.code
         )
-        return [*self.listing.problems, *self._duplicates, *refusals]
+        no_room = self._source.reserved.problems
+        return [*self.listing.problems, *self._duplicates, *refusals, *no_room]
 
     async def report(self, *, is_stopping: bool = False) -> None:
         """Renew the lease, or take it. Refused while another process has it."""
@@ -104,6 +105,9 @@ class Reconciler:
             "problem_count": len(problems),
             "stopping": is_stopping,
         }
+        if source.partial_error:
+            report["partial_error"] = stored(source.partial_error)
+            report["partial_age_seconds"] = now_s - source.failed_at_s
         held = await self._target.report(source.name, report)
         self._term, self._must_report = held.term, bool(report["source_error"])
         self._registry_problems = held.problems
@@ -112,12 +116,16 @@ class Reconciler:
         if (held.checksum != expected or is_upgraded) and not is_stopping:
             await self.read_copies()
         self._keeps_machines = held.keeps_machines
+        if not is_stopping:
+            await source.reserved.follow(self._target, source.name, held.names_checksum)
         self.report_due_s = now_s + REPORT_EACH_S
 
     async def read_copies(self) -> None:
         """Learn which copies the registry has."""
         self.known = await self._target.copies(self._source.name)
         self._source.recall(self.known.values())
+        if self._is_dry_run:
+            await self._source.reserved.look(self._target, self._source.name)
 
     async def retry_refused(self) -> None:
         """Ask whether some refused copies would be taken now. This writes nothing."""
@@ -136,6 +144,8 @@ class Reconciler:
             await self.report()
         if self._source.error:
             return
+        name, reserved = self._source.name, self._source.reserved
+        reserved.copies = self.known.values()
         self.listing = listing = self._source.listing()
         wanted = self._without_rivals(self._by_id(listing.wanted), listing)
         self._refused = {
@@ -153,6 +163,8 @@ class Reconciler:
                 self._refused[service_id] = (one, remark)
             else:
                 put.append(one)
+        if not self._is_dry_run:
+            await reserved.reserve(self._target, name, self._term, listing.owners)
         for batch in batches(put):
             await self._put(batch)
         by_crash: dict[str, list[Known]] = {}
@@ -185,23 +197,16 @@ class Reconciler:
     def _without_rivals(
         self, wanted: dict[str, Wanted], listing: SourceListing
     ) -> dict[str, Wanted]:
-        """Leave out what would take the id or the service of a kept copy."""
+        """Leave out what would take the id of a kept copy."""
         kept = {
-            service_id: known
+            service_id
             for service_id, known in self.known.items()
             if (one := wanted.get(service_id)) is None or one.origin != known.origin
             if listing.keeps(known.origin)
         }
         if not kept:
             return wanted
-        owners = {k.service_name: listing.owner_of(k.origin) for k in kept.values()}
-        return {
-            service_id: one
-            for service_id, one in wanted.items()
-            if service_id not in kept
-            if service_id in self.known
-            or owners.get(str(one.body["name"])) in (None, listing.owner_of(one.origin))
-        }
+        return {i: one for i, one in wanted.items() if i not in kept}
 
     def _ended(self, wanted: dict[str, Wanted], listing: SourceListing) -> list[Known]:
         undecided: set[object] = set()

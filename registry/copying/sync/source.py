@@ -5,6 +5,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
+from registry.copying.sync.reserving import Reserved
 from registry.copying.sync.source_listing import SourceListing
 from registry.copying.sync.target_registry import Known, TargetRegistry
 
@@ -30,7 +31,11 @@ class Source(ABC):
         self.identity = ""
         # Why there is no current list; empty if there is one.
         self.error = NOT_READ
+        # Why a part of the current list is missing; ``listing`` keeps its copies.
+        self.partial_error = ""
+        # Since when there has been one of the two errors.
         self.failed_at_s = time.monotonic()
+        self.reserved = Reserved()
         # Set by ``changed`` and ``failed``.
         self.updated = asyncio.Event()
 
@@ -57,7 +62,16 @@ class Source(ABC):
 
     def failed(self, cause: str) -> None:
         """Say why the source cannot be read, and what to do."""
-        if not self.error:
-            self.failed_at_s = time.monotonic()
+        self._note_failure()
         self.error = cause
         self.updated.set()
+
+    def failed_in_part(self, cause: str) -> None:
+        """Say why a part cannot be read, while the rest is current; empty: all is."""
+        self._note_failure()
+        self.partial_error = cause
+        self.changed()
+
+    def _note_failure(self) -> None:
+        if not (self.error or self.partial_error):
+            self.failed_at_s = time.monotonic()

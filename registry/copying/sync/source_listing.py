@@ -3,7 +3,7 @@
 import hashlib
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Self
 
 import msgspec
@@ -86,7 +86,7 @@ class SourceListing:
     keeps: Callable[[str], bool] = lambda _origin: False
     # Remarks for the log, such as a field that has no effect.
     warnings: Sequence[str] = ()
-    # The owner of an origin. No other owner joins a service while its copies are kept.
-    owner_of: Callable[[str], str] = lambda _origin: ""
+    # The part of the source, such as a namespace, for which to reserve each name.
+    owners: Mapping[str, str] = field(default_factory=dict)
     # How the program of a missing origin has crashed; empty: it has ended in order.
     crash_of: Callable[[str], str] = lambda _origin: ""

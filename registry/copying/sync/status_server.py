@@ -20,6 +20,7 @@ class Condition:
 
     is_writer: bool
     source_error: str
+    partial_error: str
     registry_error: str
     problem_count: int
     # How many copies had each result.
@@ -27,9 +28,10 @@ class Condition:
 
 
 def _metrics(now: Condition) -> str:
+    is_current = not (now.source_error or now.partial_error)
     gauges = (
         ("writer", "1 if this process writes.", now.is_writer),
-        ("source_up", "1 if its list of the source is current.", not now.source_error),
+        ("source_up", "1 if its list of the source is current.", is_current),
         ("registry_up", "1 if the registry accepts it.", not now.registry_error),
         ("problems", "Problems that its log has named.", now.problem_count),
     )

@@ -72,6 +72,8 @@ class Held(msgspec.Struct, frozen=True):
     problems: tuple[str, ...] = ()
     # False from a replica of 0.3.0, which drops the machine of a copy.
     keeps_machines: bool = False
+    # Changes with the reserved names; None: the registry cannot reserve names yet.
+    names_checksum: int | None = None
 
 
 class Remark(msgspec.Struct, frozen=True):
@@ -86,6 +88,17 @@ class Remark(msgspec.Struct, frozen=True):
 class _Page(msgspec.Struct):
     copies: list[Known]
     next: str = ""
+
+
+class _Name(msgspec.Struct):
+    service_name: str
+    owner: str
+
+
+class _Names(msgspec.Struct):
+    names: list[_Name] = []
+    next: str = ""
+    problems: list[str] = []
 
 
 class _Remarks(msgspec.Struct):
@@ -147,6 +160,28 @@ class TargetRegistry:
         """Return what ``write`` would answer."""
         path, items = path_of("syncs", sync, "preview"), list(map(_item, put))
         return (await self._ask(_Remarks, "POST", path, {"put": items})).remarks
+
+    async def names(self, sync: str) -> dict[str, str]:
+        """Return the owner of each name that a sync has reserved."""
+        found: dict[str, str] = {}
+        after = None
+        while True:
+            path = path_of("syncs", sync, "names", after=after, consistent="true")
+            page = await self._ask(_Names, "GET", path)
+            found |= {one.service_name: one.owner for one in page.names}
+            if page.next <= (after or ""):
+                return found
+            after = page.next
+
+    async def reserve(
+        self, sync: str, term: int, owners: Sequence[tuple[str, str]]
+    ) -> list[str]:
+        """Reserve those of some names that are free. Return the problems."""
+        self._step += 1
+        names = [{"service_name": name, "owner": owner} for name, owner in owners]
+        body = {"term": term, "step": self._step, "names": names}
+        path = path_of("syncs", sync, "names")
+        return (await self._ask(_Names, "POST", path, body)).problems
 
     async def _ask(
         self, kind: type[T], method: str, path: str, body: object = None

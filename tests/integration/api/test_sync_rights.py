@@ -6,23 +6,11 @@ from registry.catalog.commands import SCHEMA, SYNC_RIGHTS, EndSync
 from registry.catalog.outcomes import Code
 from registry.client import Refused
 from registry.copying.sync.source_listing import SourceListing
-from registry.http.access import token_file
-from registry.http.access.grants import Right
-from tests.support.api.syncs import pod, registry
-from tests.support.api.tokens import TOKENS, by, gate_of
+from tests.support.api.syncs import permit, pod, registry
+from tests.support.api.tokens import by, gate_of
 
 BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [SYNC_RIGHTS - 1, SCHEMA])
 SHOP, CAFE = pod(1, service_id="db"), pod(2, name="cafe")
-
-
-def permit(bed, **services):
-    """Read a new file of tokens, in which these clients may register these services."""
-    entries = [
-        token_file.entry(name, {Right.REGISTER: names.split()}, admin=name == "ops")
-        % TOKENS[name][1]
-        for name, names in {"ops": "", **services}.items()
-    ]
-    bed.api.context.gate.renew(token_file.read("".join(entries)))
 
 
 async def losing_shop(bed, **options):

@@ -302,13 +302,12 @@ async def test_a_refused_definition_keeps_no_other_service_of_its_file():
         assert bed.listed() == [2]
 
 
-async def test_a_kept_copy_loses_neither_its_id_nor_its_service_to_a_rival():
+async def test_a_kept_copy_does_not_lose_its_id_to_a_rival():
     async with registry() as bed:
         east, keeps = bed.process(), "file a".__eq__
         await east.has(in_file("a", 1, service_id="db"))
 
         await east.has(in_file("b", 2, service_id="db"), keeps=keeps)
-        await east.has(in_file("b", 3), keeps=keeps, owner_of=str)
 
         assert bed.listed() == [1]
 

@@ -2,10 +2,10 @@
 
 Each sync has two processes, which are killed, stopped, paused, or lose their source.
 Some requests arrive late or twice. Sources change, and sometimes claim the id of
-another sync or of a service. Operators remove syncs and deregister copies. The
-token of a sync loses the right for `db` and gets it back, at one replica after another.
-Some standbys have a token of their own. Syncs without a lease lose their network for
-longer than it takes to probe the ports of their copies.
+another sync or of a service. Operators remove syncs, release names and deregister
+copies. The token of a sync loses the right for `db` and gets it back, at one replica
+after another. Some standbys have a token of their own. Syncs without a lease lose their
+network for longer than it takes to probe the ports of their copies.
 
 ``sync_judge`` judges each command. When all is calm, every replica must show the
 sources. Then the syncs with a lease lose `db`, and only these copies must end. At last
@@ -103,7 +103,12 @@ class SyncWorkload(LeaseWorkload):
 
     @property
     def kinds(self) -> Mapping[Ask, float]:
-        return {self._remove: 0.2, self._meddle: 0.3, self._look: 1.0}
+        return {
+            self._remove: 0.2,
+            self._release: 0.2,
+            self._meddle: 0.3,
+            self._look: 1.0,
+        }
 
     async def live(self, *, ends_s: float) -> None:
         for sync in self._syncs:
@@ -125,6 +130,7 @@ class SyncWorkload(LeaseWorkload):
         self._unplugged.clear()
         for (sync, place), process in self._processes.items():
             process.is_paused = process.source.is_away = False
+            process.source.is_partly_away = False
             if process.task.cancelling():
                 self._start(sync, place)
         for sync, pods in self._sources.items():
@@ -263,6 +269,7 @@ class SyncWorkload(LeaseWorkload):
             self.caller.judge.say(f"process {place} of {sync} is {harm}")
             process.is_paused = harm == "paused"
             process.source.is_away = harm == "cut off"
+            process.source.is_partly_away = self._random.random() < 0.2
             if harm == "killed":
                 process.kill()
             elif harm == "stopped":
@@ -315,6 +322,13 @@ class SyncWorkload(LeaseWorkload):
         self.lease_judge.removals.add(sync)
         await self._ask(
             node, lambda at, by_s: Client(sync).writer_at(at, by_s).remove()
+        )
+
+    async def _release(self, node: SimNode) -> None:
+        choice = self._random.choice
+        client, name, to = Client(choice(self._syncs)), choice(NAMES), choice(("", "b"))
+        await self._ask(
+            node, lambda at, by_s: client.names_at(at, by_s).release(name, to)
         )
 
     async def _meddle(self, node: SimNode) -> None:

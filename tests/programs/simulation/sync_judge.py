@@ -16,8 +16,10 @@ from registry.catalog.commands import (
     EndSync,
     Fence,
     Register,
+    ReleaseName,
     Renew,
     ReportSync,
+    ReserveNames,
     SetStatus,
     SyncReport,
 )
@@ -62,6 +64,7 @@ class SyncJudge(LeaseJudge):
         self._mute: set[str] = set()
         self._heard_s: dict[str, float] = {}
         self._before: dict[str, Registration] = {}
+        self._reserved: set[tuple[str, str, str]] = set()
 
     def _weigh(
         self,
@@ -73,6 +76,9 @@ class SyncJudge(LeaseJudge):
         after = {i: lease.registration for i, lease in machine.state.leases.items()}
         before, self._before = self._before, after
         violated, sync = self._judge.violated, _sync_of(command)
+        reserved, self._reserved = self._reserved, {*machine.state.reservations.items()}
+        if reserved - self._reserved and not isinstance(command, ReleaseName):
+            violated(f"LOST NAME: {command} changes {reserved - self._reserved}")
         if sync:
             self._judge.counts[
                 f"sync:{type(command).__name__}:{outcome.code.name}"
@@ -182,7 +188,7 @@ def _is_silent(held: Holding, at_s: float) -> bool:
 
 
 def _sync_of(command: AnyCommand) -> str:
-    if isinstance(command, ReportSync | EndCopies | EndSync):
+    if isinstance(command, ReportSync | EndCopies | EndSync | ReserveNames):
         return command.name
     return command.copy.sync if isinstance(command, Register) and command.copy else ""
 

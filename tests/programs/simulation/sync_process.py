@@ -24,6 +24,7 @@ from registry.protocols.native.messages import syncs as messages
 from registry.protocols.registrations.registration import Terms
 from registry.services.discovery import CONSISTENT
 from registry.services.registration import Registrar, Settings
+from registry.services.reservations import ReservedNames
 from registry.services.syncs import SyncWriter
 from tests.programs.simulation.duty_replica import DutyReplica
 
@@ -62,6 +63,12 @@ class Client:
             deadline_s=deadline_s,
         )
 
+    def names_at(self, replica: DutyReplica, deadline_s: float) -> ReservedNames:
+        covers = partial(self.covers, replica.context.view().node_id)
+        return ReservedNames(
+            replica.context, self.sync, covers=covers, deadline_s=deadline_s
+        )
+
 
 class SimSource(Source):
     kind = "files"
@@ -69,6 +76,7 @@ class SimSource(Source):
     def __init__(self, name: str, truth: dict[int, Wanted]) -> None:
         super().__init__(name)
         self.is_away = False
+        self.is_partly_away = False
         self._truth = truth
         self._seen: list[Wanted] = []
 
@@ -77,13 +85,18 @@ class SimSource(Source):
             await asyncio.sleep(POLL_S)
             if self.is_away:
                 self.failed("the source is away")
+            elif self.is_partly_away != bool(self.partial_error):
+                self._seen = list(self._truth.values())
+                self.failed_in_part("a part is away" * self.is_partly_away)
             elif self.error or self._seen != list(self._truth.values()):
                 self._seen = list(self._truth.values())
                 self.changed()
 
     def listing(self) -> SourceListing:
         return SourceListing(
-            self._seen, crash_of=lambda origin: CRASHES.get(origin, "")
+            self._seen,
+            crash_of=lambda origin: CRASHES.get(origin, ""),
+            owners={str(one.body["name"]): one.origin for one in self._seen},
         )
 
 
@@ -114,6 +127,8 @@ class SyncProcess(TargetRegistry):
         handler = {"PUT": _report, "GET": _copies, "POST": _write}[method]
         if path.endswith("/preview"):
             handler = _preview
+        elif "/names" in path:
+            handler = _names if method == "GET" else _reserve
         request = partial(handler, self._client, msgspec.json.encode(body))
         if self._is_killed or (answer := await self._send(request)) is None:
             raise Unavailable("no answer")
@@ -126,7 +141,27 @@ class SyncProcess(TargetRegistry):
 async def _report(client: Client, body: bytes, replica: DutyReplica, deadline_s: float):
     writer = client.writer_at(replica, deadline_s)
     term = await writer.report(messages.report(body))
-    return {"term": term, "holder": "", "checksum": writer.checksum()}
+    return {
+        "term": term,
+        "holder": "",
+        "checksum": writer.checksum(),
+        "names_checksum": client.names_at(replica, deadline_s).checksum(),
+    }
+
+
+async def _names(client: Client, _: bytes, replica: DutyReplica, deadline_s: float):
+    await replica.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+    owners = client.names_at(replica, deadline_s).owners()
+    return {"names": [{"service_name": n, "owner": o} for n, o in owners.items()]}
+
+
+async def _reserve(
+    client: Client, body: bytes, replica: DutyReplica, deadline_s: float
+):
+    fence, owners = messages.names(body)
+    await client.writer_at(replica, deadline_s).demand_holder(fence)
+    await client.names_at(replica, deadline_s).reserve(fence, owners)
+    return {}
 
 
 async def _copies(client: Client, _: bytes, replica: DutyReplica, deadline_s: float):

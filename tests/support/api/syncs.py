@@ -7,6 +7,8 @@ from registry.copying.sync.reconciler import Reconciler
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.copying.sync.target_registry import TargetRegistry
+from registry.http.access import token_file
+from registry.http.access.grants import Right
 from registry.protocols.consul.frontend import ConsulFrontend
 from tests.support.api.harness import running
 from tests.support.api.tokens import TOKENS
@@ -17,6 +19,16 @@ def pod(number, trouble="", *, sync="east", **more):
     body = {"name": "shop", "host": f"10.0.0.{number}", "port": 80} | more
     key = (f"web-{number}", body["name"])
     return Wanted.of(sync, key, f"pod prod/web-{number}", body, trouble)
+
+
+def permit(bed, **services):
+    """Read a new file of tokens, in which these clients may register these services."""
+    entries = [
+        token_file.entry(name, {Right.REGISTER: names.split()}, admin=name == "ops")
+        % TOKENS[name][1]
+        for name, names in {"ops": "", **services}.items()
+    ]
+    bed.api.context.gate.renew(token_file.read("".join(entries)))
 
 
 class Process(Source):

@@ -158,6 +158,12 @@ def _check_syncs(state: State) -> None:
     _demand(ids.keys() <= syncs.records.keys(), "a copy without its sync")
     _demand(own.isdisjoint(at), "a copy beside an instance that registered itself")
     _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")
+    reserved, sums = state.reservations, dict[str, int]()
+    for sync, service, owner in reserved.items():
+        sums[sync] = sums.get(sync, 0) + checksum_of(service, owner)
+    _demand(sums == reserved.checksums, "the checksums of reserved names differ")
+    is_counted = len(reserved.items()) == len(reserved) <= state.limits.reserved_names
+    _demand(is_counted, "the number of reserved names is wrong")
 
 
 def _check_outages(state: State) -> None:

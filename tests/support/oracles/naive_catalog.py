@@ -33,9 +33,11 @@ from registry.catalog.commands import (
     Opinion,
     Outcomes,
     Register,
+    ReleaseName,
     Renew,
     ReportCheck,
     ReportSync,
+    ReserveNames,
     Respell,
     Separate,
     SetBreaker,
@@ -133,6 +135,10 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
                 return Outcome(self._end_copies(command))
             case EndSync():
                 return self._end_sync(command)
+            case ReserveNames():
+                return self._reserve_names(command)
+            case ReleaseName():
+                return Outcome(self._release_name(command))
             case _:
                 raise NotImplementedError(
                     f"teach the naive catalog {type(command).__name__},"

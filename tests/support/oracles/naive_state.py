@@ -42,6 +42,8 @@ class NaiveState:
     def __init__(self, limits: Limits = LIMITS, schema: int = SCHEMA) -> None:
         self.schema = schema
         self.syncs: dict[str, SyncRecord] = {}
+        # The owner by sync and service, oldest first.
+        self.reserved: dict[tuple[str, str], str] = {}
         self._limits = limits
         self._entries: list[Entry] = []
         self._addresses: list[Address] = []

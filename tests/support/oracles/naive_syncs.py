@@ -2,7 +2,15 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import EndCopies, EndSync, Fence, Register, ReportSync
+from registry.catalog.commands import (
+    EndCopies,
+    EndSync,
+    Fence,
+    Register,
+    ReleaseName,
+    ReportSync,
+    ReserveNames,
+)
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs import SyncRecord
 from tests.support.oracles.naive_memory import Address, Entry, respelled
@@ -87,6 +95,32 @@ class NaiveSyncs(NaiveState):
             if len(copies) <= self._limits.copies_ended:
                 del self.syncs[sync]
         return self._end_some(copies, cause)
+
+    def _reserve_names(self, command: ReserveNames) -> Outcome:
+        sync, reserved, most = command.name, self.reserved, self._limits.reserved_names
+        if not self._is_holder(sync, command.fence):
+            return Outcome(Code.NOT_THE_HOLDER)
+        self._advance(sync, command.fence)
+        new = {(sync, s): o for s, o in command.owners if (sync, s) not in reserved}
+        for orphan in sorted({key[0] for key in reserved} - set(self.syncs)):
+            if len(reserved) + len(new) > most:
+                self._release_name(ReleaseName(name=orphan, service="", at_ms=0))
+        listed = {entry.address[0] for entry in self._copies(sync)}
+        for key in [key for key in reserved if key[0] == sync and key[1] not in listed]:
+            if len(reserved) + len(new) > most:
+                del reserved[key]
+        taken = list(new.items())[: most - len(reserved)]
+        reserved.update(taken)
+        return Outcome(Code.OK, len(new) - len(taken))
+
+    def _release_name(self, command: ReleaseName) -> Code:
+        sync, service = command.name, command.service
+        keys = [k for k in self.reserved if k[0] == sync and service in ("", k[1])]
+        for key in keys:
+            del self.reserved[key]
+            if service and command.to:
+                self.reserved[key] = command.to
+        return Code.OK if keys else Code.UNCHANGED
 
     def _end_unrenewed(self, sync: str, position: int) -> Outcome:
         for lost in self.syncs[sync].report.unrenewed:

@@ -130,6 +130,8 @@ class Pair:
         assert catalog.breaker_states() == naive.breaker_states()
         _same(*map(_without_heartbeats, (catalog.machine_records(), naive.machines())))
         _same(catalog.syncs.records.items(), naive.syncs.items())
+        reserved = catalog.reservations
+        assert {(s, n): owner for s, n, owner in reserved.items()} == naive.reserved
         _same(catalog.drains(), naive.drains())
         _same(state.gone.entries.values(), naive.gone())
         _same(state.ended.entries.values(), naive.ended())

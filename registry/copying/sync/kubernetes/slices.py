@@ -26,6 +26,11 @@ MAX_ENDPOINTS = 100
 # These annotations let the next writer go on without a file. They hold the name of the
 # service, the id of the registry, and the resolved names as "HOST=IP HOST=IP".
 FROM, REGISTRY, HOSTS = f"{PREFIX}from", f"{PREFIX}registry", f"{PREFIX}hosts"
+# The controllers of Kubernetes that make slices: from a selector, and from Endpoints.
+SELECTED = "endpointslice-controller.k8s.io"
+MIRRORED = "endpointslicemirroring-controller.k8s.io"
+# A problem has room for so many characters of names.
+MAX_NAMED_CHARS = 160
 
 
 class Backend(NamedTuple):
@@ -65,6 +70,37 @@ def resolved_in(slices: Iterable[Slice], host: str) -> list[str]:
         for one in slices
         for pair in one.metadata.annotations.get(HOSTS, "").split()
         if pair.startswith(f"{host}=")
+    ]
+
+
+def left_over(
+    service: Service, present: Mapping[str, Slice], *, is_filled: bool
+) -> list[str]:
+    """Return the problem of a Service that has lost its selector, if it has one.
+
+    Kubernetes keeps its slices and its Endpoints, but no longer updates them. It also
+    mirrors these Endpoints into further slices, and makes those again if they are
+    deleted. Unless we fill the Service, another program may keep the Endpoints current.
+    """
+    if service.spec.selector:
+        return []
+    managers = {
+        name: one.metadata.labels.get(MANAGED_BY)
+        for name, one in sorted(present.items())
+        if any(e.target_ref and e.target_ref.kind == "Pod" for e in one.endpoints or ())
+    }
+    names = [name for name, manager in managers.items() if manager == SELECTED]
+    objects, about = [], service.metadata
+    if MIRRORED in managers.values() and (names or is_filled):
+        objects.append(f"endpoints/{about.name}")
+    for name in names:  # The problem names the others once these are gone.
+        if sum(map(len, objects)) < MAX_NAMED_CHARS:
+            objects.append(f"endpointslice/{name}")
+    if not objects:
+        return []
+    return [
+        "it has no selector, but Kubernetes keeps its former pods, even deleted ones:"
+        f" run `kubectl -n {about.namespace} delete {' '.join(objects)}`"
     ]
 
 

@@ -9,9 +9,12 @@ from collections.abc import Collection, Iterable
 
 from registry.copying.sync.kubernetes.api import Api, path_of
 from registry.copying.sync.kubernetes.exporter import Exporter
+from registry.copying.sync.kubernetes.gaps import Gaps
+from registry.copying.sync.kubernetes.names import Names
 from registry.copying.sync.kubernetes.objects import PREFIX, Key, Service, Slice
 from registry.copying.sync.kubernetes.pods import Joined, service_in
 from registry.copying.sync.kubernetes.settings import Reading
+from registry.copying.sync.kubernetes.slices import left_over
 from registry.copying.sync.kubernetes.watch import Watch
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.source_listing import SourceListing, Wanted
@@ -42,6 +45,10 @@ class KubernetesSource(Source):
         self._marked: dict[Key, Service] = {}
         # The registry's copies by their Services, until their namespace can be read.
         self._recalled: dict[Key, list[Known]] = {}
+        self._names = Names(name, self.reserved)
+        self._gaps = Gaps()
+        # False in a dry run, which cannot wait for the end of a gap.
+        self._is_following = False
         self._watches = {one: self._watches_of(one) for one in namespaces or (ALL,)}
         self._exporter = Exporter(api, name, self._is_readable, self._announce)
 
@@ -55,12 +62,14 @@ class KubernetesSource(Source):
 
     async def follow(self) -> None:
         """See Source."""
+        self._is_following = True
         try:
             async with asyncio.TaskGroup() as group:
                 for services, slices in self._watches.values():
                     group.create_task(services.run())
                     group.create_task(slices.run())
         finally:
+            self._is_following = False
             await self._api.close()
 
     async def while_writing(self, target: TargetRegistry) -> None:
@@ -69,16 +78,44 @@ class KubernetesSource(Source):
 
     def recall(self, copies: Iterable[Known]) -> None:
         """See Source."""
-        self._recalled = {}
-        for copy in copies:
-            self._recalled.setdefault(service_in(copy.origin), []).append(copy)
+        self._recalled = _by_service(copies)
 
     def _hand_over_recalled(self) -> None:
-        errors = self._errors()
+        errors, now_s = self._errors(), asyncio.get_running_loop().time()
         for key in [key for key in self._recalled if key[0] not in errors]:
-            copies, joined = self._recalled.pop(key), self._joined.get(key)
+            joined = self._joined.get(key)
+            is_whole = joined and joined.service and joined.slices
+            if self._is_following and not is_whole and key not in self._gaps.ends_s:
+                self._await_gaps(self._gaps.begin(key, now_s))
+            copies = self._recalled.pop(key)
             if joined is not None and joined.listed_name:
-                joined.recall(copies, asyncio.get_running_loop().time())
+                joined.recall(copies, now_s)
+        # A Service that was made again has forgotten which of its pods had failed.
+        for key, copies in _by_service(self._copies_in_gaps()).items():
+            if (joined := self._joined.get(key)) and joined.listed_name:
+                joined.recall(copies, now_s)
+
+    def _copies_in_gaps(self) -> list[Known]:
+        gaps = self._gaps.ends_s
+        copies = self.reserved.copies if gaps else ()
+        return [copy for copy in copies if service_in(copy.origin) in gaps]
+
+    def _decide_names(self, services: list[Service], errors: Collection[str]) -> None:
+        asking: dict[str, dict[str, list[Joined]]] = {}
+        for service in services:
+            joined = self._joined[key := service.metadata.key]
+            # A Service without valid settings takes no name.
+            if joined.settings and (name := joined.listed_name):
+                asking.setdefault(name, {}).setdefault(key[0], []).append(joined)
+
+        def is_ready(name: str, namespace: str) -> bool:
+            return namespace not in errors and any(
+                not one.health_problem
+                for joined in asking.get(name, {}).get(namespace, ())
+                for one in joined.copies().wanted.values()
+            )
+
+        self._names.decide(asking, is_ready)
 
     def listing(self) -> SourceListing:
         """See Source."""
@@ -89,22 +126,19 @@ class KubernetesSource(Source):
             for name, error in errors.items()
         ]
         wanted, warnings, kept = list[Wanted](), list[str](), set[str]()
-        owners: dict[str, Service] = {}
         losses: dict[str, str] = {}
-        for service in sorted(self._marked.values(), key=_age):
+        names, services = self._names, sorted(self._marked.values(), key=_age)
+        self._decide_names(services, errors)
+        for service in services:
             namespace, _ = key = service.metadata.key
             joined = self._joined[key]
             wrong = [*joined.reading.problems]
             unusual = [*joined.reading.warnings]
             if name := joined.listed_name:
-                # A Service without valid settings takes no part in name conflicts.
-                owner = owners.setdefault(name, service) if joined.settings else service
-                if owner.metadata.namespace != namespace:
-                    wrong.append(
-                        f"the older {owner.title} has the name {name}; choose another"
-                        f" one with the annotation {PREFIX}name"
-                    )
-                elif namespace not in errors:
+                if joined.settings and (conflict := names.problem(name, namespace)):
+                    wrong.append(conflict)
+                is_listed = not joined.settings or names.is_listed(name, namespace)
+                if is_listed and namespace not in errors:
                     copies = joined.copies()
                     wanted += copies.wanted.values()
                     kept |= copies.kept
@@ -116,6 +150,9 @@ class KubernetesSource(Source):
                     f"{PREFIX}from needs --write-slices {namespace}"
                     " (in the Helm chart: sync.writeSlices)"
                 )
+            if joined.settings:
+                is_filled = joined.settings.gets_slices
+                wrong += left_over(service, joined.slices, is_filled=is_filled)
             problems += [f"{service.title}: {text}" for text in wrong]
             warnings += [f"{service.title}: {text}" for text in unusual]
         in_use = {namespace for namespace, _ in self._marked}
@@ -125,13 +162,15 @@ class KubernetesSource(Source):
             for one in self._watches
             if one not in errors and (one not in in_use if one else not in_use)
         ]
+        kept |= {copy.origin for copy in self._copies_in_gaps()}
         unknown = tuple(f"pod {namespace}/" for namespace in errors)
+        moved = names.moved()
         return SourceListing(
             wanted,
             problems + self._exporter.problems(),
-            lambda origin: origin in kept or origin.startswith(unknown),
+            lambda o: (o in kept or o.startswith(unknown)) and o not in moved,
             warnings,
-            owner_of=lambda origin: origin.partition("/")[0],
+            owners=names.owners,
             crash_of=lambda origin: losses.get(origin, ""),
         )
 
@@ -146,13 +185,14 @@ class KubernetesSource(Source):
         return self._errors().keys().isdisjoint((namespace, ALL))
 
     def _on_state(self) -> None:
-        errors = list(self._errors().values())
-        if self.error and NOT_READ in errors:
+        errors = self._errors()
+        if self.error and NOT_READ in errors.values():
             return  # The first list has an answer for each namespace.
+        namespace, error = next(iter(errors.items()), ("", ""))
         if len(errors) == len(self._watches):
-            self.failed(errors[0])
+            self.failed(error)
         else:
-            self.changed()
+            self.failed_in_part(error and f"namespace {namespace}: {error}")
 
     def _announce(self) -> None:
         if not self.error:
@@ -163,6 +203,12 @@ class KubernetesSource(Source):
         assert service is not None
         key = service.metadata.key
         joined = self._joined.setdefault(key, Joined(self.name))
+        now_s = asyncio.get_running_loop().time()
+        if joined.listed_name and (new is None or new.metadata.deletion_timestamp):
+            self._await_gaps(self._gaps.begin(key, now_s))
+        elif former is None:
+            has_slices = bool(joined.slices)
+            self._await_gaps(self._gaps.note_service(key, now_s, has_slices=has_slices))
         joined.set_service(new)
         if new is not None and joined.reading != Reading():
             self._marked[key] = new
@@ -181,7 +227,17 @@ class KubernetesSource(Source):
         loop = asyncio.get_running_loop()
         for at_s in joined.set_slice(name, new, loop.time()):
             loop.call_at(at_s, self._expire, joined, at_s)
+        if new is not None and joined.listed_name:
+            self._await_gaps(self._gaps.note_slice(key, loop.time()))
         self._on_change(key, joined)
+
+    def _await_gaps(self, times_s: list[float]) -> None:
+        for at_s in times_s:
+            asyncio.get_running_loop().call_at(at_s, self._end_gaps, at_s)
+
+    def _end_gaps(self, now_s: float) -> None:
+        self._gaps.expire(now_s)
+        self._announce()
 
     def _expire(self, joined: Joined, now_s: float) -> None:
         joined.expire(now_s)
@@ -195,6 +251,13 @@ class KubernetesSource(Source):
             self._exporter.update(key, joined)
         if key in self._marked:
             self._announce()
+
+
+def _by_service(copies: Iterable[Known]) -> dict[Key, list[Known]]:
+    found: dict[Key, list[Known]] = {}
+    for copy in copies:
+        found.setdefault(service_in(copy.origin), []).append(copy)
+    return found
 
 
 def _age(service: Service) -> tuple[str, Key]:

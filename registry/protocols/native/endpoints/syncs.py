@@ -21,14 +21,16 @@ from registry.errors import (
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant
 from registry.http.warnings import warn
-from registry.model import RegistrationRequest
+from registry.model import RegistrationRequest, ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, syncs
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
 from registry.services.barred_names import barred_warnings
+from registry.services.discovery import CONSISTENT
 from registry.services.machines import maintenance_warnings
+from registry.services.reservations import NO_ROOM, ReservedNames
 from registry.services.syncs import SyncWriter, sync_metrics
 
 MAX_WARNINGS = 10
@@ -72,6 +74,7 @@ class SyncsApi(Endpoints):
             checksum=writer.checksum(),
             problems=writer.problems,
             keeps_machines=True,
+            names_checksum=self._names(request).checksum(),
         )
 
     @handles("DELETE /syncs/{sync}")
@@ -81,7 +84,37 @@ class SyncsApi(Endpoints):
             is_admin=grant is not None and grant.is_admin,
             force=bool(options.FORCE.read(request.query)),
         )
+        await self._names(request).release_all()
         return self._written(name=parameters.SYNC.read(request), removed=removed)
+
+    @handles("GET /syncs/{sync}/names")
+    async def names(self, request: web.Request) -> web.Response:
+        page, consistency = options.services_options(request.rel_url)
+        provenance = await self._context.reach(consistency)
+        self._writer(request).record()
+        owners = self._names(request).owners()
+        names, more = _page_of(owners, page)
+        found = [{"service_name": n, "owner": owners[ServiceName(n)]} for n in names]
+        headers = read_headers(self._context.catalog.index, provenance)
+        return json_response(orjson.dumps({"names": found, **more}), headers)
+
+    @handles("POST /syncs/{sync}/names")
+    async def reserve(self, request: web.Request) -> web.Response:
+        body = await self._large_body(request)
+        fence, owners = syncs.names(body, partial(warn, request))
+        await self._writer(request).demand_holder(fence)
+        has_room = await self._names(request).reserve(fence, owners)
+        return self._written(problems=() if has_room else (NO_ROOM,))
+
+    @handles("DELETE /syncs/{sync}/names/{service_name}")
+    async def release(self, request: web.Request) -> web.Response:
+        """The client needs the right for the name, and that to take over the sync."""
+        name = parameters.NAME.read(request)
+        to = options.NEW_OWNER.read(request.query) or ""
+        await self._context.reach(CONSISTENT)
+        self._writer(request).record()
+        await self._names(request).release(name, to)
+        return self._written(service_name=name, owner=to)
 
     @handles("GET /syncs/{sync}/copies")
     async def copies(self, request: web.Request) -> web.Response:
@@ -189,6 +222,14 @@ class SyncsApi(Endpoints):
             parameters.SYNC.read(request),
             client=grant.name if grant else "",
             covers=rights.covers,
+            deadline_s=self._context.deadline_s(),
+        )
+
+    def _names(self, request: web.Request) -> ReservedNames:
+        return ReservedNames(
+            self._context,
+            parameters.SYNC.read(request),
+            covers=Rights(request).covers,
             deadline_s=self._context.deadline_s(),
         )
 

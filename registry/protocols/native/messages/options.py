@@ -433,6 +433,11 @@ FORCE = Option(
     "For administrators: remove the sync of another token even if it runs, and keep"
     " that token from the name for 5 minutes",
 )
+NEW_OWNER = Option(
+    "to",
+    text(limits.MAX_LABEL_LENGTH, 1),
+    "The namespace that gets the name. Without it, the name is free",
+)
 CONFIRM = Option(
     "confirm",
     _FLAG,

@@ -12,6 +12,7 @@ from registry.catalog.commands import Fence, SyncReport
 from registry.catalog.views import Catalog
 from registry.fields import (
     FLAG,
+    SERVICE,
     SERVICE_ID,
     Field,
     Kind,
@@ -31,7 +32,7 @@ from registry.http.problems import MAX_BODY_BYTES
 from registry.http.reading.explanations import Explained, explanation, parsed
 from registry.http.reading.json_body import json_object
 from registry.http.warnings import Warn, ignore
-from registry.model import Copy, RegistrationRequest, ServiceId, Status
+from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, Status
 from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations import registration
 from registry.services.syncs import age_s, state_of, sync_findings
@@ -39,7 +40,7 @@ from registry.services.syncs import age_s, state_of, sync_findings
 _MAX_NUMBER = 2**63 - 1
 _SHORT = text(limits.MAX_LABEL_LENGTH, 1)
 _LINE = explanation(limits.MAX_ORIGIN_LENGTH)
-_LINES = ("crashed", "origin", "source_error", "trouble", "problems")
+_LINES = ("crashed", "origin", "source_error", "partial_error", "trouble", "problems")
 _ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 _OBJECT = tested("must be an object", {"type": "object"}, lambda v: type(v) is dict)
 
@@ -71,6 +72,12 @@ def _item(value: object, field: str, reading: Explained) -> Item:
     return Item(**Explained(sent, warn=reading.warn).values(_ITEM, f"{field}."))
 
 
+def _name(value: object, field: str, reading: Explained) -> tuple[ServiceName, str]:
+    sent = _OBJECT.check(value, field, None)
+    found = Explained(sent, warn=reading.warn).values(_NAME, f"{field}.")
+    return found["service_name"], found["owner"]
+
+
 _REPORT: Table = (
     Field("kind", _SHORT, "The kind of source", is_required=True),
     Field(
@@ -91,6 +98,8 @@ _REPORT: Table = (
     Field("problems", _list_of(_LINE, limits.MAX_SYNC_PROBLEMS), "The first problems"),
     Field("problem_count", integer(0, _MAX_NUMBER)),
     Field("stopping", FLAG, "Another process may take over at once"),
+    Field("partial_error", _LINE, "Why a part of the source cannot be read"),
+    Field("partial_age_seconds", number(0, 10**9), "For how long that has been so"),
 )
 _ITEM: Table = (
     Field("service_id", any_text(limits.MAX_COPIES_BYTES), is_required=True),
@@ -107,13 +116,27 @@ _ITEM: Table = (
 _PUT = Field(
     "put", _list_of(Kind(_item, object_schema(_ITEM)), limits.MAX_COPIES_AT_ONCE)
 )
-_CHANGES: Table = (
+_FENCE: Table = (
     Field("term", integer(1, _MAX_NUMBER), "From the last report", is_required=True),
     Field("step", integer(1, _MAX_NUMBER), "Rises with each request", is_required=True),
+)
+_CHANGES: Table = (
+    *_FENCE,
     _PUT,
     Field("remove", _list_of(_ID, limits.MAX_COPIES_AT_ONCE)),
     Field("crashed", _LINE, "How the programs of the removed copies have failed"),
 )
+_NAME: Table = (
+    Field("service_name", SERVICE, is_required=True),
+    Field("owner", _SHORT, "A part of the source: a namespace", is_required=True),
+)
+_NAMES: Table = (
+    *_FENCE,
+    Field(
+        "names", _list_of(Kind(_name, object_schema(_NAME)), limits.MAX_COPIES_AT_ONCE)
+    ),
+)
+NAMES_SCHEMA = described("NamesToReserve", "Names for parts of a source.", _NAMES)
 REPORT_SCHEMA = described("SyncReport", "What a process of a sync says.", _REPORT)
 CHANGES_SCHEMA = described("CopyChanges", "Copies to write and to end.", _CHANGES)
 PREVIEW_SCHEMA = described("CopyPreview", "Copies to check.", (_PUT,))
@@ -127,6 +150,9 @@ def report(body: bytes, warn: Warn = ignore) -> SyncReport:
     """Parse the report of a sync."""
     found = _values(body, _REPORT, warn)
     stale_s = float(found.pop("source_age_seconds", 0))
+    partial_s = float(found.pop("partial_age_seconds", 0))
+    if (error := found.pop("partial_error", "")) and not found.get("source_error"):
+        found, stale_s = found | {"source_error": error, "is_partial": True}, partial_s
     ttl_s, is_stopping = float(found.pop("ttl_seconds")), found.pop("stopping", False)
     return SyncReport(
         **found, ttl_seconds=ttl_s, source_age_s=stale_s, is_stopping=is_stopping
@@ -145,6 +171,12 @@ def changes(
         found.get("remove", ()),
         found.get("crashed", ""),
     )
+
+
+def names(body: bytes, warn: Warn = ignore) -> tuple[Fence, dict[ServiceName, str]]:
+    """Parse a request to reserve names: its fence, and the owner of each name."""
+    found = _values(body, _NAMES, warn)
+    return (found["term"], found["step"]), dict(found.get("names", ()))
 
 
 def preview(body: bytes, warn: Warn = ignore) -> tuple[Item, ...]:

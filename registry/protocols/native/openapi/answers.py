@@ -758,6 +758,8 @@ class SyncTerm(Struct):
     `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of its copies. Like the
     list of copies, it leaves out services that the client may not register. `problems`
     then says so. Without `keeps_machines`, the replica ignores the `machine` of a copy.
+    `names_checksum` changes with its reserved names; it is null until the upgrade to
+    0.4.0 is finalized.
     """
 
     term: int
@@ -765,6 +767,27 @@ class SyncTerm(Struct):
     checksum: int
     problems: list[str]
     keeps_machines: bool
+    names_checksum: int | None
+
+
+class ReservedName(Struct):
+    """A sync lists only one namespace under a name: its `owner`. Empty: it is free."""
+
+    service_name: str
+    owner: str
+
+
+class ReservedNames(Struct):
+    """A page of a sync's reserved names, without those that the client may not use."""
+
+    names: list[ReservedName]
+    next: str | UnsetType = UNSET
+
+
+class NamesReserved(Struct):
+    """`problems` says if some names found no room."""
+
+    problems: list[str]
 
 
 class SyncRemoved(Struct):

@@ -388,6 +388,29 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             body=syncs.PREVIEW_SCHEMA,
             example={"put": []},
         ),
+        "GET /syncs/{sync}/names": Operation(
+            "The names that a sync has reserved, each for one namespace",
+            answers.ReservedNames,
+            problems.READ,
+            (*options.PAGE, *_READ),
+        ),
+        "POST /syncs/{sync}/names": Operation(
+            "Reserve names that are free, as the holder of the sync",
+            answers.NamesReserved,
+            (*problems.WRITE, *problems.BODY, SyncHeld),
+            body=syncs.NAMES_SCHEMA,
+            example={
+                "term": 1280,
+                "step": 1,
+                "names": [{"service_name": "web", "owner": "production"}],
+            },
+        ),
+        "DELETE /syncs/{sync}/names/{service_name}": Operation(
+            "Release a reserved name, or give it to another namespace",
+            answers.ReservedName,
+            (*problems.WRITE, InvalidField, UnknownService),
+            (options.NEW_OWNER,),
+        ),
     },
     "Explaining": {
         "GET /why": Operation(

@@ -80,6 +80,7 @@ async def test_forbidden_namespace_keeps_its_copies_and_delays_no_other():
         listing = source.listing()
         assert hosts(source) == {B}
         assert listing.problems[0].startswith("namespace shop: ")
+        assert source.partial_error.startswith("namespace shop: ")
         assert listing.keeps(f"pod shop/web-0 at {A} of Service web")
         assert not listing.keeps(listing.wanted[0].origin)
 
@@ -94,14 +95,14 @@ async def test_pitfall_7_an_event_makes_only_the_copies_that_changed():
         assert source.listing().wanted[0] is before
 
 
-async def test_pitfall_9_the_older_service_keeps_a_name():
+async def test_pitfall_9_at_the_first_start_the_older_service_gets_a_name():
     api = shop(service({}, "a", "2027"), slice_of(pod(B), namespace="a"))
     async with api.followed(()) as source:
         await lists(source, A)
         (problem,) = source.listing().problems
-        assert problem.startswith("Service a/web: the older Service shop/web has")
-        api.put(service({"sync": "false"}))
-        await lists(source, B)
+        assert problem.startswith(
+            "Service a/web: the name web belongs to the namespace"
+        )
 
 
 @pytest.mark.slow

@@ -60,10 +60,16 @@ class Cluster:
             self.reconciler = None
         elif word == "delete":
             self.source._on_service(self.joined.service, None)
+        elif word == "create":
+            self.source._on_slice(self.joined.slices["a"], None)
+            self.source._on_service(None, msgspec.convert(self.service, Service))
+            self.joined = self.source._joined["shop", "web"]
+            self._tell()
         elif word in WAITS_S:
             self.now_s += WAITS_S[word]
             self.at.later(WAITS_S[word])
             self.joined.expire(self._time_s())
+            self.source._end_gaps(self._time_s())
         elif change:
             self.pods[name] = CONDITIONS.get(change)
             self.pods = {name: how for name, how in self.pods.items() if how}
@@ -100,8 +106,11 @@ STORIES = {
     "a new pod takes the address": f"{DIES} a.evicted a.gone heir.unready =down:lost"
     " heir.ready =healthy heir.ends =idle later =idle",
     "crash loop": "a.ready a.unready " * 3 + "a.ready =down:crashing",
-    "service is deleted": f"{DIES} delete =idle",
-    "namespace is deleted, pods first": f"{DIES} a.evicted a.gone soon delete =idle",
+    "service is deleted": f"{DIES} delete later =idle",
+    "service is made again": f"{DIES} delete create =down:unhealthy later"
+    " =down:unhealthy a.evicted later =down:lost",
+    "namespace is deleted, pods first": f"{DIES} a.evicted a.gone soon delete"
+    " later =idle",
     "restart before the eviction": f"b.ready {DIES} stop start =degraded:unhealthy"
     " a.evicted later =degraded:lost",
     "failure while no sync runs": "a.ready stop a.unready start a.evicted later"

@@ -13,7 +13,9 @@ from registry.catalog.commands import (
     SCHEMA,
     AnyCommand,
     Forget,
+    ReleaseName,
     ReportSync,
+    ReserveNames,
     SetPolicy,
     Shipped,
 )
@@ -29,7 +31,12 @@ from tests.unit.registry.catalog.varied_commands import VariedCommands
 
 OLDEST = SCHEMAS["0.1.0"]
 ROOMY = dataclasses.replace(
-    random_commands.LIMITS, registrations=24, services=10, syncs=2, copies_ended=2
+    random_commands.LIMITS,
+    registrations=24,
+    services=10,
+    syncs=2,
+    copies_ended=2,
+    reserved_names=3,
 )
 QUICK_SEEDS = 8
 # How many commands a cluster applies under each of its schemas.
@@ -68,8 +75,9 @@ def compared(seed: int) -> Iterator[tuple[type, bool]]:
 
 def test_the_catalogs_agree_on_every_type_of_command() -> None:
     undrawn = set(get_args(AnyCommand))
-    # The naive catalog carries out the first four, too, but they change other state.
-    others = {Forget, ReportSync, SetPolicy, Shipped, *CHANGE_NO_INSTANCE}
+    # The naive catalog carries these out, too, but they change other state.
+    others = {Forget, ReleaseName, ReportSync, ReserveNames, SetPolicy, Shipped}
+    others |= {*CHANGE_NO_INSTANCE}
     without_effect = undrawn - others
     # A new command changes every log, so rare commands may need further seeds.
     for seed in range(10 * QUICK_SEEDS):

@@ -36,6 +36,8 @@ class VariedCommands(EveryCommand):
             self._drain: 3,
             self._end_sync: 2,
             self._end_copies: 2,
+            self._reserve_names: 2,
+            self._release_name: 1,
             self._copy: 6,
             self._respell: 4,
             self._note_callers: 0.5,
@@ -179,7 +181,12 @@ class VariedCommands(EveryCommand):
     def _report_sync(self) -> AnyCommand:
         command = self._sometimes(super()._report_sync(), expected=commands.SAME_CLIENT)
         lost = self._pick(((), (commands.Unrenewed(NAMES, 1, 0, 45.0),)))
-        return replace(command, report=replace(command.report, unrenewed=lost))
+        return replace(
+            command,
+            report=self._sometimes(
+                replace(command.report, unrenewed=lost), is_partial=True
+            ),
+        )
 
     def _end_sync(self) -> AnyCommand:
         command = super()._end_sync()
