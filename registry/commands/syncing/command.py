@@ -4,6 +4,7 @@ import click
 
 from registry.client.asking.addresses import path_of
 from registry.commands.answer import objects_in
+from registry.commands.failures import CommandFailed
 from registry.commands.output import (
     note,
     plain,
@@ -17,6 +18,7 @@ from registry.commands.syncing.docker import docker
 from registry.commands.syncing.files import files
 from registry.commands.syncing.kubernetes import checked_namespace, kubernetes
 from registry.commands.syncing.starting import checked_name
+from registry.errors import NotFound
 
 
 @click.group()
@@ -84,7 +86,12 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
     if to is not None:
         to = checked_namespace(to, "--to")
     path = path_of("syncs", checked_name(name, "NAME"), "names", service, to=to)
-    answer = ask(parse_urls(url), "DELETE", path, has="owner")
+    answer = ask(parse_urls(url), "DELETE", path, absent=NotFound.status, has="owner")
+    if answer.field("code") == NotFound.code:
+        # An older replica would suggest the path that removes the whole sync.
+        raise CommandFailed("this command needs replicas of version 0.4.0 or newer")
+    if answer.status == NotFound.status:
+        raise CommandFailed(answer.problem(), answer.document())
     result = f"belongs to the namespace {to}" if to else "is released"
     print_result(output, answer.body, f"{plain(service)} {result}")
 

@@ -5,6 +5,8 @@ from contextlib import asynccontextmanager
 
 import msgspec
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from registry.catalog.commands import SCHEMA, SYNC_PARTS, EndSync
 from registry.catalog.limits import Limits
@@ -21,6 +23,7 @@ from registry.services.syncs import sync_metrics
 from tests.integration.syncing.kubernetes import fake
 from tests.support.api.syncs import permit, pod, registry
 from tests.support.api.tokens import by, gate_of
+from tests.support.command_line import run
 
 PROD, STAGING = 1, 2
 HOSTS = {"prod": fake.A, "staging": fake.B}
@@ -195,6 +198,21 @@ async def test_a_released_name_is_free_unless_its_namespace_uses_it():
         cluster.delete("prod")
         assert await cluster.later() == []
         assert await cluster.release() == [STAGING]
+
+
+@pytest.mark.parametrize(
+    ("code", "told"),
+    [("not_found", "version 0.4.0"), ("unknown_service", "its detail")],
+)
+async def test_a_refused_release_says_why(code, told):
+    async def refuse(_request):
+        return web.json_response({"code": code, "detail": "its detail"}, status=404)
+
+    async with RawTestServer(refuse) as server:
+        url = str(server.make_url(""))
+        result = await asyncio.to_thread(run, url, "sync", "release", "east", "web")
+
+    assert (result.exit_code, told in result.output) == (1, True)
 
 
 async def test_a_release_needs_the_rights_for_the_name_and_for_the_sync():
