@@ -78,6 +78,9 @@ PROBE_HEADER = "X-Registry-Probe"
 # This header marks a check whose client was not on a replica's machine. The mark is a
 # header, and not a field, to protect a cluster before an upgrade is finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
+# Begins another value of that header, which ends with the check's ``alias``. A header
+# needs no schema: older replicas store it, and probe by the address.
+WRITTEN_AS = "written as "
 
 
 class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True):
@@ -123,6 +126,13 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
     def only_reads(self) -> bool:
         """True if its probe is a GET or HEAD without a body, or no HTTP at all."""
         return self.method.upper() in ("", "GET", "HEAD") and not self.body
+
+    @property
+    def alias(self) -> str:
+        """What its URL called the probed host, such as localhost; else empty."""
+        marks = (value for name, value in self.headers if name == PROBE_HEADER)
+        found = next((mark for mark in marks if mark.startswith(WRITTEN_AS)), "")
+        return found.removeprefix(WRITTEN_AS)
 
 
 class CheckFinding(msgspec.Struct, frozen=True, gc=False, array_like=True):

@@ -187,6 +187,8 @@ class ProbeResult:
     is_warning: bool = False
     # How the body of a failed answer began, if it may be kept. Never logged.
     body: str = ""
+    # The HTTP status for which it failed, as ``cause`` has it; else 0.
+    wrong_status: int = field(default=0, compare=False)
 
 
 class Prober(Protocol):

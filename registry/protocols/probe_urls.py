@@ -14,7 +14,7 @@ from registry.addresses import canonical_host, host_port, is_loopback, is_wildca
 from registry.catalog import limits
 from registry.fields import invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
-from registry.model import NamedCheck
+from registry.model import PROBE_HEADER, WRITTEN_AS, NamedCheck
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _THIS_MACHINE = frozenset(("", "localhost", "localhost.", "127.0.0.1", "::1"))
@@ -42,6 +42,19 @@ def requesting(check: NamedCheck, text: str, field: str, own: Address) -> NamedC
         raise invalid(field, f"may have at most {longest} characters")
     headers = _with_login(check.headers, url)
     return replace(aimed(check, target, own), path=written, headers=headers)
+
+
+def with_alias(check: NamedCheck, text: str, own: Address) -> NamedCheck:
+    """Note the host that ``requesting`` has replaced in this URL."""
+    written = urlsplit(text).hostname
+    if (
+        not written
+        or canonical_host(written) == canonical_host(check.host or own.host)
+        or any(name.lower() == "host" for name, _ in check.headers)
+    ):
+        return check
+    mark = (PROBE_HEADER, WRITTEN_AS + written)
+    return replace(check, headers=(*check.headers, mark))
 
 
 def target_of(

@@ -370,6 +370,8 @@ ADVICE = {
     " with an address that others can reach, or check it by GET without a body",
     "check_refused": "is it listening on {address}{beyond_loopback}, and can the"
     " registry's machines reach it there?",
+    "check_redirected": "{path} redirects to a place that does not answer: exempt it"
+    " from the redirect (in Django: SECURE_REDIRECT_EXEMPT), or check the right place",
     "check_unreachable": _NETWORK,
     "check_timed_out": f"it did not answer within {{timeout_s:g}} s: {_NETWORK} If so,"
     " make the health endpoint cheaper, or raise check.timeout_seconds"

@@ -62,6 +62,7 @@ _ADVICE_BY_KIND = {
 _ADVICE_BY_FAILURE = {
     ProbeFailure.DENIED: "check_denied",
     ProbeFailure.AT_LOOPBACK: "check_at_loopback",
+    ProbeFailure.AFTER_REDIRECT: "check_redirected",
     ProbeFailure.REFUSED: "check_refused",
     ProbeFailure.UNREACHABLE: "check_unreachable",
     ProbeFailure.TIMED_OUT: "check_timed_out",

@@ -17,8 +17,8 @@ from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats, patience
+from registry.health.probes import aliases, http, resolver
 from registry.health.probes import bodies as probe_bodies
-from registry.health.probes import http, resolver
 from registry.http import server, watchers
 from registry.http.access import audit, gate, logins, token_file
 from registry.http.connections import connection, open_files
@@ -189,6 +189,8 @@ BOUNDS = {
     "body of an answer": _size(http.MAX_BODY_BYTES),
     "redirects of a check": f"{http.MAX_REDIRECTS}",
     "redirects of a named check": f"{http.MAX_REDIRECTS_OF_NAMED}",
+    "checks of `localhost`": f"{aliases.MAX_REMEMBERED:,}, "
+    f"for {aliases.REMEMBERED_S:g} s",
     "wait for the body of a failed": f"{probe_bodies.MAX_WAIT_S:g} s",
     "kept body": f"{limits.MAX_BODY_LENGTH} characters",
     "registrations with kept": f"{limits.MAX_BODIES:,}",

@@ -23,6 +23,7 @@ NO_MEMORY = "no memory left in the registry"
 NOT_HERE = "this kind cannot be checked here"
 ONLY_READS_AT_LOOPBACK = "a check from elsewhere sends only GET or HEAD to loopback"
 HANDSHAKE_FAILED = "TLS handshake failed"
+REDIRECTED = "redirected to"
 MAX_CAUSE_CHARS = 120
 
 _BY_ERRNO = {
@@ -60,6 +61,7 @@ class ProbeFailure(Enum):
     CERTIFICATE = "certificate"
     DENIED = "denied"
     AT_LOOPBACK = "to loopback"
+    AFTER_REDIRECT = REDIRECTED
     REFUSED = "refused"
     UNREACHABLE = f"no route|{NO_ANSWER}"
     TIMED_OUT = "timed out"
@@ -96,6 +98,15 @@ def failed(words: str) -> ProbeResult:
 def timed_out(timeout_s: float) -> ProbeResult:
     """Return the failure of a probe that took too long."""
     return failed(f"timed out after {timeout_s:g} s")
+
+
+def after_redirect(
+    failure: ProbeResult, scheme: str, port: int | None, *, is_same_host: bool
+) -> ProbeResult:
+    """Add where a redirect led. Another host stays unnamed: the target has sent it."""
+    place = f"{scheme} at port {port}{'' if is_same_host else ' of another host'}"
+    cause = f"{REDIRECTED} {place}: {failure.cause}"
+    return replace(failure, cause=cause[:MAX_CAUSE_CHARS])
 
 
 def denied(refusal: str) -> str:

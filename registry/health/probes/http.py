@@ -19,6 +19,8 @@ Two kinds of checks always get a new connection. A request that may change somet
 must not be sent twice. And a connection that was verified in another way, or not at
 all, must not serve other checks.
 
+A check whose URL said localhost is sent to the instance under that name (`aliases.py`).
+
 Programs trust what arrives at loopback. So a check that was registered from another
 machine sends nothing there but a GET or HEAD without a body.
 """
@@ -38,15 +40,20 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.http_parser import RawResponseMessage
 from aiohttp.streams import StreamReader
+from yarl import URL
 
 from registry.health.networks import reaches_loopback
 from registry.health.probes import bodies, tls
+from registry.health.probes.aliases import Aliases, better, may_try_again
 from registry.health.probes.causes import (
     HANDSHAKE_FAILED,
     ONLY_READS_AT_LOOPBACK,
     NotReached,
+    after_redirect,
     connect_failed,
     failed,
+    failure_of,
+    timed_out,
 )
 from registry.health.probes.http_request import (
     MAX_REDIRECTS,
@@ -72,6 +79,8 @@ MAX_ANSWER_BYTES = 1024 * 1024
 MAX_INTERIM_ANSWERS = 8
 # So many bytes are parsed between two looks at the limits.
 SLICE_BYTES = 16 * 1024
+# After a redirect the probe ends so much before its time-out, to name the redirect.
+EARLY_S = 0.01
 
 
 class HttpProbe:
@@ -82,6 +91,7 @@ class HttpProbe:
         self._tls = tools.tls
         self._keep_body_from = tools.keep_body_from
         self._kept = KeptPeers(max_peers=tools.max_kept, idle_s=tools.keep_s)
+        self._aliases = Aliases()
         self._keeping = _session(
             aiohttp.TCPConnector(
                 resolver=tools.resolver,
@@ -101,24 +111,36 @@ class HttpProbe:
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Pass if the status is the expected one and the body is not too long."""
+        now_s = time.monotonic()
+        ends_s = now_s + target.timeout_s
+        alias, *others = self._aliases.in_order(target, now_s)
+        redirects: list[URL] = []
+        first = await self._probe_as(alias, target, ends_s, redirects)
+        if not others or not may_try_again(target, first, bool(redirects)):
+            return first
+        second = await self._probe_as(others[0], target, ends_s, [])
+        if second.passed:
+            self._aliases.note_pass(target, others[0], now_s)
+        return better(first, second)
+
+    async def _probe_as(
+        self, alias: str, target: ProbeTarget, ends_s: float, redirects: list[URL]
+    ) -> ProbeResult:
+        """``redirects`` gets the redirects of a request that must not be repeated."""
         try:
-            now_s = time.monotonic()
-            request, ends_s = first_request(target), now_s + target.timeout_s
+            request = first_request(target, alias)
+            ask = functools.partial(self._ask, target, request, ends_s)
             if target.check is not None and FROM_ELSEWHERE in target.check.headers:
-                return await self._ask(target, request, ends_s, self._once_elsewhere)
+                return await ask(self._once_elsewhere, asked=redirects)
             if not request.may_be_repeated or _has_own_tls(target):
-                return await self._ask(target, request, ends_s, self._once)
-            if self._kept.may_keep(target.host, target.port, now_s=now_s):
+                return await ask(self._once, asked=redirects)
+            if self._kept.may_keep(target.host, target.port, now_s=time.monotonic()):
                 return await self._ask_kept(target, request, ends_s)
-            return await self._ask(target, request, ends_s, self._closing)
+            return await ask(self._closing)
         except NotFollowed as error:
             return failed(str(error))
-        except aiohttp.ClientConnectorCertificateError as error:
-            return failed(tls.bad_certificate(error.certificate_error))
-        except aiohttp.ClientConnectorSSLError:
-            return failed(HANDSHAKE_FAILED)
         except aiohttp.ClientConnectorError as error:
-            return connect_failed(error.os_error)
+            return _not_connected(error)
         except aiohttp.ServerDisconnectedError:
             return failed("closed without an answer")
         except aiohttp.ClientPayloadError:
@@ -130,6 +152,8 @@ class HttpProbe:
         except ValueError:
             # The error's text could quote a header, which may be secret.
             return failed("not a usable request")
+        except OSError as error:
+            return failure_of(error)
 
     async def close(self) -> None:
         await self._keeping.close()
@@ -172,20 +196,39 @@ class HttpProbe:
         ends_s: float,
         session: aiohttp.ClientSession,
         is_new: asyncio.Event | None = None,
+        asked: list[URL] | None = None,
     ) -> ProbeResult:
-        """Ask once; ``is_new`` is set if that needs a new connection."""
+        """Ask once; ``is_new`` is set if that needs a new connection.
+
+        Each URL that answers with a redirect is added to ``asked``.
+        """
         is_named = target.check is not None
         max_redirects = MAX_REDIRECTS_OF_NAMED if is_named else MAX_REDIRECTS
-        asked = []
+        asked, first = [] if asked is None else asked, request.url
         for _ in range(max_redirects + 1):
-            async with session.request(
-                request.method,
-                request.url,
-                headers=request.headers,
-                allow_redirects=False,
-                trace_request_ctx=is_new,
-                **self._options(target, request),
-            ) as response:
+            url = request.url
+            has_moved = bool(asked) and _has_moved(url, first)
+            left_s = ends_s - EARLY_S - time.monotonic()
+            try:
+                async with asyncio.timeout(left_s if has_moved else None):
+                    response = await session.request(
+                        request.method,
+                        url,
+                        headers=request.sent_headers,
+                        allow_redirects=False,
+                        trace_request_ctx=is_new,
+                        **self._options(target, request),
+                    )
+            except (aiohttp.ClientConnectorError, TimeoutError) as error:
+                if not has_moved:
+                    raise
+                failure = timed_out(target.timeout_s)
+                if isinstance(error, aiohttp.ClientConnectorError):
+                    failure = _not_connected(error)
+                return after_redirect(
+                    failure, url.scheme, url.port, is_same_host=url.host == first.host
+                )
+            async with response:
                 if result := await _judged(response, target, ends_s):
                     return await self._with_body(result, response, target, ends_s)
                 status, location = response.status, response.headers.get("Location", "")
@@ -206,7 +249,7 @@ class HttpProbe:
         ends_s: float,
     ) -> ProbeResult:
         """Add the body to a result that failed for its status, if it may be kept."""
-        if result.passed or result.cause != str(response.status):
+        if not result.wrong_status:
             return result
         peer = cast(BoundedResponse, response).peer
         if not bodies.may_keep(peer, target.origin, self._keep_body_from):
@@ -222,9 +265,23 @@ class HttpProbe:
             "data": request.body or None,
             "skip_auto_headers": ("Content-Type",),
             "ssl": tls.context_for(target, self._tls),
-            "server_hostname": (is_tls and request.server_name) or None,
+            "server_hostname": (is_tls and (request.server_name or request.alias))
+            or None,
             "max_field_size": MAX_HEADER_BYTES_OF_NAMED,
         }
+
+
+def _not_connected(error: aiohttp.ClientConnectorError) -> ProbeResult:
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        return failed(tls.bad_certificate(error.certificate_error))
+    if isinstance(error, aiohttp.ClientConnectorSSLError):
+        return failed(HANDSHAKE_FAILED)
+    return connect_failed(error.os_error)
+
+
+def _has_moved(url: URL, first: URL) -> bool:
+    """True for another scheme, host or port."""
+    return any(getattr(url, a) != getattr(first, a) for a in ("scheme", "host", "port"))
 
 
 async def _judged(
@@ -235,7 +292,8 @@ async def _judged(
     is_warning = check is not None and status == check.warning_status
     if not is_warning and not _is_expected(status, target.expected_status):
         is_redirect = status in REDIRECTS and not target.expected_status
-        return None if is_redirect else failed(str(status))
+        failure = replace(failed(str(status)), wrong_status=status)
+        return None if is_redirect else failure
     if check is not None:
         await _drop_body(response, within_s=(ends_s - time.monotonic()) / 4)
     elif not await _is_short(response):

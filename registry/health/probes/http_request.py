@@ -4,6 +4,9 @@ A plain check follows a few redirects on its own host and port. A named check ma
 any host itself, and comes from programs that expect redirects to be followed as a
 browser does. So it also follows them to other places, but its headers and its body may
 hold secrets and stay behind.
+
+A request may call its host by an alias, such as localhost. The alias is sent as Host
+and as the server name of TLS, and a redirect to the alias stays at that host.
 """
 
 import ipaddress
@@ -12,8 +15,9 @@ from functools import lru_cache
 
 from yarl import URL
 
+from registry.addresses import host_port
 from registry.health.probes.resolver import NUMBER_MARK
-from registry.model import PROBE_HEADER
+from registry.model import PROBE_HEADER, WRITTEN_AS
 from registry.ports import ProbeTarget
 
 USER_AGENT = "service-registry-health-check"
@@ -42,6 +46,16 @@ class Request:
     body: bytes = b""
     # The name in the certificate, if it is not the host.
     server_name: str = ""
+    alias: str = ""
+
+    @property
+    def sent_headers(self) -> tuple[tuple[str, str], ...]:
+        if not self.alias:
+            return self.headers
+        host = host_port(self.alias, self.url.port or 0)
+        if self.url.is_default_port():
+            host = host.rpartition(":")[0]
+        return (("Host", host), *[h for h in self.headers if h[0].lower() != "host"])
 
     @property
     def may_be_repeated(self) -> bool:
@@ -49,7 +63,7 @@ class Request:
         return self.method in ("GET", "HEAD")
 
 
-def first_request(target: ProbeTarget) -> Request:
+def first_request(target: ProbeTarget, alias: str = "") -> Request:
     """Return the request with which a probe begins."""
     url = _url(target.host, target.port, target.path)
     headers: tuple[tuple[str, str], ...] = _HEADERS
@@ -58,11 +72,12 @@ def first_request(target: ProbeTarget) -> Request:
     check = target.check
     if check is None:
         return Request(url, headers)
-    own = [pair for pair in check.headers if pair[0].lower() not in _FRAMING]
+    mark = (PROBE_HEADER, WRITTEN_AS + check.alias)
+    own = [h for h in check.headers if h[0].lower() not in _FRAMING and h != mark]
     replaced = {name.lower() for name, _ in own}
     headers = (*[pair for pair in headers if pair[0].lower() not in replaced], *own)
     method = check.method.upper() or "GET"
-    return Request(url, headers, method, check.body.encode(), check.server_name)
+    return Request(url, headers, method, check.body.encode(), check.server_name, alias)
 
 
 def redirected(
@@ -79,10 +94,13 @@ def redirected(
         raise bad_location from None
     if not location or url.scheme not in ("http", "https") or not url.raw_host:
         raise bad_location
+    host, former_host = url.raw_host, request.url.raw_host or ""
+    if host.lower() == request.alias:
+        url, host = url.with_host(former_host), former_host
     if status not in _KEEP_THE_METHOD:
         method = "HEAD" if request.method == "HEAD" else "GET"
         request = replace(request, method=method, body=b"")
-    is_same_host = url.raw_host.lower() == (request.url.raw_host or "").lower()
+    is_same_host = host.lower() == former_host.lower()
     is_same_place = is_same_host and url.port == request.url.port
     if url.user or not (is_same_place or may_leave):
         raise NotFollowed(_ELSEWHERE)
@@ -90,10 +108,11 @@ def redirected(
         return replace(request, url=url)
     if request.body or not request.may_be_repeated:
         raise NotFollowed(_ELSEWHERE)
-    if _is_old_form_of_address(url.raw_host):
+    if _is_old_form_of_address(host):
         raise bad_location
-    server_name = request.server_name if is_same_host else ""
-    return Request(url, _HEADERS, request.method, server_name=server_name)
+    if is_same_host:
+        return replace(request, url=url, headers=_HEADERS)
+    return Request(url, _HEADERS, request.method)
 
 
 def _is_old_form_of_address(host: str) -> bool:

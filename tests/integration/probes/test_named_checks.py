@@ -12,9 +12,14 @@ from typing import Any
 import grpc
 import pytest
 
-from registry.health.probes.causes import ONLY_READS_AT_LOOPBACK
+from registry.health.probes import aliases
+from registry.health.probes.causes import (
+    ONLY_READS_AT_LOOPBACK,
+    ProbeFailure,
+    failure_in,
+)
 from registry.health.probes.grpc import CANNOT_SKIP
-from registry.model import FROM_ELSEWHERE, NamedCheck
+from registry.model import FROM_ELSEWHERE, PROBE_HEADER, WRITTEN_AS, NamedCheck
 from registry.ports import ProbeResult, ProbeTarget
 from tests.integration.links.certificates import Authority
 from tests.integration.probes import servers
@@ -256,3 +261,132 @@ async def test_a_check_from_elsewhere_does_not_write_to_loopback(host: str) -> N
 
     assert (result.passed, result.cause) == (False, ONLY_READS_AT_LOOPBACK)
     assert server.requests == []
+
+
+LOCALHOST = ((PROBE_HEADER, WRITTEN_AS + "localhost"),)
+SHOP = ((PROBE_HEADER, WRITTEN_AS + "shop.example"),)
+
+
+def hosts_in(web: Serving) -> list[str]:
+    found = re.findall(r"\r\nHost: (.*)\r", b"".join(web.requests).decode())
+    return [host.removesuffix(f":{web.port}") for host in found]
+
+
+@pytest.mark.parametrize(
+    ("method", "answers", "cause", "hosts"),
+    [
+        ("GET", [OK], "200", ["localhost"]),
+        ("GET", [status(400), OK], "200", ["localhost", "127.0.0.1"]),
+        # aiohttp itself repeats a GET whose connection breaks.
+        ("GET", [b"", b"", OK], "200", ["localhost", "localhost", "127.0.0.1"]),
+        ("GET", [status(503), OK], "503", ["localhost"]),
+        ("GET", [status(400), status(503)], "503", ["localhost", "127.0.0.1"]),
+        ("GET", [status(404), status(400)], "404", ["localhost", "127.0.0.1"]),
+        ("POST", [status(421), OK], "200", ["localhost", "127.0.0.1"]),
+        ("POST", [b"", OK], "closed without an answer", ["localhost"]),
+        ("POST", [status(303, "/a"), status(404), OK], "404", ["localhost"] * 2),
+    ],
+)
+async def test_check_of_localhost_is_sent_by_that_name_and_else_by_address(
+    method: str, answers: list[bytes], cause: str, hosts: list[str]
+) -> None:
+    async with recording(*answers) as web:
+        target = named(web.port, method=method, headers=LOCALHOST)
+        result = await probed(target, max_kept=0)
+
+    assert result.cause == cause
+    assert hosts_in(web) == hosts
+    assert all(b"X-Registry-Probe: 1\r\n" in request for request in web.requests)
+
+
+async def test_server_that_wants_its_address_is_asked_by_that_first() -> None:
+    answers = (status(400), OK, OK, status(400), OK)
+    async with recording(*answers) as web, servers.prober() as prober:
+        for _ in range(4):
+            assert (await prober.probe(named(web.port, headers=LOCALHOST))).passed
+
+    assert hosts_in(web) == ["localhost", *["127.0.0.1"] * 3, *["localhost"] * 2]
+
+
+def test_only_some_servers_that_want_their_address_are_remembered_for_a_while(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(aliases, "MAX_REMEMBERED", 1)
+    known = aliases.Aliases()
+    old, new = (named(port, headers=LOCALHOST) for port in (1, 2))
+    known.note_pass(old, "", 0)
+    known.note_pass(new, "", 0)
+
+    assert known.in_order(new, 1) == ("", "localhost")
+    assert known.in_order(new, aliases.REMEMBERED_S) == ("localhost", "")
+    assert known.in_order(old, 1) == ("localhost", "")
+
+
+async def test_alias_is_the_name_for_tls_and_a_redirect_to_it_stays_at_the_host(
+    certified: Certified,
+) -> None:
+    async with (
+        recording(OK, ssl=certified.context) as secure,
+        recording(status(301, f"https://shop.example:{secure.port}/")) as web,
+        servers.prober(ca_file=certified.ca_file) as prober,
+    ):
+        result = await prober.probe(named(web.port, headers=SHOP))
+        by_address = await prober.probe(named(secure.port, path="https://ignored/"))
+
+    assert (result.cause, hosts_in(secure)) == ("200", ["shop.example"])
+    assert by_address.cause.startswith("bad certificate")
+
+
+async def test_certificate_may_be_for_the_host_and_not_its_alias(
+    tmp_path: Path,
+) -> None:
+    authority = Authority(tmp_path)
+    files = authority.issue("server", dns=("localhost",))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(files.cert_file, files.key_file)
+    async with recording(OK, ssl=context) as web:
+        target = named(web.port, path="https://a/", method="POST", headers=SHOP)
+        target = replace(target, host="localhost")
+        result = await probed(target, ca_file=authority.ca_file)
+
+    assert (result.cause, hosts_in(web)) == ("200", ["localhost"])
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+async def test_cause_names_a_redirect_to_https(is_named: bool) -> None:
+    async def redirect(reader: Reader, writer: Writer) -> None:
+        await reader.read(4096)
+        writer.write(status(301, f"https://127.0.0.1:{web.port}/health"))
+
+    async with servers.serving(redirect) as web:
+        result = await probed((named if is_named else servers.target)(web.port))
+
+    place = f"https at port {web.port}"
+    assert result.cause == f"redirected to {place}: TLS handshake failed"
+    assert failure_in(result.cause) is ProbeFailure.AFTER_REDIRECT
+
+
+async def test_cause_names_a_redirect_to_a_closed_port() -> None:
+    port = refusing_port()
+    async with recording(status(302, f"http://localhost:{port}/")) as web:
+        result = await probed(named(web.port))
+
+    place = f"http at port {port} of another host"
+    assert result.cause == f"redirected to {place}: connect refused"
+
+
+async def test_cause_names_a_redirect_to_a_silent_port(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def hang(reader: Reader, writer: Writer) -> None:
+        await reader.read()
+
+    monkeypatch.setattr("registry.health.probes.http.EARLY_S", 60)
+    async with (
+        servers.serving(hang) as silent,
+        recording(status(301, f"https://127.0.0.1:{silent.port}/")) as web,
+    ):
+        result = await probed(named(web.port))
+
+    place = f"https at port {silent.port}"
+    assert result.cause == f"redirected to {place}: timed out after 5 s"

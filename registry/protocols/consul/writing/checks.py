@@ -10,7 +10,13 @@ from registry.catalog import limits
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
 from registry.protocols.consul.writing.document import Document, key_set
-from registry.protocols.probe_urls import Address, aimed, requesting, target_of
+from registry.protocols.probe_urls import (
+    Address,
+    aimed,
+    requesting,
+    target_of,
+    with_alias,
+)
 from registry.protocols.registrations.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
 
 # These are Consul's values. Its users rely on MIN_REMOVE_AFTER_S: they ask for removal
@@ -183,7 +189,9 @@ def _http(definition: Document, check: NamedCheck, address: Address) -> NamedChe
         body=definition.free_text("Body"),
         warning_status=WARNING_STATUS,
     )
-    return requesting(check, _url(definition, "HTTP"), definition.name("HTTP"), address)
+    url = _url(definition, "HTTP")
+    check = requesting(check, url, definition.name("HTTP"), address)
+    return with_alias(check, url, address)
 
 
 def _tcp(definition: Document, check: NamedCheck, address: Address) -> NamedCheck:

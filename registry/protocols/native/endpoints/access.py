@@ -12,7 +12,7 @@ from aiohttp import web
 from registry.http.access.grants import EVERY, PER_SERVICE, Right
 from registry.http.answers import json_response
 from registry.http.guard import grant_of, page_obstacle
-from registry.model import FROM_ELSEWHERE, Instance
+from registry.model import PROBE_HEADER, Instance
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.services import discovery
 from registry.texts.redaction import redact_url
@@ -82,6 +82,8 @@ def _has_secrets(instance: Instance) -> bool:
     urls = [r.health_endpoint, own.path if own else ""]
     urls += [url for _, value in r.annotations for url in _URL.findall(value)]
     return any(redact_url(url) != url for url in urls) or any(
-        {*check.headers} - {FROM_ELSEWHERE} or check.body or "?" in check.path
+        any(name != PROBE_HEADER for name, _ in check.headers)
+        or check.body
+        or "?" in check.path
         for check in checks
     )

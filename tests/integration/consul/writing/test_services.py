@@ -6,7 +6,7 @@ import pytest
 
 from registry.catalog import limits
 from registry.errors import UpgradePending
-from registry.model import CheckState, NamedCheck
+from registry.model import PROBE_HEADER, CheckState, NamedCheck
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document
@@ -119,8 +119,13 @@ def http(**fields: object) -> dict[str, object]:
     return probe(HTTP="http://localhost/", **fields)
 
 
+AS_LOCALHOST = (PROBE_HEADER, "written as localhost")
 TRANSLATED: list[tuple[dict[str, object], dict[str, object]]] = [
-    (http(), {"path": f"http://{HOST}/", "host": "", "port": 0}),
+    (http(), {"path": f"http://{HOST}/", "host": "", "port": 0, "alias": "localhost"}),
+    (probe(HTTP="http://127.0.0.1/"), {"alias": "127.0.0.1"}),
+    (probe(HTTP=f"http://{HOST}/"), {"headers": ()}),
+    (probe(HTTP="http://other/"), {"headers": ()}),
+    (http(Header={"host": ["shop"]}), {"alias": ""}),
     (
         probe(HTTP="HTTP://[::1]:81/a b/\u00e4?c=%20#d"),
         {"path": f"http://{HOST}:81/a%20b/%C3%A4?c=%20", "host": "", "port": 81},
@@ -140,7 +145,11 @@ TRANSLATED: list[tuple[dict[str, object], dict[str, object]]] = [
         http(
             Method="post", Body="{\n}", Header={"A": ["1", "2"], "Content-Length": "9"}
         ),
-        {"method": "POST", "body": "{\n}", "headers": (("A", "1"), ("A", "2"))},
+        {
+            "method": "POST",
+            "body": "{\n}",
+            "headers": (("A", "1"), ("A", "2"), AS_LOCALHOST),
+        },
     ),
     (
         probe(TCP=":81", TCPUseTLS=True, FailuresBeforeCritical=3, Timeout="500ms"),

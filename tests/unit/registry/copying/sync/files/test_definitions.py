@@ -177,7 +177,7 @@ def test_consuls_definition_is_translated_and_what_is_lost_is_named():
                 "port": 8443,
                 "path": f"https://{MACHINE}:8443/up",
                 "tls_skip_verify": True,
-                "headers": {"A": ["b"]},
+                "headers": {"A": ["b"], "X-Registry-Probe": ["written as localhost"]},
                 "warning_status": 429,
                 "interval_seconds": 60,
                 "timeout_seconds": 10,

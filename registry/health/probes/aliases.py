@@ -1,0 +1,72 @@
+"""Chooses the name by which an HTTP check calls its host. No I/O.
+
+Consul's agent runs beside the service, so its checks say localhost, and many servers
+accept only that name. Others accept only their address. So a probe that fails under the
+check's alias is made again under the address, within the same time-out.
+
+A 5xx is final: the service has answered, and another virtual host must not hide that.
+"""
+
+from registry.health.probes.causes import ProbeFailure, failure_in
+from registry.ports import ProbeResult, ProbeTarget
+
+# A server that wants its address is asked by that first for so long. Django, for one,
+# mails its administrators about each request with a wrong Host.
+REMEMBERED_S = 600.0
+MAX_REMEMBERED = 10_000
+
+# How servers refuse a name without acting on the request.
+_REFUSALS = frozenset({400, 403, 404, 421})
+_OF_TLS = (ProbeFailure.CERTIFICATE, ProbeFailure.HANDSHAKE)
+_NOT_CONNECTED = (ProbeFailure.REFUSED, ProbeFailure.UNREACHABLE)
+
+
+class Aliases:
+    """Remembers the checks that have passed only by address."""
+
+    def __init__(self) -> None:
+        # The oldest comes first.
+        self._until_s: dict[tuple[str, int, str], float] = {}
+
+    def in_order(self, target: ProbeTarget, now_s: float) -> tuple[str, ...]:
+        """Return the aliases to try. The empty one stands for the address."""
+        if target.check is None or not (alias := target.check.alias):
+            return ("",)
+        wants_address = now_s < self._until_s.get(_key(target), now_s)
+        return ("", alias) if wants_address else (alias, "")
+
+    def note_pass(self, target: ProbeTarget, alias: str, now_s: float) -> None:
+        """Note the alias that has passed after the other one had failed."""
+        self._until_s.pop(_key(target), None)
+        if not alias:
+            if len(self._until_s) >= MAX_REMEMBERED:
+                del self._until_s[next(iter(self._until_s))]
+            self._until_s[_key(target)] = now_s + REMEMBERED_S
+
+
+def may_try_again(
+    target: ProbeTarget, first: ProbeResult, was_redirected: bool
+) -> bool:
+    """True if the other name might pass, and the request cannot take effect twice."""
+    if first.passed or first.is_inconclusive or first.wrong_status >= 500:
+        return False
+    if (failure := failure_in(first.cause)) in _NOT_CONNECTED:
+        return False
+    if target.check is None or target.check.method.upper() in ("", "GET", "HEAD"):
+        return True
+    is_refused = first.wrong_status in _REFUSALS or failure in _OF_TLS
+    return is_refused and not was_redirected
+
+
+def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
+    """Return the result that says more about the service than about its name."""
+    if second.passed or second.wrong_status >= 500:
+        return second
+    is_only_refused = (
+        first.wrong_status in _REFUSALS and second.wrong_status not in _REFUSALS
+    )
+    return second if is_only_refused else first
+
+
+def _key(target: ProbeTarget) -> tuple[str, int, str]:
+    return target.host, target.port, target.path
