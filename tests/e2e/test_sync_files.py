@@ -31,7 +31,7 @@ def test_files_are_applied_once_and_then_followed(cluster, closed_port, tmp_path
     wait_for("orders-db")
 
     file.write_text(example.replace("tags", "tgas"))
-    (folder / "b.json").write_text('{"service": {"name": "web", "port": 80}}')
+    (folder / "b.hcl").write_text('service { name = "web", port = 80 }')
     with sync_process(*command, "--host", "web.invalid", log=log) as sync:
         sync.wait_for_log("file a.yaml: line 5: tgas is an unknown field", READY_S)
         wait_for("orders-db", "web")

@@ -126,6 +126,7 @@ OWNERS = {
     "grpc": "registry/health/probes/ or registry/protocols/xds/grpc/",
     "hdbcli": "registry/telemetry/sinks/",
     "jwt": "registry/http/access/",
+    "lark": "registry/copying/sync/files/hcl.py",
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
     "re2": "registry/protocols/consul/reading/filtering/",

@@ -29,8 +29,8 @@ def files(folder: str, name: str | None, host: str, **options: Any) -> None:
     """List the services that the files in DIR define.
 
     A JSON, YAML or TOML file holds the body of POST /register, or a list of them.
-    Consul's JSON definitions work, too. Changes are followed. The services of a broken
-    or empty file stay as they are; a file with [] defines none.
+    Consul's definitions in JSON or HCL work, too. Changes are followed. The services of
+    a broken or empty file stay as they are; a file with [] defines none.
 
     \b
     Examples:
@@ -49,5 +49,7 @@ def files(folder: str, name: str | None, host: str, **options: Any) -> None:
             f"--host {host!r} must be one machine's name or address, without a port"
         )
     name = "" if name is None else checked_name(name, "--name")
-    urls, once = parse_urls(options["url"]), options["once"]
-    start(FileSource(folder, name, host, urls=urls, once=once), **options)
+    once, is_dry_run = options["once"], options["dry_run"]
+    urls = parse_urls(options["url"])
+    source = FileSource(folder, name, host, urls=urls, once=once, is_dry_run=is_dry_run)
+    start(source, **options)

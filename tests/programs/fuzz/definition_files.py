@@ -17,6 +17,8 @@ SAMPLES = (
     b'[[services]]\nname = "d"\n\'port\' = 1\nmetadata.a = 2024-01-02\nzone = """a"""\n'
     b'[[services.checks]]\nkind = "tcp" # x\ninterval_seconds = 1.5\n',
     b'/* a */ ports { a = "{" }\nservice { name = "web"\n check = { } }',
+    b'services = [{ name = "a\\u00e9", "port" = 0x50, tags = ["${a{"b"}}"] }]\n'
+    b'check { name = "c" tcp = "a:1" interval = "1s" notes = <<-E\n a\n E\n}',
 )
 
 
@@ -25,7 +27,9 @@ def read(data: bytes) -> None:
     for name in ("a.json", "a.yaml", "a.toml", "a.hcl"):
         found = combine([File.of(name, data)], "sync", "machine.invalid")
         msgspec.json.encode([found.problems, found.warnings])
-        assert bool(found.problems) == bool(found.unknown)
+        # Other HCL than Consul's is skipped with a warning.
+        is_skipped = name == "a.hcl" and found.unknown and found.warnings
+        assert bool(found.problems or is_skipped) == bool(found.unknown)
         assert not (found.problems and found.wanted)
         for wanted in found.wanted:
             request = registration.parse(msgspec.json.encode(wanted.body))

@@ -4,6 +4,7 @@ source       runs ``folder`` in a thread, with a deadline
 folder       which files there are, and whether they are complete (``writers``)
 definitions  what the files define together
 formats      JSON, YAML and TOML as plain values, and the line of a field
+hcl          the same for HCL
 bodies       checks one body of ``POST /register``
 consul       translates one of Consul's definitions into such a body
 """

@@ -33,6 +33,7 @@ _SETTINGS = """
 _SETTING = re.compile("|".join(_SETTINGS.split()))
 _KNOWN = key_set(spelling.known_fields())
 _NAMES = Names(spelling.known_fields())
+_DEFINITIONS = Names(("service", "services", "check", "checks"))
 _NOT_IN_OUR_BODY = ("EnableTagOverride", "Ports", "TaggedAddresses")
 _HCL_WORD = re.compile(
     r'"?\b(service|check)s?"?(?=\s*[={])|"(?:[^"\\\n]|\\.)*+"?'
@@ -48,15 +49,39 @@ def is_setting(key: str, value: object) -> bool:
     return bool(_SETTING.match(letters(key))) and not has_port
 
 
-def blocks_in_hcl(text: str) -> dict[str, int]:
-    """Return the line of the first "service" and "check" at the top level."""
-    lines: dict[str, int] = {}
+def defines_something(document: object) -> bool:
+    """False for what else people keep in HCL: settings, policies, config entries."""
+    if not isinstance(document, dict):
+        return True
+    fields = {letters(key): value for key, value in document.items()}
+    if "kind" in fields:
+        return False
+    return fields.keys() >= {"name", "port"} or any(
+        # A misspelled key counts, so that it is reported.
+        _DEFINITIONS.nearest(key) and not is_setting(key, value) and _is_block(value)
+        for key, value in fields.items()
+    )
+
+
+def _is_block(value: object) -> bool:
+    """False for the rule of a policy: `service "web" { policy = "write" }`."""
+    items = value if isinstance(value, list) else [value]
+    objects = [item for item in items if isinstance(item, dict)]
+    inner = [one for item in objects for one in item.values() if isinstance(one, dict)]
+    is_rule = any("policy" in one and len(one) <= 2 for one in inner)
+    has_name = any(letters(key) == "name" for item in objects for key in item)
+    return isinstance(value, dict | list) and (has_name or not is_rule)
+
+
+def blocks_in_hcl(text: str) -> set[str]:
+    """Return which of "service" and "check" stand at the top level of broken HCL."""
+    found: set[str] = set()
     depth = 0
     for word in _HCL_WORD.finditer(text):
         depth += (word[0] == "{") - (word[0] == "}")
-        if word[1] and not depth and word[1].lower() not in lines:
-            lines[word[1].lower()] = text.count("\n", 0, word.start()) + 1
-    return lines
+        if word[1] and not depth:
+            found.add(word[1].lower())
+    return found
 
 
 def id_of(service: Body) -> str:

@@ -8,7 +8,7 @@ are unknown while that check is, as their services would look healthy without it
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from posixpath import dirname
 from typing import Self
@@ -16,7 +16,7 @@ from typing import Self
 from registry.addresses import canonical_host
 from registry.copying.sync.files import bodies, consul
 from registry.copying.sync.files.bodies import Body
-from registry.copying.sync.files.formats import Mistake, Place, Text, letters
+from registry.copying.sync.files.formats import Mistake, Place, Text, format_of, letters
 from registry.copying.sync.source_listing import Wanted, stored
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import kind_of
@@ -26,6 +26,14 @@ from registry.texts.visible import visible
 
 _CONSULS_ENDINGS = (".json", ".hcl")
 ENDINGS = (*_CONSULS_ENDINGS, ".yaml", ".yml", ".toml")
+_OF_A_BODY = ("name", "host", "port", "targets")
+_SETTINGS = "the settings of Consul's agent have no effect"
+_NO_DEFINITION = "is ignored, as it has no `service` and no `check`"
+_TARGETS = (
+    "this is a list of Prometheus targets (file_sd), which names no services. Write one"
+    ' definition for each target, such as {"name": "web", "host": "10.0.0.5", "port":'
+    " 9100}, with its labels as metadata"
+)
 _STEP = re.compile(r"\[([0-9]{1,9})\]|([^.\[]+)")
 
 
@@ -83,7 +91,10 @@ class File:
         # Why its definitions are not known.
         self.problem = ""
         self.may_hide_checks = False
-        self._has_settings = False
+        # A warning about the whole file.
+        self._remark = ""
+        # It is probably none of ours. But if it has copies, they stay.
+        self._is_skipped = False
         self._cached: tuple[object, Found] = (None, Found())
 
     @classmethod
@@ -95,16 +106,25 @@ class File:
         return file
 
     @classmethod
-    def of(cls, name: str, content: bytes) -> Self:
-        """Parse a file. A mistake becomes its ``problem``."""
+    def of(cls, name: str, content: bytes, *, had_definitions: bool = False) -> Self:
+        """Parse a file. A mistake becomes its ``problem``.
+
+        Only some .hcl files hold definitions. So an empty or unreadable one is skipped,
+        unless it seems to have definitions, or an earlier version had some.
+        """
+        is_hcl = name.lower().endswith(".hcl")
         try:
-            if name.lower().endswith(".hcl"):
-                return cls._of_hcl(name, decode(content))
             text = Text(name, content)
         except ValueError as error:
+            if is_hcl and not had_definitions:
+                return cls._of_broken_hcl(name, content, str(error))
             return cls.unread(name, str(error))
+        if is_hcl and not text.documents and not had_definitions:
+            return cls._ignored(name, "is empty", is_skipped=True)
+        if is_hcl and text.documents and not consul.defines_something(*text.documents):
+            return cls._ignored(name, _NO_DEFINITION)
         if all(document is None for document in text.documents):
-            none = "services = []" if name.lower().endswith(".toml") else "[]"
+            none = "services = []" if name.lower().endswith((".toml", ".hcl")) else "[]"
             return cls.unread(name, f"is empty; to define no service, write {none}")
         file = cls(name)
         try:
@@ -116,33 +136,46 @@ class File:
         return file
 
     @classmethod
-    def _of_hcl(cls, name: str, text: str) -> Self:
-        if lines := consul.blocks_in_hcl(text):
-            cause = "HCL is not supported: write this definition as Consul's JSON"
-            file = cls.unread(name, f"line {min(lines.values())}: {cause}")
-            file.may_hide_checks = "check" in lines
-        else:
-            file = cls(name)
-            file._has_settings = True
+    def _of_broken_hcl(cls, name: str, content: bytes, cause: str) -> Self:
+        file = cls.unread(name, cause)
+        with suppress(ValueError):
+            if format_of(name, text := decode(content)) == "hcl":
+                if not (blocks := consul.blocks_in_hcl(text)):
+                    return cls._ignored(name, f"is skipped: {cause}", is_skipped=True)
+                file.may_hide_checks = "check" in blocks
         return file
 
+    @classmethod
+    def _ignored(cls, name: str, remark: str, *, is_skipped: bool = False) -> Self:
+        file = cls(name)
+        file._remark, file._is_skipped = remark, is_skipped
+        return file
+
+    @property
+    def may_have_checks(self) -> bool:
+        return self.may_hide_checks or bool(self.consul_checks)
+
+    @property
+    def has_definitions(self) -> bool:
+        return bool(self.bodies or self.consul_services or self.consul_checks)
+
     def _add(self, text: Text, index: int, document: object) -> None:
-        if not isinstance(document, dict) or _has(document, "name", "host", "port"):
+        if not isinstance(document, dict) or _has(document, *_OF_A_BODY):
             self.bodies += self._each(text, (index,), document)
             return
-        is_json = self.name.lower().endswith(".json")
+        is_consuls = self.name.lower().endswith(_CONSULS_ENDINGS)
         own = {k: v for k, v in document.items() if not k.startswith(("x-", "$schema"))}
         if not own:
             raise Mistake('"services" is missing; for none, write []', index)
         for key, value in own.items():
             if letters(key) in ("service", "services"):
                 for one in self._each(text, (index, key), value):
-                    is_ours = not is_json or _has(one.fields, "host")
+                    is_ours = not is_consuls or _has(one.fields, "host")
                     (self.bodies if is_ours else self.consul_services).append(one)
-            elif is_json and letters(key) in ("check", "checks"):
+            elif is_consuls and letters(key) in ("check", "checks"):
                 self.consul_checks += self._each(text, (index, key), value)
-            elif is_json and consul.is_setting(key, value):
-                self._has_settings = True
+            elif is_consuls and consul.is_setting(key, value):
+                self._remark = _SETTINGS
             else:
                 rule = 'expected name, host and port, or a list "services"'
                 raise Mistake(f"{key[:64]!r} is unknown here: {rule}", index, key)
@@ -159,6 +192,8 @@ class File:
                 what = "a definition" if at == place else f"item {number}"
                 rule = "must be an object with fields such as name and port"
                 raise Mistake(f"{what} {rule}, not {kind_of(item)}", *at)
+            if isinstance(item.get("targets"), list) and not _has(item, "port"):
+                raise Mistake(_TARGETS, *at, "targets")
             yield _Definition(self.name, text, at, item)
 
     def found(self, sync: str, machine: str, checks: "_Checks") -> Found:
@@ -195,9 +230,10 @@ class File:
             consul_id = consul.id_of(one.fields)
             own = [*checks.get(consul_id, ()), *checks.get("", ())]
             add(one, _of_consul(one, own, machine, warnings), consul_id)
-        if self._has_settings:
-            warnings.append(f"{origin}: the settings of Consul's agent have no effect")
-        return Found(list(wanted.values()), warnings=list(bounded(warnings)))
+        if self._remark:
+            warnings.append(f"{origin}: {self._remark}")
+        unknown = {self.name} if self._is_skipped else set()
+        return Found(list(wanted.values()), [], list(bounded(warnings)), unknown)
 
 
 # By the id of their service. Those of the machine have the empty id.

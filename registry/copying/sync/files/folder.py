@@ -8,8 +8,9 @@ The copies of an unknown file stay as they are.
 2. A file that is empty, broken, unreadable or open for writing is unknown. For the
    first PATIENCE_S with an open file no copy ends, as services may be moving into it.
 3. A folder that is missing or has no definition file is an error.
-4. When no file is left as it was, the folder is probably being copied again. Missing
-   files are then unknown until no file has arrived for PATIENCE_S, at most MAX_COPY_S.
+4. A file that disappears is unknown, as a deploy may bring it back. It counts as
+   deleted after MISSING_S in which no file has arrived, or else after MAX_MISSING_S. A
+   process may start during a deploy, so at first this also holds for unseen files.
 """
 
 import math
@@ -33,7 +34,8 @@ from registry.texts.visible import visible
 
 SETTLE_S = 0.4
 PATIENCE_S = 10.0
-MAX_COPY_S = 120.0
+MISSING_S = 15.0
+MAX_MISSING_S = 120.0
 MAX_ENTRIES = 10_000
 MAX_FILE_BYTES = 2 << 20
 MAX_TOTAL_BYTES = 16 << 20
@@ -47,6 +49,9 @@ _HIDDEN_OR_BACKUP = re.compile(
 )
 _OPEN = "is open for writing; it is read when the program has closed it"
 _CHANGING = "keeps changing; it is read when that ends"
+_MISSING = f"is missing; its services stay for {MISSING_S:g} s, as it may come back"
+# Stands for the files that this process has not seen.
+_UNSEEN = ""
 
 
 class Unusable(Exception):
@@ -64,9 +69,9 @@ class _Stamp(NamedTuple):
     error: str = ""
 
     @property
-    def version(self) -> tuple[int, int]:
+    def version(self) -> tuple[int, int, int]:
         """Stays the same when the file is renamed."""
-        return self.inode, self.modified_ns
+        return self.inode, self.size_bytes, self.modified_ns
 
     @classmethod
     def of(cls, found: os.stat_result) -> "_Stamp":
@@ -86,7 +91,15 @@ class _Entry:
     since_s: float
     # The name that its copies may still have, if it was renamed while it was broken.
     former_name: str
+    # True if this or the last readable version of the file had any.
+    had_definitions: bool = False
     file: File | None = None
+
+
+class _Missing(NamedTuple):
+    since_s: float
+    # It held top-level checks of Consul, or may have.
+    had_checks: bool
 
 
 @dataclass(slots=True)
@@ -98,10 +111,16 @@ class _Scan:
 
 
 class Folder:
-    """Belongs to one thread."""
+    """Belongs to one thread. ``is_followed`` is false if only one listing counts."""
 
     def __init__(
-        self, path: str, sync: str, host: str, now: Callable[[], float] = time.monotonic
+        self,
+        path: str,
+        sync: str,
+        host: str,
+        now: Callable[[], float] = time.monotonic,
+        *,
+        is_followed: bool = True,
     ) -> None:
         self._path, self._sync, self._host, self._now = path, sync, host, now
         self._writers = Writers()
@@ -111,9 +130,10 @@ class Folder:
         # Rule 2.
         self._open_since_s: dict[str, float] = {}
         # Rule 4.
-        self._awaited: set[str] = set()
-        self._listed: set[str] = set()
-        self._emptied_s = self._awaits_until_s = -math.inf
+        self._missing: dict[str, _Missing] = {}
+        self._arrived_s = -math.inf
+        # The files of the last listing by their former names, with ``had_checks``.
+        self._listed: dict[str, bool] = {_UNSEEN: False} if is_followed else {}
         # The last listing, and what it was made of.
         self._listing = SourceListing(())
         self._basis: object = None
@@ -130,7 +150,9 @@ class Folder:
             scan = self._scan()
         except Unusable:
             self._note({})
-            self._await_copy()
+            # Their time begins again when the folder is back.
+            self._listed |= {n: one.had_checks for n, one in self._missing.items()}
+            self._missing, self._basis = {}, None
             if self._is_settling():
                 return None
             raise
@@ -145,11 +167,9 @@ class Folder:
             if result in (_OPEN, _CHANGING)
         }
         keeps_all = any(now_s < s + PATIENCE_S for s in self._open_since_s.values())
-        if not (keeps_missing := now_s < self._awaits_until_s):
-            self._awaited.clear()
-        if (basis := (read, scan.ignored, keeps_all, keeps_missing)) != self._basis:
+        self._note_missing()
+        if (basis := (read, scan.ignored, keeps_all, self._missing)) != self._basis:
             self._basis, self._listing = basis, self._list(*basis)
-            self._listed = set(read)
         return self._listing
 
     def _is_settling(self) -> bool:
@@ -170,38 +190,45 @@ class Folder:
         for name, stamp in sorted(stamps.items()):
             old = before.get(name) or left.pop(stamp.version, None)
             new = _Entry(stamp, now_s, old.former_name if old else name)
+            new.had_definitions = bool(old and old.had_definitions)
             self._entries[name] = same.get(name, new)
-        if left and not same:
-            self._awaited |= self._listed
-            if now_s >= self._awaits_until_s:
-                self._await_copy()
-        if stamps.keys() - before.keys() and now_s < self._awaits_until_s:
-            self._awaits_until_s = min(now_s + PATIENCE_S, self._emptied_s + MAX_COPY_S)
-        if self._awaited and self._awaited <= stamps.keys():
-            self._awaits_until_s = -math.inf
+        if stamps.keys() - before.keys():
+            self._arrived_s = now_s
 
-    def _await_copy(self) -> None:
-        self._emptied_s = self._now()
-        self._awaits_until_s = self._emptied_s + PATIENCE_S
+    def _note_missing(self) -> None:
+        now_s = self._now()
+        present = {*self._entries, *(one.former_name for one in self._entries.values())}
+        known = {name: _Missing(now_s, had) for name, had in self._listed.items()}
+        missing = [
+            (name, one)
+            for name, one in (self._missing | known).items()
+            if name not in present
+            if now_s < max(one.since_s, self._arrived_s) + MISSING_S
+            if now_s < one.since_s + MAX_MISSING_S
+        ]
+        self._missing = dict(missing[-MAX_ENTRIES:])
 
     def _list(
         self,
         read: dict[str, File | str],
         ignored: list[str],
         keeps_all: bool,
-        keeps_missing: bool,
+        missing: dict[str, _Missing],
     ) -> SourceListing:
         files = [
             one if isinstance(one, File) else File.unread(name, one)
             for name, one in read.items()
         ]
-        absent = "is missing since the folder was replaced; waiting for it"
-        files += [File.unread(n, absent) for n in sorted(self._awaited - read.keys())]
-        found = combine(files, self._sync, self._host)
+        checks = [File.unread(n, _MISSING) for n in missing if missing[n].had_checks]
+        found = combine([*files, *checks], self._sync, self._host)
         for name in read.keys() - found.unknown:
             self._entries[name].former_name = name
-        renamed = {one.former_name for one in self._entries.values()} - read.keys()
-        unknown = set(map(origin_of, found.unknown | renamed))
+        self._listed = {
+            self._entries[one.name].former_name: one.may_have_checks for one in files
+        }
+        renamed = self._listed.keys() - read.keys()
+        named_missing = sorted(missing.keys() - {_UNSEEN})
+        unknown = set(map(origin_of, {*found.unknown, *renamed, *named_missing}))
         # What cannot be read may be a folder.
         below = tuple(f"{origin}/" for origin in unknown)
         present = set(map(origin_of, read))
@@ -209,12 +236,16 @@ class Folder:
         def keeps(origin: str) -> bool:
             if keeps_all or origin in unknown:
                 return True
-            return origin not in present and (keeps_missing or origin.startswith(below))
+            is_awaited = _UNSEEN in missing or origin.startswith(below)
+            return origin not in present and is_awaited
 
+        found.warnings += [
+            f"{origin_of(name)}: {_MISSING}" for name in named_missing[:MAX_NAMED]
+        ]
         if ignored:
             named = ", ".join(ignored[:MAX_NAMED]) + ", …" * (len(ignored) > MAX_NAMED)
             found.warnings.append(
-                f"ignored, as not named .json, .yaml or .toml: {visible(named)}"
+                f"ignored, as not named .json, .yaml, .toml or .hcl: {visible(named)}"
             )
         return SourceListing(found.wanted, found.problems, keeps, found.warnings)
 
@@ -235,7 +266,9 @@ class Folder:
                     return _CHANGING
         except OSError as error:
             return _cannot_be_read(error)
-        entry.file = File.of(name, content)
+        entry.file = File.of(name, content, had_definitions=entry.had_definitions)
+        if not entry.file.problem:
+            entry.had_definitions = entry.file.has_definitions
         return entry.file
 
     def _scan(self) -> _Scan:
@@ -252,8 +285,8 @@ class Folder:
             raise self._too_large("levels of folders") from None
         if not any(name.lower().endswith(ENDINGS) for name in scan.stamps):
             raise Unusable(
-                f"{self._path} has no readable .json, .yaml or .toml file. To list no"
-                " service, put a file none.json with [] there"
+                f"{self._path} has no readable .json, .yaml, .toml or .hcl file. To"
+                " list no service, put a file none.json with [] there"
             )
         if sum(one.size_bytes for one in scan.stamps.values()) > MAX_TOTAL_BYTES:
             raise self._too_large(f"definitions (over {MAX_TOTAL_BYTES >> 20} MiB)")

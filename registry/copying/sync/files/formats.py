@@ -1,4 +1,4 @@
-"""Reads JSON, YAML and TOML as the values of JSON, and finds the line of a field. Pure.
+"""Reads each format as the values of JSON, and finds the line of a field. Pure.
 
 The parsers of JSON and TOML keep no positions. So to find a line, the text is parsed
 once more with the position of each key appended to that key.
@@ -33,6 +33,8 @@ _TOML_KEY = re.compile(
     r"'''.*?'{3,5})|#.*|"
     rf"(?P<key>{_TOML_WORD})(?=[ \t]*=)|{_TOML_WORD}"
 )
+# Consul reads JSON in a .hcl file, too.
+_JSON_IN_HCL = re.compile(r'(?:\s|#[^\n]*+|//[^\n]*+)*+(\{\s*+["}#/]|\[\s*+[{\]])')
 _MARKED = re.compile(r"(.*)@([0-9]{1,9})", re.DOTALL)
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _NO_BREAK_SPACE = re.compile(r"(^ *-?|:)\xa0", re.MULTILINE)
@@ -54,8 +56,8 @@ class Text:
     """The documents of one file. Raises ValueError with the line and the cause."""
 
     def __init__(self, name: str, content: bytes) -> None:
-        self._format = name.rpartition(".")[2].lower()
         self._text = text = decode(content)
+        self._format = format_of(name, text)
         try:
             parsed = self._parse(text) if text.strip() else []
             self.documents: list[object] = _plain(parsed, ())
@@ -86,6 +88,8 @@ class Text:
             return [parse_json(text)]
         if self._format == "toml":
             return [parse_toml(text) or None]
+        if self._format == "hcl":
+            return [_hcl(text)]
         return _Yaml(text).documents()
 
     @cached_property
@@ -93,6 +97,8 @@ class Text:
         with suppress(ValueError):
             if keys := {"json": _JSON_KEY, "toml": _TOML_KEY}.get(self._format):
                 return self._parse(keys.sub(_mark, self._text))
+            if self._format == "hcl":
+                return [_hcl(self._text, marks=True)]
             return _Yaml(self._text, marks=True).documents()
         return []
 
@@ -111,6 +117,19 @@ class Text:
             if position is None
             else f"line {self._line_at(position)}: {message}"
         )
+
+
+def format_of(name: str, text: str) -> str:
+    """Return the ending of a file, or "json" for JSON in a .hcl file."""
+    ending = name.rpartition(".")[2].lower()
+    return "json" if ending == "hcl" and _JSON_IN_HCL.match(text) else ending
+
+
+def _hcl(text: str, *, marks: bool = False) -> object:
+    # Imported here, as most folders have no HCL.
+    from registry.copying.sync.files import hcl
+
+    return hcl.parse(text, max_depth=MAX_DEPTH, marks=marks)
 
 
 def letters(key: str | int) -> str:

@@ -42,6 +42,7 @@ class FileSource(Source):
         *,
         urls: Sequence[str] = (),
         once: bool = False,
+        is_dry_run: bool = False,
         deadline_s: float = LOOK_DEADLINE_S,
     ) -> None:
         # Links are not resolved: a deployment may point `current` at another release.
@@ -65,6 +66,7 @@ class FileSource(Source):
         self._host_name = "" if once or in_container else machine
         self._urls = () if once or host else urls
         self._address = host
+        self._is_followed = not (once or is_dry_run)
         self._deadline_s = deadline_s
         self._listing = SourceListing(())
 
@@ -140,7 +142,10 @@ class FileSource(Source):
             self.failed(str(result))
 
     def _watch(self, notify: Callable[[_Result], None], stop: threading.Event) -> None:
-        with closing(Folder(self._path, self.name, self._host)) as folder:
+        folder = Folder(
+            self._path, self.name, self._host, is_followed=self._is_followed
+        )
+        with closing(folder):
             pause_s = former_cost_s = 0.0
             while not stop.wait(pause_s):
                 began_s = time.thread_time()

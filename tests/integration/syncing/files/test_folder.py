@@ -10,7 +10,12 @@ from contextlib import closing, suppress
 import pytest
 
 from registry.copying.sync.files import folder as rules
-from registry.copying.sync.files.folder import PATIENCE_S, Folder, Unusable
+from registry.copying.sync.files.folder import (
+    MAX_MISSING_S,
+    MISSING_S,
+    Folder,
+    Unusable,
+)
 from registry.copying.sync.files.source import FileSource
 from registry.copying.sync.files.writers import Writers
 
@@ -29,8 +34,12 @@ class Synced:
         self.copies, self.removed, self.problems = {}, set(), []
         self.start()
 
-    def start(self):
-        self.folder = Folder(str(self.path), "s", "", lambda: self.now_s)
+    def start(self, **options):
+        self.folder = Folder(str(self.path), "s", "m", lambda: self.now_s, **options)
+
+    def restart(self, **options):
+        self.folder.close()
+        self.start(**options)
 
     def write(self, name, services):
         (self.path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -53,7 +62,7 @@ def synced(tmp_path):
     synced = Synced(tmp_path / "services")
     synced.write("one.yaml", "ab")
     synced.write("sub/two.yaml", "c")
-    assert synced.after() == "abc"
+    assert synced.after(MISSING_S + 1) == "abc"
     yield synced
     synced.folder.close()
 
@@ -61,7 +70,7 @@ def synced(tmp_path):
 def test_changes_count_within_a_second(synced):
     synced.write("one.yaml", "ade")
     assert synced.after() == "acde"
-    (synced.path / "sub/two.yaml").unlink()
+    synced.write("sub/two.yaml", "")
     assert synced.after() == "ade"
     synced.write("one.yaml", "")
     assert synced.after() == ""
@@ -81,8 +90,7 @@ def test_an_editor_and_a_move_between_files_leave_no_gap(synced):
 @pytest.mark.parametrize("content", ["", "- {name: "])
 def test_services_of_a_broken_file_stay_over_a_restart_and_a_rename(synced, content):
     (synced.path / "one.yaml").write_text(content)
-    synced.folder.close()
-    synced.start()
+    synced.restart()
     assert synced.after(30) == "abc"
     (synced.path / "one.yaml").rename(synced.path / "new.yaml")
     assert synced.after(30) == "abc"
@@ -137,9 +145,80 @@ def test_a_folder_that_is_copied_again_slowly_loses_only_what_is_gone(synced, aw
     synced.after(away_s)
     for name, services in (("new.yaml", "d"), ("no.yaml", ""), ("one.yaml", "ab")):
         synced.write(name, services)
-        assert synced.after(PATIENCE_S - 1) == "abcd"
+        assert synced.after(MISSING_S - 1) == "abcd"
 
     assert (synced.after(2), synced.removed) == ("abd", {"c"})
+
+
+def delete_file(synced):
+    (synced.path / "sub/two.yaml").unlink()
+
+
+def delete_folder(synced):
+    shutil.rmtree(synced.path / "sub")
+
+
+def link_to_an_empty_folder(synced):
+    delete_folder(synced)
+    (synced.path / ".next").mkdir()
+    (synced.path / "sub").symlink_to(".next")
+
+
+def delete_and_restart(synced):
+    delete_folder(synced)
+    synced.restart()
+
+
+LOSSES = [delete_file, delete_folder, link_to_an_empty_folder, delete_and_restart]
+
+
+@pytest.mark.parametrize("lose", LOSSES)
+def test_a_file_that_comes_back_loses_nothing_and_blocks_nothing(synced, lose):
+    lose(synced)
+    synced.write("one.yaml", "ad")
+    assert (synced.after(MISSING_S - 1), synced.problems) == ("acd", [])
+    synced.write("sub/two.yaml", "c")
+
+    assert (synced.after(MAX_MISSING_S), synced.removed) == ("acd", {"b"})
+
+
+@pytest.mark.parametrize("lose", LOSSES)
+def test_a_file_that_stays_away_ends_its_services(synced, lose):
+    lose(synced)
+
+    assert synced.after(MISSING_S + 1) == "ab"
+
+
+def test_files_that_keep_arriving_delay_a_deletion_only_for_a_while(synced):
+    delete_file(synced)
+    for number in range(int(MAX_MISSING_S / 10)):
+        synced.write(f"{number}.yaml", "")
+        assert synced.after(10) == "abc"
+
+    assert synced.after(1) == "ab"
+
+
+def test_a_single_run_and_a_renamed_file_wait_for_nothing(synced):
+    (synced.path / "one.yaml").rename(synced.path / "new.yaml")
+    synced.after()
+    synced.write("new.yaml", "a")
+    assert synced.after() == "ac"
+    delete_file(synced)
+    synced.restart(is_followed=False)
+    assert synced.after() == "a"
+
+
+@pytest.mark.parametrize("is_emptied", [False, True])
+def test_a_service_does_not_lose_its_check_while_that_file_is_away(synced, is_emptied):
+    check = synced.path / "check.hcl"
+    check.write_text('check { name = "up" tcp = "localhost:1" interval = "1s" }')
+    (synced.path / "web.hcl").write_text('service { name = "w" port = 1 }')
+    assert synced.after() == "abcw"
+    check.write_text("") if is_emptied else check.unlink()
+
+    assert synced.after(MISSING_S - 1) == "abcw"
+    assert "w" not in [one.body["name"] for one in synced.folder.look().wanted]
+    assert synced.problems[0].startswith("file check.hcl: is ")
 
 
 def test_a_config_map_is_followed_through_its_links(synced):

@@ -1,8 +1,11 @@
 import json
+import subprocess
+import sys
 
 import pytest
 
 from registry.copying.sync.files.definitions import File, combine
+from tests.support.processes.replica import TOP
 
 MACHINE = "machine.invalid"
 DB = {"name": "db", "host": "db.invalid", "port": 5432}
@@ -10,6 +13,7 @@ YAML = "name: db\nhost: db.invalid\nport: 5432\n"
 TOML = 'name = "db"\nhost = "db.invalid"\nport = 5432\n'
 WEB = {"name": "web", "port": 80}
 TCP = {"tcp": "localhost:81", "interval": "5s"}
+HCL = 'service {\n  name = "web"\n  port = 80\n}\n'
 BOMB = "x-0: &a0 [a]\n" + "".join(
     f"x-{n + 1}: &a{n + 1} [{f'*a{n}, ' * 9}]\n" for n in range(20)
 )
@@ -87,7 +91,37 @@ def consul(**more):
         ("json", consul(check=TCP | {"grpc": "a:1"}), "line 8: check.grpc needs"),
         ("json", consul(connect={"sidecar_service": {}}), "no service mesh"),
         ("json", consul(port=0), "line 4: port is missing"),
-        ("hcl", '# service {\nservice {\n name = "a"\n}', "line 2: HCL is not"),
+        ("hcl", '# service {\nservice {\n name = "a"\n}', "line 2: port is missing"),
+        ("hcl", HCL + HCL.replace("80", '"x"'), "line 7: port must be"),
+        ("hcl", HCL.replace("service", "servcie"), "line 1: 'servcie' is unknown"),
+        ("hcl", HCL.replace("service", 'service "a"'), "line 1: a is no field"),
+        ("hcl", HCL.replace("}", "checks { ttl = '5s' }"), "line 4: single quotes"),
+        ("hcl", HCL.replace("}", 'checks { ttl = "5s" } }'), "line 4: checks[0].ttl"),
+        ("hcl", HCL.replace("}", ""), "is not valid HCL: line 1: this { is not closed"),
+        ("hcl", HCL.replace('"web"', "web"), "line 2: expected a value; a text needs"),
+        ("hcl", HCL.replace('"web"', '"web'), 'line 2: a quote (") is not closed'),
+        ("hcl", HCL.replace('"web"', '"${a"\n{'), "line 2: a `${` or a quote"),
+        ("hcl", HCL.replace("web", "\\d"), "line 2: a backslash"),
+        ("hcl", HCL.replace("80", "$PORT"), "line 3: a placeholder"),
+        ("hcl", HCL.replace("80", "{{ port }}"), "line 3: a placeholder"),
+        ("hcl", HCL.replace("80", "<<END"), "line 3: this heredoc does not end"),
+        ("hcl", HCL.replace("80", "09"), "line 3: this is no usable number"),
+        ("hcl", HCL.replace(" = 80", ": 80"), "line 3: HCL has = between"),
+        ("hcl", consul(port=0), "line 4: port is missing"),
+        ("hcl", '{"service":\n', "is not valid JSON: line 2"),
+        pytest.param("hcl", "service = " + "[" * 100_000, " nest", id="deep HCL"),
+        pytest.param("hcl", "service {" + " a" * 100_000, " nest", id="labels"),
+        (
+            "json",
+            [{"labels": {}, "targets": ["a:1"]}],
+            "line 4: this is a list of Prom",
+        ),
+        (
+            "yml",
+            "- targets: [a:1]\n  labels: {job: a}",
+            "line 1: this is a list of Prom",
+        ),
+        ("yml", "targets: []", "Write one definition for each target"),
         ("yaml", "# nothing\n---\n", "is empty; to define no service, write []"),
         ("yaml", "\nservices:\n", "line 2: a definition must be an object"),
         (
@@ -211,6 +245,7 @@ def test_top_level_checks_count_for_their_service_or_all_of_their_folder():
         ("b.json", {"check": TCP | {"name": "a", "service_id": "wbe"}}),
         ("b.json", '{"che'),
         ("b.hcl", 'check = { service_id = "web" }'),
+        ("b.hcl", "check {"),
     ],
 )
 def test_a_service_is_not_listed_without_a_check_from_another_file(name, content):
@@ -219,3 +254,99 @@ def test_a_service_is_not_listed_without_a_check_from_another_file(name, content
     assert found.wanted == []
     assert "a.json" in found.unknown
     assert found.problems[0].startswith(f"file {name}: ")
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        HCL,
+        consul(),
+        f"// JSON\n{json.dumps(consul())}",
+        'service = { name = "web", port = 80, }',
+        '/* a */ services = [{ "name" = "web" port = 0x50 },] // b',
+        'server = true\r\nports { dns = -1 }\r\nService { Name = "web" Port = 80 } #',
+    ],
+)
+def test_every_form_of_hcl_gives_the_same_as_json(content):
+    (wanted,), (same,) = (
+        read({"a.hcl": content}).wanted,
+        read({"a.json": consul()}).wanted,
+    )
+
+    assert (wanted.body, wanted.service_id) == (same.body, same.service_id)
+
+
+def test_hcl_is_read_as_consul_reads_it():
+    text = r"""
+    services { name = "db" port = 1 port = 2 }
+    services {
+      name = "web"
+      port = 80
+      tags = ["${A:-"b"}", "100%{"]
+      tags = ["\"\u00e9\303\251\\"]
+      meta = [{ "a-b" = "c", true_d = "# e" }]
+      weights { passing = 3 }
+      checks { tcp = "localhost:81" interval = "5s" }
+      checks = [{
+        http = "http://localhost/"
+        interval = "5s"
+        header { X = ["y"] }
+        body = <<-END
+          a
+            "b\n"
+          END
+      }]
+    }
+    """
+    db, web = bodies({"a.hcl": text})
+
+    assert (db["port"], web["weight"]) == (2, 3)
+    assert web["tags"] == ('${A:-"b"}', "100%{", '"éé\\')
+    assert web["metadata"] == {"a-b": "c", "true_d": "# e"}
+    tcp, http = web["checks"]
+    assert (tcp["port"], http["headers"]["X"]) == (81, ["y"])
+    assert http["body"] == 'a\n  "b\\n"\n'
+
+
+@pytest.mark.parametrize(
+    ("content", "keeps_copies"),
+    [
+        ("# service {}\n", False),
+        ('server = true\nnew_setting = 1\nacl { tokens { agent = "a" } }', False),
+        ({"server": True, "new_setting": 1}, False),
+        (
+            'service "a" { policy = "write" }\nservice_prefix "" { policy = "read" }',
+            False,
+        ),
+        (
+            'Kind = "terminating-gateway"\nName = "a"\nServices = [{ Name = "b" }]',
+            False,
+        ),
+        ('job "a" {\n count = var.count\n service { name = "a" }\n}', True),
+        ("bind_addr = {{ address }}", True),
+        ("\n", True),
+    ],
+)
+def test_other_hcl_beside_the_definitions_only_gets_a_warning(content, keeps_copies):
+    found = read({"other.hcl": content, "web.hcl": HCL})
+
+    assert (len(found.wanted), found.problems) == (1, [])
+    assert found.unknown == ({"other.hcl"} if keeps_copies else set())
+    assert found.warnings[0].startswith("file other.hcl: ")
+
+
+def test_hcl_with_too_many_values_is_refused(monkeypatch):
+    monkeypatch.setattr("registry.copying.sync.files.hcl.MAX_TOKENS", 9)
+
+    assert read({"a.hcl": HCL}).problems == []
+    assert "line 5: the file is too long" in read({"a.hcl": HCL * 2}).problems[0]
+
+
+@pytest.mark.slow
+def test_the_parser_of_hcl_is_imported_only_for_hcl():
+    code = (
+        f"import sys, {File.__module__} as d; d.File.of('a.hcl', b'[]');"
+        "assert 'lark' not in sys.modules"
+    )
+
+    subprocess.run([sys.executable, "-c", code], check=True, cwd=TOP, timeout=60)
