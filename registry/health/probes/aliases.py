@@ -1,17 +1,18 @@
 """Chooses the name by which an HTTP check calls its host. No I/O.
 
 Consul's agent runs beside the service, so its checks say localhost, and many servers
-accept only that name. Others accept only their address. So a probe that fails under the
-check's alias is made again under the address, within the same time-out.
+accept only that name. Others accept only their address. So a probe that fails under one
+name is made again under the other, within the same time-out.
 
-A 5xx is final: the service has answered, and another virtual host must not hide that.
+The alias comes first. A request that cannot always be repeated begins with the address,
+since a check that passes by the address must not fail because of its alias.
 """
 
 from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.ports import ProbeResult, ProbeTarget
 
-# A server that wants its address is asked by that first for so long. Django, for one,
-# mails its administrators about each request with a wrong Host.
+# A server that wants the second name is asked by that first for so long. Django, for
+# one, mails its administrators about each request with a wrong Host.
 REMEMBERED_S = 600.0
 MAX_REMEMBERED = 10_000
 
@@ -22,7 +23,7 @@ _NOT_CONNECTED = (ProbeFailure.REFUSED, ProbeFailure.UNREACHABLE)
 
 
 class Aliases:
-    """Remembers the checks that have passed only by address."""
+    """Remembers the checks that have passed only under their second name."""
 
     def __init__(self) -> None:
         # The oldest comes first.
@@ -32,13 +33,13 @@ class Aliases:
         """Return the aliases to try. The empty one stands for the address."""
         if target.check is None or not (alias := target.check.alias):
             return ("",)
-        wants_address = now_s < self._until_s.get(_key(target), now_s)
-        return ("", alias) if wants_address else (alias, "")
+        usual = (alias, "") if _may_be_repeated(target) else ("", alias)
+        return usual[::-1] if now_s < self._until_s.get(_key(target), now_s) else usual
 
     def note_pass(self, target: ProbeTarget, alias: str, now_s: float) -> None:
         """Note the alias that has passed after the other one had failed."""
         self._until_s.pop(_key(target), None)
-        if not alias:
+        if bool(alias) != _may_be_repeated(target):
             if len(self._until_s) >= MAX_REMEMBERED:
                 del self._until_s[next(iter(self._until_s))]
             self._until_s[_key(target)] = now_s + REMEMBERED_S
@@ -48,11 +49,11 @@ def may_try_again(
     target: ProbeTarget, first: ProbeResult, was_redirected: bool
 ) -> bool:
     """True if the other name might pass, and the request cannot take effect twice."""
-    if first.passed or first.is_inconclusive or first.wrong_status >= 500:
+    if first.passed or first.is_inconclusive:
         return False
     if (failure := failure_in(first.cause)) in _NOT_CONNECTED:
         return False
-    if target.check is None or target.check.method.upper() in ("", "GET", "HEAD"):
+    if _may_be_repeated(target):
         return True
     is_refused = first.wrong_status in _REFUSALS or failure in _OF_TLS
     return is_refused and not was_redirected
@@ -60,12 +61,16 @@ def may_try_again(
 
 def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
     """Return the result that says more about the service than about its name."""
-    if second.passed or second.wrong_status >= 500:
+    if second.passed or second.wrong_status >= 500 > first.wrong_status:
         return second
     is_only_refused = (
         first.wrong_status in _REFUSALS and second.wrong_status not in _REFUSALS
     )
     return second if is_only_refused else first
+
+
+def _may_be_repeated(target: ProbeTarget) -> bool:
+    return target.check is None or target.check.method.upper() in ("", "GET", "HEAD")
 
 
 def _key(target: ProbeTarget) -> tuple[str, int, str]:

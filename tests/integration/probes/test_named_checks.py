@@ -279,12 +279,14 @@ def hosts_in(web: Serving) -> list[str]:
         ("GET", [status(400), OK], "200", ["localhost", "127.0.0.1"]),
         # aiohttp itself repeats a GET whose connection breaks.
         ("GET", [b"", b"", OK], "200", ["localhost", "localhost", "127.0.0.1"]),
-        ("GET", [status(503), OK], "503", ["localhost"]),
+        ("GET", [status(503), OK], "200", ["localhost", "127.0.0.1"]),
+        ("GET", [status(503), status(400)], "503", ["localhost", "127.0.0.1"]),
         ("GET", [status(400), status(503)], "503", ["localhost", "127.0.0.1"]),
         ("GET", [status(404), status(400)], "404", ["localhost", "127.0.0.1"]),
-        ("POST", [status(421), OK], "200", ["localhost", "127.0.0.1"]),
-        ("POST", [b"", OK], "closed without an answer", ["localhost"]),
-        ("POST", [status(303, "/a"), status(404), OK], "404", ["localhost"] * 2),
+        ("POST", [OK], "200", ["127.0.0.1"]),
+        ("POST", [status(400), OK], "200", ["127.0.0.1", "localhost"]),
+        ("POST", [b"", OK], "closed without an answer", ["127.0.0.1"]),
+        ("POST", [status(303, "/a"), status(404), OK], "404", ["127.0.0.1"] * 2),
     ],
 )
 async def test_check_of_localhost_is_sent_by_that_name_and_else_by_address(
@@ -345,7 +347,7 @@ async def test_certificate_may_be_for_the_host_and_not_its_alias(
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(files.cert_file, files.key_file)
     async with recording(OK, ssl=context) as web:
-        target = named(web.port, path="https://a/", method="POST", headers=SHOP)
+        target = named(web.port, path="https://a/", headers=SHOP)
         target = replace(target, host="localhost")
         result = await probed(target, ca_file=authority.ca_file)
 
