@@ -470,6 +470,10 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     unrenewed: tuple[Unrenewed, ...] = ()
     # Schema 12: ``source_error`` concerns a part, and the process follows the rest.
     is_partial: bool = False
+    # Schema 12, likewise. What its token may register; empty: not known.
+    rights: tuple[str, ...] = ()
+    # Schema 12. The catalog sets it if the sync expires without a listed copy.
+    ended_empty: bool = False
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
@@ -727,7 +731,8 @@ def needing(command: AnyCommand) -> int:
     if type(command) is Deregister:
         return LIMITED_DEREGISTER if command.name else 1
     if type(command) is ReportSync:
-        if command.report.unrenewed or command.expected == SAME_CLIENT:
+        report = command.report
+        if report.unrenewed or report.rights or command.expected == SAME_CLIENT:
             return SYNC_RIGHTS
         if command.report.is_partial:
             return SYNC_PARTS

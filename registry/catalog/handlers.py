@@ -2,7 +2,7 @@
 
 A handler sees the command, its position and the state, nothing else (I1). A refusal is
 an outcome and leaves the state untouched (I2), so every handler decides before it
-changes anything. The wall times in commands are shown to people and decide nothing.
+changes anything. The wall times in commands end no lease.
 
 ``Suspect``, ``Opinion``, ``Outcomes`` and ``NoteTraffic`` change nothing: the machine
 passes them to its listeners.
@@ -110,13 +110,14 @@ def register(
     known = state.leases.get(service_id)
     # An expired registration keeps its id while a heartbeat can revive it.
     gone = state.gone.get(service_id) if known is None else None
+    waiting = state.syncs.waiting.leases.get(service_id)
     claim, copy = known or gone, command.copy
     if copy is not None:
         if not sync_handlers.is_by_holder(state, copy.sync, command.fence):
             return Outcome(Code.NOT_THE_HOLDER)
         if obstacle := sync_handlers.obstacle(state, copy.sync, service_id, command):
             return Outcome(obstacle)
-    elif claim is not None and claim.registration.name != command.name:
+    elif (owner := claim or waiting) and owner.registration.name != command.name:
         return Outcome(Code.SERVICE_ID_TAKEN)
     if command.expected == UNUSED_ID and state.rules.unused_ids:
         if claim is not None or service_id in state.ended.entries:
@@ -124,7 +125,12 @@ def register(
     elif command.expected not in (-1, known.registration.generation if known else 0):
         return Outcome(Code.STALE_GENERATION)
     size_bytes += len(command.checks) * MAX_OUTPUT_LENGTH
-    full = _full_for(state, command.name, size_bytes, known)
+    replaced = known
+    if copy is not None:
+        replaced = known if known and known.registration.copy else waiting
+    elif known is not None and state.would_wait(known, command):
+        replaced = None
+    full = _full_for(state, command.name, size_bytes, replaced)
     if full is not None:
         return Outcome(full)
     when = When(position, command.at_ms)
@@ -135,6 +141,14 @@ def register(
         bars = dict.fromkeys((*known.registration.bars, *registration.bars))
         registration = replace(registration, bars=tuple(bars))
     registration = _placed(state, registration, when)
+    lease = Lease(registration, position, command.at_ms, size_bytes)
+    if copy is not None and sync_handlers.must_wait(state, service_id, registration):
+        sync_handlers.advance(state, copy.sync, command.fence)
+        state.ended.forget(service_id)
+        state.keep_waiting(lease, position)
+        if service_id in state.syncs.copies_of(copy.sync):
+            state.end_copy(service_id, when, cause_texts.GAVE_WAY)
+        return Outcome(Code.OK, position)
     status, cause = command.initial_status, cause_texts.REGISTERED
     slot = state.slot(instance_key(registration))
     if slot is not None and _keeps(slot.status, status):
@@ -148,11 +162,12 @@ def register(
         _take_back(state, service_id)
     elif known is None:
         state.ended.forget(service_id)
-    lease = Lease(registration, position, command.at_ms, size_bytes)
     if state.events.needs_registrations:
         what = event_log.REGISTERED if claim is None else event_log.REGISTERED_AGAIN
         state.log_event(what, registration, when)
     state.place(lease, status, cause, when)
+    if copy is not None:
+        state.drop_waiting(service_id, position)
     if registration.exclusive and not _was_here(state, claim, registration):
         _clear_address(state, registration, when)
     return Outcome(Code.OK, position)
@@ -188,7 +203,8 @@ def _within_rights(
     ended = state.ended.get(new.service_id)
     if ended and not name_claims.covers((new.name, *rights), ended.registration.name):
         free_id = ServiceId(f"{new.service_id[:100]}~{new.generation:x}")
-        taken = (state.leases, state.gone.entries, state.ended.entries)
+        waiting = state.syncs.waiting.leases
+        taken = (state.leases, waiting, state.gone.entries, state.ended.entries)
         while any(free_id in ids for ids in taken):
             free_id = ServiceId(f"{new.service_id[:100]}~{_digest(free_id)}")
         state.ended.rename(new.service_id, free_id, new.generation)
@@ -257,7 +273,8 @@ def _full_for(
 ) -> Code | None:
     """Return the limit that a registration would exceed; ``former`` is replaced."""
     limits = state.limits
-    if former is None and len(state.leases) >= limits.registrations:
+    count = len(state.leases) + len(state.syncs.waiting.leases)
+    if former is None and count >= limits.registrations:
         return Code.TOO_MANY_REGISTRATIONS
     is_new_service = name != NO_SERVICE and name not in state.services
     if is_new_service and len(state.services) >= limits.services:
@@ -308,7 +325,7 @@ def _clear_address(state: State, owner: Registration, when: When) -> None:
         maintenance = state.maintenance.get(service_id)
         state.log_event(event_log.DEREGISTERED, registration, when, cause)
         lease = state.remove(service_id, when, cause)
-        tombstones.remember(gone_of(lease, status, cause, when))
+        state.remember(tombstones, gone_of(lease, status, cause, when))
         if maintenance is not None and service_id in state.gone.entries:
             state.gone.maintenance[service_id] = maintenance
 
@@ -338,7 +355,7 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
     if lease is not None:
         status = state.slot_of(registration).status
         state.remove(service_id, when, cause)
-        state.ended.remember(gone_of(lease, status, cause, when))
+        state.remember(state.ended, gone_of(lease, status, cause, when))
     elif gone is not None:
         state.gone.forget(service_id)
         state.ended.remember(
@@ -502,7 +519,7 @@ def _expire_check(state: State, item: CheckExpiry, when: When) -> Code:
     cause = cause_texts.failed_too_long(check.id, check.remove_after_seconds)
     state.log_event(event_log.DEREGISTERED, registration, when, cause)
     state.remove(item.service_id, when, cause)
-    state.ended.remember(gone_of(lease, Status.UNHEALTHY, cause, when))
+    state.remember(state.ended, gone_of(lease, Status.UNHEALTHY, cause, when))
     return Code.OK
 
 
@@ -675,7 +692,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
         gone = replace(
             gone, position=registration.generation, cause=cause_texts.EXPIRED
         )
-    state.gone.remember(gone)
+    state.remember(state.gone, gone)
     return Code.OK
 
 

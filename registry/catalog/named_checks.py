@@ -141,6 +141,12 @@ def first_results(
     return tuple(results)
 
 
+def passing_results(registration: Registration, when: When) -> Results:
+    """Return the first results of a registration that is known to be healthy."""
+    passing = (CheckState.PASSING, "", when.position, when.at_ms)
+    return tuple([CheckResult(check.id, *passing) for check in registration.checks])
+
+
 def next_result(
     former: CheckResult, state: CheckState, output: str, when: When
 ) -> CheckResult:

@@ -101,7 +101,8 @@ def register_new(
     """
     leases, slots, services = state.leases, state.slots, state.services
     gone, ended, drains = state.gone.entries, state.ended.entries, state.drains
-    room = state.limits.registrations - len(leases)
+    waiting = state.syncs.waiting.leases
+    room = state.limits.registrations - len(leases) - len(waiting)
     room_bytes = state.limits.bytes - state.bytes
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
     blocked, rules = state.machines.blocking.entries, state.rules
@@ -133,6 +134,7 @@ def register_new(
             or service_id in leases
             or service_id in gone
             or service_id in ended
+            or (waiting and service_id in waiting)
             or (drains and key in drains)
             or size_bytes > room_bytes
             or (blocked and host_value(host) in blocked)

@@ -60,6 +60,10 @@ class SchemaRules:
         self.sync_rights: Final = schema >= 12
         # A sync can reserve names for parts of its source, and be stale in part.
         self.sync_parts: Final = schema >= 12
+        # A copy waits while its instance has registered itself, and then returns.
+        self.waiting_copies: Final = schema >= 12
+        # The record of a sync tells whether it has expired without any copy.
+        self.empty_syncs: Final = schema >= 12
         # A reported failure counts even if its note reads "no report yet".
         self.any_note_fails: Final = schema >= 12
         # A snapshot has the agreed schema, and its header counts every section.

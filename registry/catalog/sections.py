@@ -23,6 +23,7 @@ from registry.catalog.commands import (
     SERVICE_STATES,
     SHIPPED_EVENTS,
     SYNC_PARTS,
+    SYNC_RIGHTS,
     SYNCS,
     Dependency,
     Key,
@@ -383,6 +384,13 @@ SECTIONS: tuple[Section[Any], ...] = (
         items=lambda state: state.reservations.items(),
         load=_each(lambda state, item: state.reservations.put(*item)),
     ),
+    Section(
+        "waiting_copies",
+        Lease,
+        SYNC_RIGHTS,
+        items=lambda state: state.syncs.waiting.leases.values(),
+        load=_each(lambda state, lease: state.keep_waiting(share_lease(lease), 0)),
+    ),
 )
 
 
@@ -399,5 +407,5 @@ def connect_sections(state: State) -> None:
     owners = (*state.results.entries, *state.bodies, *state.maintenance)
     if not all(service_id in state.leases for service_id in owners):
         raise ValueError("a snapshot holds the state of an unknown registration")
-    if not state.syncs.ids.keys() <= state.syncs.records.keys():
+    if not {*state.syncs.ids, *state.syncs.waiting.ids} <= state.syncs.records.keys():
         raise ValueError("a snapshot holds a copy without its sync")

@@ -15,7 +15,7 @@ These maps decide everything, and a snapshot holds exactly them:
     maintenance  service_id      -> Drain    a drain that ends with the registration
     breakers  (name, host, port) -> Breaker  of instances that were cut off once
     policies  name               -> Policy   also of services without instances
-    syncs     name               -> SyncRecord
+    syncs     name               -> SyncRecord, and the copies that wait
     reservations  sync, service  -> its owner, such as a namespace
     outages   name               -> Outage   of services that list no instance
     setbacks  name               -> what has lately gone wrong with it
@@ -43,8 +43,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from registry.addresses import canonical_host
+from registry.catalog import event_log
 from registry.catalog.callers import Callers
 from registry.catalog.cause_kinds import (
+    EXPIRIES,
     CauseKind,
     kind_of,
 )
@@ -53,7 +56,9 @@ from registry.catalog.cause_texts import (
     DISPLACED,
     ELSEWHERE,
     GAVE_WAY,
+    REGISTERED,
     SEPARATED,
+    by_source,
     drained,
     in_maintenance,
 )
@@ -81,6 +86,7 @@ from registry.catalog.named_checks import (
     Results,
     failing_probes,
     first_results,
+    passing_results,
     shown_status,
     starts_by_results,
     status_by_results,
@@ -102,10 +108,12 @@ from registry.catalog.reservations import Reservations
 from registry.catalog.rules import rules_of
 from registry.catalog.setbacks import Setbacks
 from registry.catalog.syncs import Syncs
-from registry.catalog.tombstones import GoneList, gone_of
+from registry.catalog.tombstones import Gone, GoneList, gone_of
 from registry.model import (
+    COPY_MARK,
     Drain,
     Instance,
+    InstanceDescription,
     Registration,
     ServiceId,
     ServiceName,
@@ -164,7 +172,7 @@ class State:
         self.substitutes = Substitutes()
         self.annotated = Annotated()
         self.healthy = 0
-        # Sum of ``size_bytes`` of all leases.
+        # Sum of ``size_bytes`` of all leases, with those of waiting copies.
         self.bytes = 0
         # What has changed since the listeners were last called.
         self.changed: list[Key] = []
@@ -283,12 +291,15 @@ class State:
             former.results and self.results.entries[former.registration.service_id],
         )
 
-    def place(self, lease: Lease, status: Status, cause: str, when: When) -> None:
+    def place(
+        self, lease: Lease, status: Status, cause: str, when: When,
+        *, has_passed: bool = False,
+    ) -> None:  # fmt: skip
         """Add a registration as the newest of its instance, and set the status.
 
         It replaces the registration with the same id, which may have had another
         instance. If the instance has too many registrations, its oldest one ends, as if
-        it had been deregistered.
+        it had been deregistered. ``has_passed``: a new one's checks begin as passing.
         """
         registration = lease.registration
         service_id, own = registration.service_id, instance_key(registration)
@@ -301,6 +312,8 @@ class State:
         self.bytes += lease.size_bytes
         self.claims.add(registration, self._claims_at(when))
         if former is not None:
+            if self.would_wait(former, registration):
+                self.keep_waiting(former, when.position)
             self.claims.remove(former.registration, self._claims_at(when))
             self.substitutes.remove(former.registration)
             self.annotated.remove(former.registration)
@@ -313,7 +326,9 @@ class State:
         if self.bodies:
             for other in ids:
                 self.bodies.pop(other, None)
-        if registration.checks or former is not None:
+        if has_passed and registration.checks:
+            self.results.add(service_id, passing_results(registration, when))
+        elif registration.checks or former is not None:
             status, cause = self.begin_results(
                 registration, former, slot, status, cause, when
             )
@@ -327,10 +342,97 @@ class State:
         if former is not None:
             self.bytes -= former.size_bytes
             if instance_key(former.registration) != own:
+                self._bring_back(former, when, ELSEWHERE)
                 self._leave(former.registration, when, ELSEWHERE)
         if self.syncs.at and registration.copy is None:
             for copy in sorted(self.syncs.at.get(key, ())):
+                if self.rules.waiting_copies:
+                    self.keep_waiting(self.leases[copy], when.position)
                 self.end_copy(copy, when, GAVE_WAY)
+
+    def would_wait(self, former: Lease, new: InstanceDescription) -> bool:
+        """True if a copy begins to wait because a registration takes its id."""
+        is_taken = former.registration.copy is not None and new.copy is None
+        return is_taken and self.rules.waiting_copies
+
+    def keep_waiting(self, lease: Lease, position: int) -> None:
+        """Add a waiting copy, or replace the one with its id."""
+        registration, waiting = lease.registration, self.syncs.waiting
+        self.claims.add(registration, position)
+        self.drop_waiting(registration.service_id, position)
+        waiting.leases[registration.service_id] = lease
+        waiting.add(registration)
+        self.bytes += lease.size_bytes
+
+    def drop_waiting(self, service_id: ServiceId, position: int) -> None:
+        """Remove the waiting copy with this id, if there is one."""
+        if (lease := self.syncs.waiting.leases.pop(service_id, None)) is not None:
+            self.syncs.waiting.remove(lease.registration)
+            self.claims.remove(lease.registration, position)
+            self.bytes -= lease.size_bytes
+
+    def _bring_back(self, ended: Lease, when: When, cause: str) -> None:
+        """Show the copies that have waited only for this registration.
+
+        Its instance must still be there, so that the address is never empty.
+        """
+        left, waiting = ended.registration, self.syncs.waiting
+        if not waiting.leases or left.copy is not None:
+            return
+        ids = {*waiting.at.get((left.name, canonical_host(left.host), left.port), ())}
+        ids |= {left.service_id} & waiting.leases.keys()
+        keys = {key_of(waiting.leases[one].registration) for one in ids}
+        free = {key for key in keys if not self._has_own(key)}
+        if not free:
+            return
+        is_expiry = kind_of(cause) in EXPIRIES
+        alive_ms = ended.heartbeat_ms if is_expiry else when.at_ms
+        # The end of an import's copy does not say that the instance shuts down.
+        is_handover = COPY_MARK in left.metadata and self._is_healthy(left)
+        for service_id in sorted(ids):
+            lease = waiting.leases[service_id]
+            copy = lease.registration.copy
+            assert copy is not None
+            if key_of(lease.registration) not in free or service_id in self.leases:
+                continue
+            if self.syncs.records[copy.sync].vouches(alive_ms, when.at_ms):
+                has_passed = is_handover and key_of(lease.registration) == key_of(left)
+                self._show_again(lease, when, has_passed=has_passed and not is_expiry)
+            self.drop_waiting(service_id, when.position)
+
+    def _has_own(self, key: Key) -> bool:
+        """True if a present registration at an address is no copy."""
+        return any(
+            lease.registration.copy is None and key_of(lease.registration) == spelled
+            for spelled in self.addresses.at(key[1], key[2])
+            if spelled[0] == key[0]
+            for slot in self.slots_at(spelled)
+            for lease in filter(None, map(self.leases.get, slot.ids))
+        )
+
+    def _is_healthy(self, registration: Registration) -> bool:
+        service, key = self.services[registration.name], key_of(registration)
+        if (crowd := service.crowds.get(key)) is not None:
+            return crowd.members[instance_key(registration)][1].status is Status.HEALTHY
+        return service.shown[key].status is Status.HEALTHY
+
+    def _show_again(self, waited: Lease, when: When, *, has_passed: bool) -> None:
+        position, at_ms = when.position, when.at_ms
+        new = replace(waited.registration, generation=position, registered_at_ms=at_ms)
+        status, cause = Status.HEALTHY if has_passed else new.initial_status, REGISTERED
+        if new.copy is not None and new.copy.trouble:
+            status, cause = Status.UNHEALTHY, by_source(new.copy.trouble)
+        self.gone.forget(new.service_id)
+        self.ended.forget(new.service_id)
+        if self.events.needs_registrations:
+            self.log_event(event_log.REGISTERED, new, when)
+        lease = Lease(new, position, at_ms, waited.size_bytes)
+        self.place(lease, status, cause, when, has_passed=has_passed)
+
+    def remember(self, tombstones: GoneList, gone: Gone) -> None:
+        """Add the tombstone of a removed registration, unless a copy has its id now."""
+        if gone.registration.service_id not in self.leases:
+            tombstones.remember(gone)
 
     def end_copy(self, service_id: ServiceId, when: When, cause: str) -> None:
         """End a copy. No heartbeat revives it."""
@@ -451,6 +553,10 @@ class State:
         """Remove a registration; its instance disappears with the last one."""
         lease = self._pop_lease(service_id, when)
         was_renewed = lease.renewed_at > lease.registration.generation
+        self._bring_back(lease, when, cause)
+        copy, key = self.leases.get(service_id), instance_key(lease.registration)
+        if copy is not None and instance_key(copy.registration) == key:
+            return lease  # The copy with its id has taken over the instance.
         self._leave(lease.registration, when, cause, lease.heartbeat_ms * was_renewed)
         if self.rules.service_states and self._was_restarted(lease, cause):
             service = self.services[lease.registration.name]
@@ -466,7 +572,7 @@ class State:
         service, key = self.services.get(r.name), (r.name, r.host, r.port)
         if service is None or key not in service.shown:
             return False
-        if service.shown[key].status is not Status.HEALTHY:
+        if service.shown[key].status is not Status.HEALTHY or key in self.syncs.at:
             return False
         is_expiry = kind_of(cause) is CauseKind.LEASE_EXPIRED
         if not is_expiry or ended.renewed_at == r.generation:

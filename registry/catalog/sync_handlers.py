@@ -52,8 +52,8 @@ def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
     if command.crashed and state.rules.crashes:
         cause = cause_texts.crashed(command.crashed)
     for service_id in command.service_ids:
-        if service_id in state.syncs.copies_of(name):
-            state.end_copy(service_id, when, cause)
+        if state.syncs.has(name, service_id):
+            _end(state, service_id, when, cause)
     return Outcome(Code.OK)
 
 
@@ -65,26 +65,36 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
         for lease in record.report.unrenewed:
             if lease.position == command.expected:
                 cause = cause_texts.sync_lost_right(name, lease.ttl_seconds)
-                ids = syncs.copies_in(name, lease.services)
+                ids = syncs.all_in(name, lease.services)
                 return Outcome(Code.OK, _end_some(state, ids, when, cause))
         return Outcome(Code.RENEWED_SINCE)
     if record is None or record.position != command.expected:
         return Outcome(Code.RENEWED_SINCE)
-    syncs.records[name] = replace(record, term=0)
+    report = record.report
+    if record.term and state.rules.empty_syncs and not syncs.copies_of(name):
+        report = replace(report, ended_empty=True)
+    syncs.records[name] = replace(record, report=report, term=0)
     cause = cause_texts.sync_expired(name, record.report.ttl_seconds)
     if command.removes_record:
         cause = cause_texts.sync_removed(name)
-    ended = _end_some(state, syncs.copies_of(name), when, cause)
-    if command.removes_record and not syncs.copies_of(name):
+    ended = _end_some(state, syncs.all_of(name), when, cause)
+    if command.removes_record and not syncs.all_of(name):
         del syncs.records[name]
     return Outcome(Code.OK, ended)
 
 
 def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) -> int:
-    ended = nsmallest(state.limits.copies_ended, ids)
-    for service_id in ended:
-        state.end_copy(service_id, when, cause)
-    return len(ended)
+    some = nsmallest(state.limits.copies_ended, ids)
+    return sum([_end(state, service_id, when, cause) for service_id in some])
+
+
+def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
+    """End a copy. Return False if it has waited, so that readers see no change."""
+    if service_id in state.syncs.waiting.leases:
+        state.drop_waiting(service_id, when.position)
+        return False
+    state.end_copy(service_id, when, cause)
+    return True
 
 
 def reserve_names(state: State, _position: int, command: ReserveNames) -> Outcome:
@@ -143,13 +153,34 @@ def obstacle(
     state: State, sync: str, service_id: ServiceId, copy: InstanceDescription
 ) -> Code | None:
     """Return why a sync cannot have this copy."""
-    for key in state.addresses.at(copy.host, copy.port):
-        if key[0] == copy.name and key not in state.syncs.at:
-            return Code.SELF_REGISTERED
-    is_used = service_id in state.leases or service_id in state.gone.entries
-    if is_used and service_id not in state.syncs.copies_of(sync):
-        return Code.SERVICE_ID_TAKEN
+    waits, syncs = must_wait(state, service_id, copy), state.syncs
+    if waits and not state.rules.waiting_copies:
+        return Code.SELF_REGISTERED
+    waiting = syncs.waiting.leases.get(service_id)
+    for owner in (state.leases.get(service_id), state.gone.get(service_id), waiting):
+        if owner is None:
+            continue
+        if (other := owner.registration).copy is not None:
+            may_share = other.copy.sync == sync
+        else:
+            may_share = waits and other.name == copy.name
+        if not may_share:
+            is_needless = _is_registered(state, copy)
+            return Code.SELF_REGISTERED if is_needless else Code.SERVICE_ID_TAKEN
     return None
+
+
+def must_wait(state: State, service_id: ServiceId, copy: InstanceDescription) -> bool:
+    """True if its instance has registered itself: at its address, or with its id."""
+    has_lent_id = (
+        service_id in state.syncs.waiting.leases and service_id in state.leases
+    )
+    return has_lent_id or _is_registered(state, copy)
+
+
+def _is_registered(state: State, copy: InstanceDescription) -> bool:
+    keys = state.addresses.at(copy.host, copy.port)
+    return any(key[0] == copy.name and key not in state.syncs.at for key in keys)
 
 
 def first_status(

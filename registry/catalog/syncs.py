@@ -4,13 +4,17 @@ A copy is a separate registration with the field ``copy``. It has no lease of it
 all copies of a sync end with the lease of its record, which each report renews.
 
 1. Each copy has a record, and a sync changes and ends only its own copies.
-2. A service has no copy at an address where it has another registration. Such a copy
-   is refused, and ends in the command that brings the other registration.
+2. A service shows no copy at an address where it has another registration. Before
+   schema 12 such a copy is refused, and ends in the command that brings the other one.
 3. One process writes: the ``holder``. Its commands carry a fence, which is the term in
    which it holds the sync and the number of its request. So a command is void if it
    comes from a former holder, or after a later request has taken effect.
 4. Since schema 12 a report names the services that its token may no longer register.
    Their copies keep the lease of the last report that renewed them, and end with it.
+5. Since schema 12 a copy *waits* while another registration of its service has its
+   address or its id. It keeps its id, its claims on names and its room in the catalog,
+   and its sync changes and ends it like any copy. The command that ends the last such
+   registration shows the copy again, or ends it unless its sync ``vouches`` for it.
 """
 
 import zlib
@@ -19,7 +23,7 @@ from collections.abc import Collection, Iterable, Iterator
 import msgspec
 
 from registry.catalog.commands import Fence, Key, SyncReport
-from registry.catalog.records import key_of
+from registry.catalog.records import Lease, key_of
 from registry.model import Registration, ServiceId, ServiceName
 
 REPORT_EACH_S = 5.0
@@ -63,28 +67,40 @@ class SyncRecord(
         """True if a command comes from the holder, and is not late."""
         return 0 < self.term == fence[0] and self.step <= fence[1]
 
+    def vouches(self, alive_ms: int, now_ms: int) -> bool:
+        """True if a waiting copy may replace an instance last alive at ``alive_ms``.
+
+        A sync with a lease may have ended with its machine, and its copy would list a
+        dead instance. So it must have reported a current list lately, and well after
+        ``alive_ms``. A wrong clock that fails this test only delays the copy until
+        the sync's next report.
+        """
+        report = self.report
+        if not self.term or not report.ttl_seconds:
+            return self.term > 0
+        after_ms = now_ms - TAKE_OVER_S * 1000
+        if alive_ms < now_ms:
+            after_ms = max(after_ms, (alive_ms + now_ms) / 2)
+        return self.at_ms > after_ms and not (report.is_stopping or report.source_error)
+
 
 def checksum_of(service_id: str, digest: str) -> int:
     """Return what one copy adds to the checksum of its sync."""
     return zlib.crc32(f"{service_id} {digest}".encode())
 
 
-class Syncs:
-    """All syncs. Snapshots hold ``records``; the rest is derived (I8)."""
+class CopyIndex:
+    """Finds copies by sync, address and service. It is derived from them (I8)."""
 
-    __slots__ = ("at", "checksums", "ids", "records", "services")
+    __slots__ = ("at", "checksums", "ids", "services")
 
     def __init__(self) -> None:
-        self.records: dict[str, SyncRecord] = {}
         # The copies by sync and by address. No entry is empty, and none has an order.
         self.ids: dict[str, set[ServiceId]] = {}
         self.at: dict[Key, set[ServiceId]] = {}
         self.checksums: dict[str, int] = {}
         # The copies by sync, and then by service.
         self.services: dict[str, dict[ServiceName, set[ServiceId]]] = {}
-
-    def __len__(self) -> int:
-        return len(self.at) + len(self.records)
 
     def copies_of(self, name: str) -> Collection[ServiceId]:
         """Return the copies of a sync, in no certain order; valid until a change."""
@@ -97,10 +113,6 @@ class Syncs:
         by_service = self.services.get(name, {})
         for service in services:
             yield from by_service.get(service, ())
-
-    def names(self) -> list[str]:
-        """Return the names of all syncs."""
-        return [name for name, one in self.records.items() if not one.is_removed]
 
     def add(self, registration: Registration) -> None:
         """Add a registration, if it is a copy."""
@@ -132,8 +144,54 @@ class Syncs:
             if not self.at[key]:
                 del self.at[key]
 
+
+class WaitingCopies(CopyIndex):
+    """The copies that wait. No reader sees them, and nothing probes them."""
+
+    __slots__ = ("leases",)
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.leases: dict[ServiceId, Lease] = {}
+
+
+class Syncs(CopyIndex):
+    """All syncs, and the index of the copies that do not wait.
+
+    Snapshots hold ``records`` and ``waiting.leases``.
+    """
+
+    __slots__ = ("records", "waiting")
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.records: dict[str, SyncRecord] = {}
+        self.waiting = WaitingCopies()
+
+    def __len__(self) -> int:
+        return len(self.at) + len(self.records) + len(self.waiting.leases)
+
+    def names(self) -> list[str]:
+        """Return the names of all syncs."""
+        return [name for name, one in self.records.items() if not one.is_removed]
+
+    def all_of(self, name: str) -> Collection[ServiceId]:
+        """Like ``copies_of``, with the copies that wait."""
+        ids, waiting = self.copies_of(name), self.waiting.copies_of(name)
+        return {*ids, *waiting} if waiting else ids
+
+    def all_in(self, name: str, services: Collection[ServiceName]) -> list[ServiceId]:
+        """Like ``copies_in``, with the copies that wait."""
+        indexes = (self, self.waiting)
+        return [one for index in indexes for one in index.copies_in(name, services)]
+
+    def has(self, name: str, service_id: ServiceId) -> bool:
+        """True if this is a copy of the sync, whether it waits or not."""
+        waiting = self.waiting.copies_of(name)
+        return service_id in self.copies_of(name) or service_id in waiting
+
     def discard(self, count: int) -> None:
         """Free about ``count`` entries of a state that is no longer used."""
-        for entries in (self.at, self.records):
+        for entries in (self.at, self.records, self.waiting.at, self.waiting.leases):
             for _ in range(min(count, len(entries))):
                 entries.popitem()

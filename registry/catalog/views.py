@@ -57,7 +57,7 @@ from registry.catalog.reservations import Reservations
 from registry.catalog.rules import SchemaRules
 from registry.catalog.setbacks import Setbacks
 from registry.catalog.state import Bodies, State
-from registry.catalog.sync_handlers import obstacle
+from registry.catalog.sync_handlers import must_wait, obstacle
 from registry.catalog.syncs import Syncs
 from registry.catalog.tombstones import Gone
 from registry.model import (
@@ -477,6 +477,16 @@ class Catalog:
         """Return why another registration would keep this copy out."""
         assert command.copy is not None
         return obstacle(self._state, command.copy.sync, command.service_id, command)
+
+    def would_wait(self, command: Register) -> bool:
+        """True if this copy would wait, as its instance has registered itself."""
+        return must_wait(self._state, command.service_id, command)
+
+    def copy(self, service_id: str) -> Registration | None:
+        """Return the copy with this id, also if it waits."""
+        lease = self._state.syncs.waiting.leases.get(ServiceId(service_id))
+        one = self.registration(service_id) if lease is None else lease.registration
+        return one if one and one.copy else None
 
     def drain(self, key: Key) -> Drain | None:
         """Return the drain of an instance, which may be away."""

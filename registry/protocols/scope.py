@@ -86,6 +86,8 @@ class Scope:
 
     def _is_free(self, service_id: ServiceId) -> bool:
         """Another token's tombstone stays: it tells a client to register again."""
+        if service_id in self.catalog.syncs.waiting.leases:
+            return False
         last = self.catalog.last_holder(service_id)
         if last is None:
             return True

@@ -334,9 +334,10 @@ class Registrar:
         *,
         deadline_s: float,
         rights: tuple[str, ...] | None = None,
-    ) -> None:
+    ) -> bool:
         """Make or replace the copy of a sync; without a fence, only check it.
 
+        Returns True if it waits, because its instance has registered itself.
         Raises like ``register``, or SelfRegistered or SyncHeld.
         """
         command = self._command(request, may_replace=False, rights=rights)
@@ -352,6 +353,9 @@ class Registrar:
                 f"the id {service_id} belongs to a registration that is not from this"
                 f" sync: choose another id, or run `registry deregister {service_id}`"
             ) from None
+        if fence is None:
+            return self._catalog.would_wait(command)
+        return service_id in self._catalog.syncs.waiting.leases
 
     def _command(
         self,

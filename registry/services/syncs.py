@@ -11,6 +11,7 @@ tokens, for the requests that it takes, and the last report in the log counts.
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from enum import StrEnum
+from hashlib import sha256
 
 from msgspec.structs import replace
 
@@ -52,6 +53,8 @@ BARRED_S = 300.0
 # Bounds for the ``Unrenewed`` of one report. Further services get their turn when these
 # have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
+# Of longer rights of a token, a report keeps only a digest.
+MAX_RIGHTS_BYTES = 4 * 1024
 # The services that a problem names.
 MAX_NAMED = 5
 # So many syncs have metrics of their own: first those that are in trouble.
@@ -93,6 +96,17 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
     return SyncState.STALE if report.source_error else SyncState.CURRENT
 
 
+def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True if a sync has ended and left nothing, as on a machine without containers."""
+    record = catalog.syncs.records[name]
+    if record.report.kind == "kubernetes":  # It also keeps slices in its cluster.
+        return False
+    if not record.term:
+        return record.report.ended_empty
+    is_gone = state_of(record, now_ms) is SyncState.GONE
+    return is_gone and not catalog.syncs.copies_of(name)
+
+
 def has_problem(record: SyncRecord, now_ms: int) -> bool:
     """True if something of a sync's source may be missing, or outdated."""
     is_well = state_of(record, now_ms) in (SyncState.CURRENT, SyncState.APPLIED)
@@ -112,6 +126,11 @@ def sync_findings(
         return
     report, state = record.report, state_of(record, now_ms)
     last = f"its last report came at {time_of(record.at_ms)}, from {report.holder}"
+    if outdates_nothing(catalog, name, now_ms):
+        if not report.is_stopping:
+            text = f"the sync {name} is gone, and had no copies: {last}"
+            yield finding("sync_gone", text, sync=name)
+        return
     if state is SyncState.EXPIRED:
         text = f"the sync {name} is gone, and its copies have ended: {last}"
         yield finding("sync_gone", text, sync=name)
@@ -143,9 +162,15 @@ def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
     records = {name: catalog.syncs.records[name] for name in catalog.syncs.names()}
     states = {name: state_of(record, now_ms) for name, record in records.items()}
     counts = Counter(states.values())
-    names = sorted(records, key=lambda name: not has_problem(records[name], now_ms))
+    empty = {name for name in records if outdates_nothing(catalog, name, now_ms)}
+    names = sorted(
+        records,
+        key=lambda name: name in empty or not has_problem(records[name], now_ms),
+    )
     del names[MAX_WITH_METRICS:]
-    followed = (name for name in names if states[name] is not SyncState.APPLIED)
+    followed = (
+        n for n in names if states[n] is not SyncState.APPLIED and n not in empty
+    )
     return {
         "registry_syncs": {state.value: counts[state] for state in SyncState},
         "registry_sync_age_seconds": {n: age_s(records[n], now_ms) for n in followed},
@@ -195,6 +220,13 @@ def _lost_right(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
     )
 
 
+def _stored(rights: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the rights of a token as a report keeps them."""
+    text = " ".join(ordered := tuple(sorted(rights))).encode()
+    is_short = len(text) <= MAX_RIGHTS_BYTES
+    return ordered if is_short else (f"#{sha256(text).hexdigest()}",)
+
+
 class SyncWriter:
     """Carries out one request about one sync. Raises like ``Proposals``."""
 
@@ -206,15 +238,20 @@ class SyncWriter:
         *,
         client: str,
         covers: Callable[[str], bool],
+        rights: tuple[str, ...],
         deadline_s: float,
     ) -> None:
-        """``covers`` tells if the client may register a service; ``*``: all."""
+        """``covers`` tells if the client may register a service; ``*``: all.
+
+        ``rights`` are the names and prefixes that it goes by.
+        """
         self._context = context
         self._catalog = context.catalog
         self._discovery = discovery
         self._name = name
         self._client = client
         self._covers = covers
+        self._rights = _stored(rights)
         self._deadline_s = deadline_s
         # What the last call of ``report`` has added to the process's own problems.
         self.problems: tuple[str, ...] = ()
@@ -226,14 +263,15 @@ class SyncWriter:
             return record
         if self._lost() or self._is_stranger_to(record):
             raise NotPermitted(
-                f"the sync {self._name} belongs to another client: choose another name,"
-                " or let an administrator run `registry sync remove`"
+                f"the sync {self._name} belongs to another client: choose another name."
+                " If this token replaces that one, let an administrator run"
+                f" `registry sync remove {self._name}`"
             )
         return record
 
     def _is_stranger_to(self, record: SyncRecord) -> bool:
         """True if a sync has no copies, and may be for other clients' services."""
-        if record.is_removed or self._catalog.syncs.copies_of(self._name):
+        if record.is_removed or self._catalog.syncs.all_of(self._name):
             return False
         if record.term:
             return True
@@ -251,29 +289,34 @@ class SyncWriter:
         """Return the services of the sync's copies that the client may not register."""
         if self._covers("*"):
             return []
-        services = self._catalog.syncs.services.get(self._name, ())
+        syncs = self._catalog.syncs
+        services = {
+            *syncs.services.get(self._name, ()),
+            *syncs.waiting.services.get(self._name, ()),
+        }
         return sorted(name for name in services if not self._covers(name))
 
     def copies(self) -> Collection[ServiceId]:
         """Return the copies that the client may see; valid until a change."""
         syncs = self._catalog.syncs
-        hidden = set(syncs.copies_in(self._name, self._lost()))
-        ids = syncs.copies_of(self._name)
+        hidden = set(syncs.all_in(self._name, self._lost()))
+        ids = syncs.all_of(self._name)
         return set(ids) - hidden if hidden else ids
 
     def checksum(self) -> int:
         """Return the checksum of ``copies``."""
         syncs = self._catalog.syncs
-        ids = syncs.copies_in(self._name, self._lost())
-        return syncs.checksums.get(self._name, 0) - sum(
+        ids = syncs.all_in(self._name, self._lost())
+        whole = sum(one.checksums.get(self._name, 0) for one in (syncs, syncs.waiting))
+        return whole - sum(
             checksum_of(one.service_id, one.copy.digest)
-            for one in map(self._catalog.registration, ids)
+            for one in map(self._catalog.copy, ids)
             if one and one.copy
         )
 
     def forbidden(self, service_id: str) -> str:
         """Return why the client may not replace or end this copy; empty: it may."""
-        one = self._catalog.registration(service_id)
+        one = self._catalog.copy(service_id)
         if one is None or one.copy is None or one.copy.sync != self._name:
             return ""  # The catalog lets a sync change only its own copies.
         if self._covers(one.name):
@@ -284,7 +327,12 @@ class SyncWriter:
         )
 
     def _owns(self, record: SyncRecord) -> bool:
-        return record.report.client == self._client or self._covers("*")
+        """True for the client of a sync, and for a token that can replace its token."""
+        if record.report.client == self._client or self._covers("*"):
+            return True
+        had = record.report.rights
+        has_all = bool(had) and (had == self._rights or all(map(self._covers, had)))
+        return has_all and not self._lost()
 
     async def report(self, report: SyncReport) -> int:
         """Renew or take the lease, and return the term; 0: another process holds it.
@@ -362,7 +410,8 @@ class SyncWriter:
 
     def _to_store(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
         """A process without a list may be a typing error, so it only renews."""
-        report = replace(report, client=self._client)
+        rights = self._rights if self._knows_rights() else ()
+        report = replace(report, client=self._client, rights=rights)
         if _sight(report):
             return report
         if record is None or record.is_removed or not record.term:
@@ -447,7 +496,7 @@ class SyncWriter:
         ``force``, or if it has no copies. Raises UnknownSync, SyncHeld, NotPermitted.
         """
         await self._catch_up()
-        record, copies = self.record(), self._catalog.syncs.copies_of(self._name)
+        record, copies = self.record(), self._catalog.syncs.all_of(self._name)
         if record is None or (record.is_removed and not (is_admin and copies)):
             raise UnknownSync(
                 f"there is no sync {self._name}; `registry sync list` shows the names"
@@ -487,7 +536,7 @@ class SyncWriter:
                 await self._store(
                     bar, SAME_CLIENT if self._knows_rights() else expected
                 )
-            elif syncs.copies_of(self._name):
+            elif syncs.all_of(self._name):
                 ended += await self._end_some(record)
             else:
                 return ended

@@ -97,7 +97,11 @@ from registry.services.callers import lookups
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
 from registry.services.machines import MAX_AT_AN_ADDRESS
 from registry.services.states.series import MAX_DOWN
-from registry.services.syncs import MAX_UNRENEWED_BYTES, MAX_WITH_METRICS
+from registry.services.syncs import (
+    MAX_RIGHTS_BYTES,
+    MAX_UNRENEWED_BYTES,
+    MAX_WITH_METRICS,
+)
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
@@ -317,6 +321,7 @@ BOUNDS = {
     # Syncs
     "syncs": f"{limits.MAX_SYNCS:,}",
     "names that all syncs": f"{limits.MAX_RESERVED_NAMES:,}",
+    "rights of a sync's token": _size(MAX_RIGHTS_BYTES),
     "syncs with metrics": f"{MAX_WITH_METRICS}",
     "problems that the registry": f"{limits.MAX_SYNC_PROBLEMS}",
     "characters of a problem": f"{limits.MAX_ORIGIN_LENGTH}",

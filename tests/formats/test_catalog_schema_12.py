@@ -81,8 +81,14 @@ AFTER = (
     register_command("barred", "Db", rights=None, keeps_bars=True, **USUAL),
     register_command("gone-1", "gone", rights=(), tags=("blue",), **USUAL),
     _end("gone-1"),
+    _copy("waits"),
+    register_command("itself", "waits", rights=(), **USUAL),
     _report(
-        commands.SAME_CLIENT, unrenewed=(LOST,), source_error="403", is_partial=True
+        commands.SAME_CLIENT,
+        unrenewed=(LOST,),
+        source_error="403",
+        is_partial=True,
+        rights=("kept", "waits"),
     ),
     commands.ReserveNames(
         name="narrow",
@@ -188,6 +194,8 @@ def test_the_stored_snapshot_keeps_its_meaning():
     assert catalog.syncs.records["narrow"].report.is_partial
     assert catalog.reservations.of("narrow") == {"kept": "prod", "lost": "test"}
     assert list(catalog.syncs.copies_of("narrow")) == ["copy-kept"]
+    assert list(catalog.syncs.waiting.leases) == ["copy-waits"]
+    assert catalog.syncs.records["narrow"].report.rights == ("kept", "waits")
     assert "has had no right" in catalog.gone("copy-lost").cause
     assert catalog.instance("noted").cause == "check_failed: ttl: no report yet"
 

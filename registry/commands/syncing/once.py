@@ -12,7 +12,7 @@ from registry.commands import failures
 from registry.commands.output import plain, print_json, say
 from registry.copying.sync.reconciler import Change, Reconciler
 from registry.copying.sync.source import Source
-from registry.copying.sync.target_registry import TargetRegistry
+from registry.copying.sync.target_registry import Known, TargetRegistry
 
 FIRST_LIST_S = 120.0
 _SIGNS = {"added": "+", "changed": "~", "removed": "-", "self_registered": "="}
@@ -38,17 +38,20 @@ async def apply_once(
         raise failures.CommandFailed(str(error)) from None
     finally:
         await target.transport.close()
+    told = {change.copy.service_id for change in changes}
+    others = [one for one in reconciler.known.values() if one.service_id not in told]
+    changes += [Change("self_registered", one) for one in others if one.waiting]
     problems, warnings = reconciler.problems(), [*reconciler.listing.warnings]
     warnings += [f"{c.copy.origin}: {text}" for c in changes for text in c.warnings]
     counts = Counter(change.result for change in changes)
-    unchanged = len(reconciler.known) - counts["added"] - counts["changed"]
+    unchanged = sum(not one.waiting for one in others)
     if output == "json":
         print_json(
             {
                 "sync": source.name,
                 "dry_run": is_dry_run,
                 **{
-                    result: [asdict(c.copy) for c in changes if c.result == result]
+                    result: [_fields(c.copy) for c in changes if c.result == result]
                     for result in _SIGNS
                 },
                 "unchanged": unchanged,
@@ -77,6 +80,10 @@ async def _read(source: Source) -> None:
         following.cancel()
     if source.error:
         raise failures.CommandFailed(source.error)
+
+
+def _fields(copy: Known) -> dict[str, object]:
+    return {key: value for key, value in asdict(copy).items() if key != "waiting"}
 
 
 def _line(change: Change) -> str:

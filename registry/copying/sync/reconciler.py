@@ -18,6 +18,7 @@ from itertools import islice
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from registry.catalog import limits
 from registry.catalog.syncs import REPORT_EACH_S, checksum_of
@@ -237,7 +238,9 @@ class Reconciler:
                     self._on_change(Change("self_registered", copy))
                 continue
             result: Result = "changed" if service_id in self.known else "added"
-            self.known[service_id] = copy
+            if remark.waiting:
+                result = "self_registered"
+            self.known[service_id] = replace(copy, waiting=remark.waiting)
             self._on_change(
                 Change(result, copy, wanted.health_problem, remark.warnings)
             )

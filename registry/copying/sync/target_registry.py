@@ -41,6 +41,8 @@ class Known(msgspec.Struct, frozen=True, gc=False):
     trouble: str | None = None
     # None, too, from such a replica.
     machine: tuple[str, ...] | None = None
+    # True if its instance had registered itself when this was read or written.
+    waiting: bool = False
 
     @classmethod
     def of(cls, wanted: Wanted) -> "Known":
@@ -83,6 +85,7 @@ class Remark(msgspec.Struct, frozen=True):
     code: str = ""
     detail: str = ""
     warnings: tuple[str, ...] = ()
+    waiting: bool = False
 
 
 class _Page(msgspec.Struct):

@@ -421,7 +421,7 @@ class LeaseExpiry(Listener):
         end = partial(EndSync, name=name, at_ms=self._clock.wall_ms())
         ttl_s = record.report.ttl_seconds
         late_s = self.since_s(record.position) - ttl_s
-        is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.copies_of(name)
+        is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.all_of(name)
         kept_s = 0.0 if record.is_removed else GONE_FOR_S
         is_old = not record.term and late_s >= kept_s
         if is_due or is_old:
@@ -429,7 +429,7 @@ class LeaseExpiry(Listener):
             return end(expected=record.position, removes_record=removes)
         for lease in record.report.unrenewed:
             is_over = 0 < lease.ttl_seconds <= self.since_s(lease.position)
-            if is_over and any(syncs.copies_in(name, lease.services)):
+            if is_over and syncs.all_in(name, lease.services):
                 return end(
                     expected=lease.position, removes_record=False, only_unrenewed=True
                 )

@@ -177,3 +177,70 @@ async def test_a_stranger_neither_hides_nor_takes_a_sync_that_has_expired():
             await bed.process("east", "guest").has(CAFE)
         await bed.process("east", "policy").has(SHOP)
         assert bed.listed() == [1]
+
+
+MANY = " ".join(f"service-{number}" for number in range(1_000))
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("shop web-*", "web-* shop"), ("web-a* web-b", "web-*"), (MANY, MANY)],
+    ids=["same", "wider", "many"],
+)  # fmt: skip
+async def test_a_sync_without_copies_goes_on_with_a_new_token(old, new, is_stopped):
+    async with registry(gate=gate_of("ops")) as bed:
+        permit(bed, shop=old)
+        east = bed.process("east", "shop")
+        await east.has()
+        await east.reconciler.report(is_stopping=is_stopped)
+        permit(bed, guest=new)
+
+        successor = bed.process("east", "guest")
+        if not is_stopped:  # The same process has read its file again.
+            successor.reconciler._holder = east.reconciler._holder
+        await successor.has()
+
+        assert bed.catalog.syncs.records["east"].report.client == "guest"
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("shop cafe", "shop"), ("web-*", "web-a*"), ("*", "shop"), (MANY, "shop")],
+    ids=["fewer", "prefix", "all", "many"],
+)  # fmt: skip
+async def test_a_narrower_token_does_not_get_a_sync_without_copies(old, new):
+    async with registry(gate=gate_of("ops")) as bed:
+        permit(bed, shop=old, guest=new)
+        await bed.process("east", "shop").has()
+        bed.later(60)
+
+        with pytest.raises(Refused, match="registry sync remove east"):
+            await bed.process("east", "guest").has()
+        assert (await remove(bed, "guest")).code == "not_permitted"
+
+
+async def test_a_second_process_with_equal_rights_only_stands_by():
+    async with registry(gate=gate_of("ops")) as bed:
+        permit(bed, shop="shop", guest="shop")
+        await bed.process("east", "shop").has()
+
+        with pytest.raises(Refused, match="sync_held"):
+            await bed.process("east", "guest").has()
+        assert (await remove(bed, "guest")).code == "sync_held"
+
+
+async def test_a_waiting_copy_is_within_the_rights_like_any_copy():
+    async with registry(gate=gate_of("ops")) as bed:
+        east = await losing_shop(bed)
+        last = bed.catalog.syncs.records["east"].position
+        own = {**SHOP.body, "service_id": "own"}
+        await bed.api.request("POST", "/register", body=own, headers=by("guest"))
+        east.now = SourceListing([CAFE])
+
+        await east.reconciler.reconcile()
+        await east.round()
+        assert list(bed.catalog.syncs.waiting.leases) == ["db"]
+
+        await end_lease(bed, last, only_unrenewed=True)
+        assert not bed.catalog.syncs.waiting.leases

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from registry.catalog.commands import OUTAGES, SCHEMA, SetStatus
+from registry.catalog.commands import OUTAGES, SCHEMA, SYNC_RIGHTS, EndSync, SetStatus
 from registry.client import Refused
 from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.model import Status
@@ -57,9 +57,12 @@ async def test_at_rest_and_after_a_restart_only_the_lease_is_renewed():
         assert bed.catalog.counts("shop") == (1099, 1099)
 
 
+@pytest.mark.parametrize("schema", [SYNC_RIGHTS - 1, SCHEMA])
 @pytest.mark.parametrize("is_copy_first", [True, False])
-async def test_a_copy_gives_way_while_the_instance_has_registered_itself(is_copy_first):
-    async with registry() as bed:
+async def test_a_copy_gives_way_while_the_instance_has_registered_itself(
+    is_copy_first, schema
+):
+    async with registry(schema=schema) as bed:
         east, api = bed.process(), bed.api
         if is_copy_first:
             await east.has(pod(1))
@@ -215,6 +218,49 @@ async def test_why_and_the_metrics_show_a_sync_that_is_stale_and_then_gone():
         assert 'registry_syncs{state="gone"} 1' in metrics
         assert 'registry_sync_age_seconds{sync="east"} 3' in metrics
         assert bed.listed() == [1]
+
+
+async def expire(bed):
+    position = bed.catalog.syncs.records["east"].position
+    end = EndSync(name="east", expected=position, removes_record=False, at_ms=0)
+    await bed.api.cases.context.propose(end)
+
+
+@pytest.mark.parametrize(
+    ("kind", "copies", "end", "pages", "finding"),
+    [
+        ("docker", 0, "stopped", False, None),
+        ("docker", 0, "stopped without its engine", False, None),
+        ("files", 0, "killed", False, "had no copies"),
+        ("docker", 1, "stopped", True, "its last report came"),
+        ("docker", 1, "killed", True, "its last report came"),
+        ("kubernetes", 0, "stopped", True, "its last report came"),
+    ],
+)
+async def test_a_sync_that_has_ended_pages_only_if_it_leaves_something_outdated(
+    kind, copies, end, pages, finding
+):
+    async with registry() as bed:
+        east = bed.process()
+        east.kind = kind
+        await east.has(*map(pod, range(copies)))
+        if "engine" in end:
+            east.failed("no socket")
+            await east.round()
+            assert b'age_seconds{sync="east"}' in (await bed.api.get("/metrics")).body
+        await east.reconciler.report(is_stopping=end != "killed")
+        bed.later(120)
+
+        for state in ("gone", "expired"):
+            (shown,) = (await bed.api.get("/syncs")).json["syncs"]
+            metrics = (await bed.api.get("/metrics")).body
+            assert (shown["state"], b'age_seconds{sync="east"}' in metrics) == (
+                state,
+                pages,
+            )
+            texts = [one["text"] for one in shown["findings"]]
+            assert finding in texts[0] if finding else not texts
+            await expire(bed)
 
 
 async def test_why_names_a_pod_that_has_also_registered_under_its_host_name():

@@ -65,6 +65,7 @@ class SyncJudge(LeaseJudge):
         self._heard_s: dict[str, float] = {}
         self._before: dict[str, Registration] = {}
         self._reserved: set[tuple[str, str, str]] = set()
+        self._waiting: dict[str, Registration] = {}
 
     def _weigh(
         self,
@@ -104,6 +105,7 @@ class SyncJudge(LeaseJudge):
             elif isinstance(command, EndSync) and command.only_unrenewed:
                 self._judge.counts["sync:ended without a right"] += 1
                 self._demand_lease_over(sync, self._renewals[sync, old.name], decision)
+        self._weigh_waiting(machine, command, before, after)
         for one in after.values():
             if one.copy and key_of(one) in own:
                 violated(f"a copy stands beside a self-registration: {one}")
@@ -125,6 +127,34 @@ class SyncJudge(LeaseJudge):
         # The leader looks once a second, and its command takes time.
         if not is_silent and decision.at_s > ended_s.get(one.copy.sync, -inf) + 3.0:
             self._judge.violated(f"FALSE VERDICT: {command}, although {held}")
+
+    def _weigh_waiting(
+        self,
+        machine: CatalogMachine,
+        command: AnyCommand,
+        before: dict[str, Registration],
+        after: dict[str, Registration],
+    ) -> None:
+        """Only its own sync ends a waiting copy that has no lease."""
+        leases, waited = machine.state.syncs.waiting.leases, self._waiting
+        self._waiting = {i: lease.registration for i, lease in leases.items()}
+        copies = {i: one for i, one in before.items() if one.copy} | waited
+        for service_id, old in copies.items():
+            sync, new = old.copy.sync, self._waiting.get(service_id)
+            if sync == _sync_of(command) or not machine.catalog.rules.waiting_copies:
+                continue
+            if new is None and (shown := after.get(service_id)) and shown.copy:
+                new = shown
+                if service_id in waited:
+                    self._judge.counts["sync:returned"] += 1
+            if new is not None and new.copy == old.copy:
+                continue
+            held = self._holdings.get(sync)
+            may_end = not held or held.report.ttl_seconds
+            if service_id not in waited:
+                may_end = isinstance(command, Deregister)
+            if new is not None or not may_end:
+                self._judge.violated(f"LOST WAITING COPY: {command} changes {old}")
 
     def _demand_cause(
         self, machine: CatalogMachine, command: EndCopies, old: Registration

@@ -27,6 +27,7 @@ from registry.services.registration import Registrar, Settings
 from registry.services.reservations import ReservedNames
 from registry.services.syncs import SyncWriter
 from tests.programs.simulation.duty_replica import DutyReplica
+from tests.programs.simulation.sync_judge import NAMES
 
 POLL_S = 0.2
 # How these pods end. The others end in order.
@@ -54,12 +55,14 @@ class Client:
     covers: Callable[[str, str], bool] = lambda _node_id, _service: True
 
     def writer_at(self, replica: DutyReplica, deadline_s: float) -> SyncWriter:
+        covers = partial(self.covers, replica.context.view().node_id)
         return SyncWriter(
             replica.context,
             replica.discovery,
             self.sync,
             client=self.name,
-            covers=partial(self.covers, replica.context.view().node_id),
+            covers=covers,
+            rights=tuple(filter(covers, ("*", *NAMES))),
             deadline_s=deadline_s,
         )
 
@@ -172,7 +175,7 @@ async def _copies(client: Client, _: bytes, replica: DutyReplica, deadline_s: fl
             *(r.service_id, r.copy.origin, r.copy.digest, r.name, r.host, r.port),
             machine=r.machine,
         )
-        for r in map(replica.catalog.registration, ids)
+        for r in map(replica.catalog.copy, ids)
     ]
     return {"copies": found}
 

@@ -68,6 +68,13 @@ class Bed:
         self.targets.append(TargetRegistry(urls, token, None))
         return Process(name, self.targets[-1], **options)
 
+    async def once(self, *wanted):
+        """Do what `registry sync files --once` does."""
+        run = self.process(ttl_s=0.0)
+        await run.has(*wanted)
+        await run.reconciler.report(is_stopping=True)
+        return run
+
     def listed(self, name="shop"):
         view = self.catalog.service(name)
         hosts = (one.registration.host for one in (view.listed if view else ()))

@@ -18,10 +18,10 @@ from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.lapsing import Lapsing, Term
 from registry.catalog.name_claims import claims_of
 from registry.catalog.named_checks import shown_status
-from registry.catalog.records import POSITION_BITS, SeparateSlot, Service, Slot
+from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Service, Slot
 from registry.catalog.setbacks import MAX_ADDRESSES
 from registry.catalog.state import State
-from registry.catalog.syncs import checksum_of
+from registry.catalog.syncs import CopyIndex, checksum_of
 from registry.catalog.views import Catalog
 from registry.model import (
     CUT_OFF,
@@ -68,7 +68,8 @@ def _demand(holds: bool, what: str, *details: object) -> None:
 
 
 def _check_leases(state: State) -> None:
-    _demand(len(state.leases) <= state.limits.registrations, "too many registrations")
+    count = len(_with_waiting(state))
+    _demand(count <= state.limits.registrations, "too many registrations")
     for service_id, lease in state.leases.items():
         registration = lease.registration
         _demand(registration.service_id == service_id, "lease under a wrong id", lease)
@@ -139,24 +140,25 @@ def _check_slots(state: State) -> None:
         _demand(bool(slot.cause), "status without a cause", slot)
 
 
+def _with_waiting(state: State) -> list[Lease]:
+    return [*state.leases.values(), *state.syncs.waiting.leases.values()]
+
+
 def _check_syncs(state: State) -> None:
-    ids, at, checksums, services, own = {}, {}, {}, {}, set()
-    for service_id, lease in state.leases.items():
-        r, copy = lease.registration, lease.registration.copy
-        key = (r.name, r.host, r.port)
-        if copy is None:
-            own.add(key)
-            continue
-        ids.setdefault(copy.sync, set()).add(service_id)
-        at.setdefault(key, set()).add(service_id)
-        services.setdefault(copy.sync, {}).setdefault(r.name, set()).add(service_id)
-        more = checksum_of(service_id, copy.digest)
-        checksums[copy.sync] = checksums.get(copy.sync, 0) + more
-    syncs = state.syncs
-    is_same = (ids, at, checksums) == (syncs.ids, syncs.at, syncs.checksums)
-    _demand(is_same and services == syncs.services, "the indexes of copies differ")
-    _demand(ids.keys() <= syncs.records.keys(), "a copy without its sync")
-    _demand(own.isdisjoint(at), "a copy beside an instance that registered itself")
+    syncs, present = state.syncs, [one.registration for one in state.leases.values()]
+    waiting = [one.registration for one in syncs.waiting.leases.values()]
+    _check_copy_index(state, syncs, [r for r in present if r.copy])
+    _check_copy_index(state, syncs.waiting, waiting)
+    own = {(r.name, canonical_host(r.host), r.port) for r in present if not r.copy}
+    _demand(
+        own.isdisjoint(syncs.at), "a copy beside an instance that registered itself"
+    )
+    for r in waiting:
+        has_lent_id = r.service_id in state.leases
+        _demand(has_lent_id or _key_of(r)[:3] in own, "a copy waits for nothing", r)
+        if owner := state.leases.get(r.service_id) or state.gone.get(r.service_id):
+            other = owner.registration
+            _demand(other.name == r.name and not other.copy, "a copy lost its id", r)
     _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")
     reserved, sums = state.reservations, dict[str, int]()
     for sync, service, owner in reserved.items():
@@ -164,6 +166,22 @@ def _check_syncs(state: State) -> None:
     _demand(sums == reserved.checksums, "the checksums of reserved names differ")
     is_counted = len(reserved.items()) == len(reserved) <= state.limits.reserved_names
     _demand(is_counted, "the number of reserved names is wrong")
+
+
+def _check_copy_index(
+    state: State, syncs: CopyIndex, copies: list[Registration]
+) -> None:
+    ids, at, checksums, services = {}, {}, {}, {}
+    for r in copies:
+        service_id, copy, key = r.service_id, r.copy, (r.name, r.host, r.port)
+        ids.setdefault(copy.sync, set()).add(service_id)
+        at.setdefault(key, set()).add(service_id)
+        services.setdefault(copy.sync, {}).setdefault(r.name, set()).add(service_id)
+        more = checksum_of(service_id, copy.digest)
+        checksums[copy.sync] = checksums.get(copy.sync, 0) + more
+    is_same = (ids, at, checksums) == (syncs.ids, syncs.at, syncs.checksums)
+    _demand(is_same and services == syncs.services, "the indexes of copies differ")
+    _demand(ids.keys() <= state.syncs.records.keys(), "a copy without its sync")
 
 
 def _check_outages(state: State) -> None:
@@ -248,7 +266,7 @@ def _check_claims(state: State) -> None:
     claims = state.claims
     expected = Counter(
         claim
-        for lease in state.leases.values()
+        for lease in _with_waiting(state)
         for claim in claims_of(lease.registration)
     )
     _demand(expected.keys().isdisjoint(claims.left), "a claim has left, and is there")
@@ -256,7 +274,7 @@ def _check_claims(state: State) -> None:
         (n, tag): c for n, tags in claims.counts.items() for tag, c in tags.items()
     }
     _demand(counts == {**expected, **dict.fromkeys(claims.left, 0)}, "other claims")
-    present = [lease.registration for lease in state.leases.values()]
+    present = [lease.registration for lease in _with_waiting(state)]
     barred = Counter(r.name for r in present if r.bars)
     _demand(dict(claims.barred) == dict(barred), "bars miscounted")
     _demand(all(claims.counts.values()), "a service without a claim")
@@ -443,7 +461,7 @@ def _check_counters(state: State) -> None:
     for service in state.services.values():
         count = sum(i.status is Status.HEALTHY for i in service.shown.values())
         _demand(service.healthy == count, "healthy miscounted", service.name)
-    size_bytes = sum(lease.size_bytes for lease in state.leases.values())
+    size_bytes = sum(lease.size_bytes for lease in _with_waiting(state))
     _demand(state.bytes == size_bytes, "bytes miscounted", state.bytes, size_bytes)
 
 

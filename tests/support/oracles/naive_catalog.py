@@ -59,12 +59,13 @@ from tests.support.oracles.naive_claims import permits
 from tests.support.oracles.naive_memory import (
     Address,
     Entry,
+    Graves,
     Now,
     address_of,
     canonical,
 )
 from tests.support.oracles.naive_routing import NaiveRouting
-from tests.support.oracles.naive_syncs import NaiveSyncs
+from tests.support.oracles.naive_syncs import GAVE_WAY, NaiveSyncs
 from tests.support.oracles.naive_upgrades import NaiveUpgrades
 
 FORGOTTEN_AT_ONCE = 1_000
@@ -153,7 +154,11 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         gone = self._gone.find(command.service_id)
         size = len(msgspec.msgpack.encode(command)) + 512 * len(command.checks)
         refusal = self._refusal(command, known, gone)
-        if refusal := refusal or self._full(command.name, size, known):
+        # From schema 12 on, a copy and its instance's registration both need room.
+        is_beside = known and bool(known.registration.copy) != bool(command.copy)
+        replaced = None if is_beside and self.schema >= 12 else known
+        waiting_id = command.service_id if command.copy else ""
+        if refusal := refusal or self._full(command.name, size, replaced, waiting_id):
             return refusal
         cleared = self._cleared_by(known, gone)
         registration = self._registration_of(command)
@@ -169,10 +174,18 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         status = self._asserted(entry, command.initial_status, "registered")
         if command.copy:
             self._advance(command.copy.sync, command.fence)
+            if self._must_wait(command):
+                self._ended.dig_up(command.service_id)
+                self._set_aside(entry)
+                if known and known.registration.copy:
+                    self._ended.bury(self._end(known, GAVE_WAY))
+                return Code.OK
             status = self._status_of_copy(entry, known) or status
         what = "registered again" if known or gone else "registered"
         self._say(what, entry.registration)
         self._admit(entry, status)
+        if command.copy:
+            self._stop_waiting(command.service_id)
         if registration.exclusive and entry.address != cleared:
             self._evict_others(entry.address)
         return Code.OK
@@ -184,6 +197,9 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         if command.copy and (code := self._refusal_of_copy(command)):
             return code
         if not command.copy and owner and owner.registration.name != command.name:
+            return Code.SERVICE_ID_TAKEN
+        waiting, _ = self.waiting.get(command.service_id, (command, 0))
+        if not command.copy and waiting.name != command.name:
             return Code.SERVICE_ID_TAKEN
         accepted = [-1, known.registration.generation if known else 0]
         if self.schema >= 9 and not owner and not self._ended.find(command.service_id):
@@ -273,6 +289,32 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         if not new.copy:
             self._end_copies_at(entry.address)
 
+    def _return_copies(self, left: Entry, cause: str, *, was_healthy: bool) -> None:
+        is_expiry, now = cause.startswith("lease_expired"), self._now
+        is_handover = "registry-import" in left.registration.metadata and was_healthy
+        for old, size in self._freed_by(left):
+            if self._vouches(old.copy.sync, left.heartbeat_ms if is_expiry else None):
+                new = replace(old, generation=now.position, registered_at_ms=now.at_ms)
+                entry = self._new_entry(new, now.at_ms, size)
+                self._say("registered", new)
+                status = (new.initial_status, "registered")
+                passes = is_handover and not is_expiry and entry.address == left.address
+                if passes:
+                    status = (Status.HEALTHY, "registered")
+                status = self._status_of_copy(entry, None) or status
+                self._gone.dig_up(new.service_id)
+                self._ended.dig_up(new.service_id)
+                if passes:
+                    naive_checks.pass_all(entry, now)
+                    self._enter(entry, status)
+                else:
+                    self._admit(entry, status)
+            self._stop_waiting(old.service_id)
+
+    def _bury(self, graves: Graves, gone: Gone) -> None:
+        if not self._find(gone.registration.service_id):
+            graves.bury(gone)
+
     def _resume_probes(self, entry: Entry, former: Entry | None) -> tuple[Status, str]:
         """Keep what probes have found at this address, and return what follows."""
         if former is None or former.identity != entry.identity:
@@ -300,8 +342,9 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         cause, position = crash or "deregistered", self._now.position
         self._gone.dig_up(service_id)
         gone = gone or self._drop(entry, cause)
-        self._ended.bury(
-            replace(gone, position=position, at_ms=command.at_ms, cause=cause)
+        self._bury(
+            self._ended,
+            replace(gone, position=position, at_ms=command.at_ms, cause=cause),
         )
         return Code.OK
 
@@ -328,7 +371,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         ]
         for entry, status in others[: self._limits.cleared]:
             self._suspended[entry.service_id] = entry.maintenance
-            graves.bury(replace(self._end(entry, cause), status=status))
+            self._bury(graves, replace(self._end(entry, cause), status=status))
 
     def _sharing(self, owner: Address) -> list[Entry]:
         """Return the registrations of other services at this host and port."""
@@ -440,7 +483,8 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         fails = result.state is CheckState.FAILING
         if fails and (after_s := check.remove_after_seconds):
             cause = f"deregistered: failing for {after_s:g} s: {check.id}"
-            self._ended.bury(replace(self._end(entry, cause), status=Status.UNHEALTHY))
+            gone = replace(self._end(entry, cause), status=Status.UNHEALTHY)
+            self._bury(self._ended, gone)
         elif not fails and check.ttl_seconds:
             output = f"no report for {check.ttl_seconds:g} s"
             self._take_report(entry, CheckFinding(check.id, CheckState.FAILING, output))
@@ -518,7 +562,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         if schema == 1:  # As the version said that wrote it.
             position = registration.generation
             gone = replace(gone, position=position, cause="lease_expired")
-        self._gone.bury(gone)
+        self._bury(self._gone, gone)
         return Code.OK
 
     # Drains and maintenance

@@ -45,6 +45,15 @@ def assume(entry: Entry, status: Status, now: Now) -> None:
         entry.probes[check_id] = CheckResult(check_id, *found, now.position, now.at_ms)
 
 
+def pass_all(entry: Entry, now: Now) -> None:
+    """Let each check pass, also a reported one."""
+    for results in (entry.probes, entry.reports):
+        for check_id in results:
+            results[check_id] = CheckResult(
+                check_id, PASSING, "", now.position, now.at_ms
+            )
+
+
 def updated(old: CheckResult, finding: CheckFinding, now: Now) -> CheckResult:
     """Return the result after a finding. A repeated failure restarts no timer."""
     new = CheckResult(

@@ -44,6 +44,8 @@ class NaiveState:
         self.syncs: dict[str, SyncRecord] = {}
         # The owner by sync and service, oldest first.
         self.reserved: dict[tuple[str, str], str] = {}
+        # The copies that wait, each with its size, in the order of their last write.
+        self.waiting: dict[str, tuple[Registration, int]] = {}
         self._limits = limits
         self._entries: list[Entry] = []
         self._addresses: list[Address] = []
@@ -164,6 +166,8 @@ class NaiveState:
             self._displace(others[0], self._own[identity].status)
         self._entries.append(entry)
         self._claims.hold(entry.registration, self._now.position * (self.schema >= 12))
+        if former and not entry.registration.copy:
+            self._set_aside(former)
         for other in others:
             other.bodies = ()
         if former in others:
@@ -173,6 +177,19 @@ class NaiveState:
         self._look(identity, former_guests=guests)
         if former is not None and former not in others:
             self._drop(former, "registered elsewhere")
+
+    def _set_aside(self, entry: Entry) -> None:
+        if entry.registration.copy and self.schema >= 12:
+            self._claims.hold(entry.registration, self._now.position)
+            self._stop_waiting(entry.service_id)
+            self.waiting[entry.service_id] = (entry.registration, entry.size)
+
+    def _stop_waiting(self, service_id: str) -> None:
+        if service_id in self.waiting:
+            self._claims.release(self.waiting.pop(service_id)[0], self._now.position)
+
+    def _return_copies(self, left: Entry, cause: str, *, was_healthy: bool) -> None:
+        raise NotImplementedError
 
     def _remove(self, entry: Entry) -> None:
         self._entries.remove(entry)
@@ -188,8 +205,11 @@ class NaiveState:
     def _drop(self, entry: Entry, cause: str) -> Gone:
         """Take a registration out; return what may be remembered of it."""
         status, guests = self._own[entry.identity].status, self._guests(entry.identity)
+        was_healthy = self._health(entry).status is Status.HEALTHY
         self._remove(entry)
-        self._sweep(entry.identity, entry.service_id, cause)
+        self._return_copies(entry, cause, was_healthy=was_healthy)
+        if not any(e.registration.copy for e in self._behind(entry.identity)):
+            self._sweep(entry.identity, entry.service_id, cause)
         for guest in sorted(guests):
             self._look(guest)
         return gone_now(entry, status, cause, self._now)
@@ -342,12 +362,16 @@ class NaiveState:
         healthy = [one for one in found if one.status is Status.HEALTHY]
         return max(healthy or found, key=lambda one: one.registration.generation)
 
-    def _full(self, name: str, size: int, replaced: Entry | None) -> Code:
+    def _full(
+        self, name: str, size: int, replaced: Entry | None, replaced_waiting: str = ""
+    ) -> Code:
         others = [entry for entry in self._entries if entry is not replaced]
-        if len(others) >= self._limits.registrations:
+        sizes = [entry.size for entry in others]
+        sizes += [n for i, (_, n) in self.waiting.items() if i != replaced_waiting]
+        if len(sizes) >= self._limits.registrations:
             return Code.TOO_MANY_REGISTRATIONS
         if name and len({name, *self.names()}) > self._limits.services:
             return Code.TOO_MANY_SERVICES
-        if size + sum(entry.size for entry in others) > self._limits.bytes:
+        if size + sum(sizes) > self._limits.bytes:
             return Code.TOO_MANY_BYTES
         return Code.OK

@@ -13,8 +13,11 @@ from registry.catalog.commands import (
 )
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs import SyncRecord
-from tests.support.oracles.naive_memory import Address, Entry, respelled
+from registry.model import Registration
+from tests.support.oracles.naive_memory import Address, Entry, address_of, respelled
 from tests.support.oracles.naive_state import NaiveState
+
+GAVE_WAY = "deregistered: the instance has registered itself, and needs no copy"
 
 
 class NaiveSyncs(NaiveState):
@@ -38,20 +41,66 @@ class NaiveSyncs(NaiveState):
     def _refusal_of_copy(self, command: Register) -> Code:
         if not self._is_holder(command.copy.sync, command.fence):
             return Code.NOT_THE_HOLDER
-        address = respelled((command.name, command.host, command.port))
-        for entry in self._entries:
-            if respelled(entry.address) == address and not entry.registration.copy:
-                return Code.SELF_REGISTERED
-        owner = self._find(command.service_id) or self._gone.find(command.service_id)
-        if owner and owner not in self._copies(command.copy.sync):
-            return Code.SERVICE_ID_TAKEN
-        return Code.OK
+        service_id, sync = command.service_id, command.copy.sync
+        owner = self._find(service_id) or self._gone.find(service_id)
+        waiting, _ = self.waiting.get(service_id, (command, 0))
+        is_taken = waiting.copy.sync != sync
+        if owner and owner not in self._copies(sync):
+            other = owner.registration
+            is_its_instance = not other.copy and other.name == command.name
+            is_taken |= not (is_its_instance and self._must_wait(command))
+        if self._has_own(address_of(command)) and (is_taken or self.schema < 12):
+            return Code.SELF_REGISTERED
+        return Code.SERVICE_ID_TAKEN if is_taken else Code.OK
+
+    def _has_own(self, address: Address) -> bool:
+        own = (entry for entry in self._entries if not entry.registration.copy)
+        return any(respelled(entry.address) == respelled(address) for entry in own)
+
+    def _must_wait(self, copy: Register) -> bool:
+        has_lent_id = copy.service_id in self.waiting and self._find(copy.service_id)
+        return bool(has_lent_id) or self._has_own(address_of(copy))
+
+    def _freed_by(self, left: Entry) -> list[tuple[Registration, int]]:
+        """Return the copies that have waited only for this registration."""
+        return [
+            (copy, size)
+            for service_id, (copy, size) in sorted(self.waiting.items())
+            if not left.registration.copy
+            if service_id == left.service_id
+            or address_of(copy) == respelled(left.address)
+            if not self._find(service_id) and not self._has_own(address_of(copy))
+        ]
+
+    def _vouches(self, sync: str, silent_since_ms: int | None) -> bool:
+        record, now_ms = self.syncs[sync], self._now.at_ms
+        if record.term and not record.report.ttl_seconds:
+            return True
+        if not record.term or record.report.is_stopping or record.report.source_error:
+            return False
+        was_silent = silent_since_ms is not None and silent_since_ms < now_ms
+        if was_silent and now_ms - record.at_ms >= record.at_ms - silent_since_ms:
+            return False
+        return now_ms - record.at_ms < 15_000
+
+    def _all_of(self, sync: str) -> list[Registration]:
+        """Return the copies of a sync, also those that wait, sorted by id."""
+        found = [entry.registration for entry in self._copies(sync)]
+        found += [one for one, _ in self.waiting.values() if one.copy.sync == sync]
+        return sorted(found, key=lambda one: one.service_id)
+
+    def _end_copy(self, service_id: str, cause: str) -> bool:
+        if service_id in self.waiting:
+            self._stop_waiting(service_id)
+            return False
+        self._ended.bury(self._end(self._find(service_id), cause))
+        return True
 
     def _end_copies_at(self, address: Address) -> None:
-        cause = "deregistered: the instance has registered itself, and needs no copy"
         for entry in self._copies():
             if entry.address == address:
-                self._ended.bury(self._end(entry, cause))
+                self._set_aside(entry)
+                self._ended.bury(self._end(entry, GAVE_WAY))
 
     def _report_sync(self, command: ReportSync) -> Outcome:
         old, report = self.syncs.get(command.name), command.report
@@ -76,9 +125,9 @@ class NaiveSyncs(NaiveState):
         cause = f"deregistered: the source of the sync {sync} no longer has it"
         if command.crashed and self.schema >= 11:
             cause = f"crashed: {command.crashed}"[:256]
-        for entry in map(self._find, command.service_ids):
-            if entry in self._copies(sync):
-                self._ended.bury(self._end(entry, cause))
+        for service_id in command.service_ids:
+            if any(one.service_id == service_id for one in self._all_of(sync)):
+                self._end_copy(service_id, cause)
         return Code.OK
 
     def _end_sync(self, command: EndSync) -> Outcome:
@@ -87,8 +136,10 @@ class NaiveSyncs(NaiveState):
             return self._end_unrenewed(sync, command.expected)
         if not record or record.position != command.expected:
             return Outcome(Code.RENEWED_SINCE)
+        if self.schema >= 12 and record.term and not self._copies(sync):
+            record = replace(record, report=replace(record.report, ended_empty=True))
         self.syncs[sync] = replace(record, term=0)
-        copies, ttl_s = self._copies(sync), record.report.ttl_seconds
+        copies, ttl_s = self._all_of(sync), record.report.ttl_seconds
         cause = f"lease_expired: no report of the sync {sync} for {ttl_s:g} s"
         if command.removes_record:
             cause = f"deregistered: the sync {sync} was removed"
@@ -126,14 +177,12 @@ class NaiveSyncs(NaiveState):
         for lost in self.syncs[sync].report.unrenewed:
             if lost.position == position:
                 return self._end_some(
-                    [e for e in self._copies(sync) if e.address[0] in lost.services],
+                    [one for one in self._all_of(sync) if one.name in lost.services],
                     f"lease_expired: the token of the sync {sync} has had no right to"
                     f" register it for {lost.ttl_seconds:g} s",
                 )
         return Outcome(Code.RENEWED_SINCE)
 
-    def _end_some(self, copies: list[Entry], cause: str) -> Outcome:
+    def _end_some(self, copies: list[Registration], cause: str) -> Outcome:
         some = copies[: self._limits.copies_ended]
-        for entry in some:
-            self._ended.bury(self._end(entry, cause))
-        return Outcome(Code.OK, len(some))
+        return Outcome(Code.OK, sum(self._end_copy(c.service_id, cause) for c in some))

@@ -132,6 +132,8 @@ class Pair:
         _same(catalog.syncs.records.items(), naive.syncs.items())
         reserved = catalog.reservations
         assert {(s, n): owner for s, n, owner in reserved.items()} == naive.reserved
+        waiting = catalog.syncs.waiting.leases.values()
+        _same([(w.registration, w.size_bytes) for w in waiting], naive.waiting.values())
         _same(catalog.drains(), naive.drains())
         _same(state.gone.entries.values(), naive.gone())
         _same(state.ended.entries.values(), naive.ended())

@@ -133,8 +133,9 @@ class SyncsApi(Endpoints):
                 "digest": r.copy.digest,
                 "trouble": r.copy.trouble,
                 "machine": r.machine,
+                "waiting": r.service_id in catalog.syncs.waiting.leases,
             }
-            for r in map(catalog.registration, ids)
+            for r in map(catalog.copy, ids)
             if r and r.copy
         ]
         body = orjson.dumps({"copies": found, **more})
@@ -181,18 +182,19 @@ class SyncsApi(Endpoints):
                 if why := writer.forbidden(item.service_id):
                     raise NotPermitted(why)
                 warnings += self._copied_twice(name, copy)
-                await context.registrar.register_copy(
+                waits = await context.registrar.register_copy(
                     rights.confined(copy),
                     fence,
                     deadline_s=deadline_s,
                     rights=rights.if_narrow(),
                 )
-                made = context.catalog.registration(item.service_id)
+                made = context.catalog.copy(item.service_id)
                 warnings += barred_warnings(made)
                 warnings += maintenance_warnings(context.catalog, made)
             except _OF_ONE as error:
                 return {"code": error.code, "detail": error.detail}
-            return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
+            remark: Remark = {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
+            return remark | {"waiting": True} if waits else remark
 
         results = await asyncio.gather(*map(put, items), return_exceptions=True)
         remarks = []
@@ -222,6 +224,7 @@ class SyncsApi(Endpoints):
             parameters.SYNC.read(request),
             client=grant.name if grant else "",
             covers=rights.covers,
+            rights=rights.services(),
             deadline_s=self._context.deadline_s(),
         )
 

@@ -808,6 +808,7 @@ class Copy(Struct):
     digest: str
     trouble: str
     machine: list[str]
+    waiting: bool
 
 
 class Copies(Struct):
@@ -818,9 +819,13 @@ class Copies(Struct):
 
 
 class CopyRemark(Struct):
-    """A copy with a `code` was refused. One with `warnings` was accepted."""
+    """A copy with a `code` was refused. The others were accepted.
+
+    One that is `waiting` is not listed while its instance has registered itself.
+    """
 
     service_id: str
+    waiting: bool | UnsetType = UNSET
     code: str | UnsetType = UNSET
     detail: str | UnsetType = UNSET
     warnings: list[str] | UnsetType = UNSET

@@ -8,7 +8,13 @@ from msgspec.structs import replace
 from registry.catalog import commands
 from registry.catalog.commands import AnyCommand
 from registry.catalog.machine import CatalogMachine
-from registry.model import CheckFinding, CheckState, InstanceDescription, Status
+from registry.model import (
+    COPY_MARK,
+    CheckFinding,
+    CheckState,
+    InstanceDescription,
+    Status,
+)
 from tests.formats.every_command import EveryCommand
 from tests.support.random_commands import NAMES, RECORDS
 
@@ -39,6 +45,7 @@ class VariedCommands(EveryCommand):
             self._reserve_names: 2,
             self._release_name: 1,
             self._copy: 6,
+            self._meet_copy: 6,
             self._respell: 4,
             self._note_callers: 0.5,
         }
@@ -177,6 +184,32 @@ class VariedCommands(EveryCommand):
             return self._report_sync()
         copy = super()._copy()
         return replace(copy, name=self._pick((*NAMES, copy.name)))
+
+    def _meet_copy(self) -> AnyCommand:
+        """Register with the address or id of a copy, or end such a registration."""
+        catalog = self._machine.catalog
+        ids = sorted(
+            i for name in catalog.syncs.records for i in catalog.syncs.all_of(name)
+        )
+        if not ids:
+            return self._copy()
+        copy = catalog.copy(self._pick(ids))
+        slots = catalog.slots_at((copy.name, copy.host, copy.port))
+        if copy.service_id in catalog.syncs.waiting.leases and self._chance(0.7):
+            own = catalog.lease(self._pick(slots).ids[0] if slots else copy.service_id)
+            service_id, generation = (
+                own.registration.service_id,
+                own.registration.generation,
+            )
+            if self._chance(0.6):
+                return replace(self._deregister(), service_id=service_id, name="")
+            expiry = commands.Expiry(service_id, generation, own.renewed_at, 30.0)
+            return replace(self._expire(), items=(expiry,))
+        new = replace(self._register_new(), name=copy.name, host=copy.host)
+        new = replace(
+            new, metadata=self._pick(({}, {COPY_MARK: "consul"})), port=copy.port
+        )
+        return self._sometimes(new, service_id=copy.service_id, port=copy.port + 1)
 
     def _report_sync(self) -> AnyCommand:
         command = self._sometimes(super()._report_sync(), expected=commands.SAME_CLIENT)

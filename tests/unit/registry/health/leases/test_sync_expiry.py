@@ -23,6 +23,7 @@ def writer(world, client, *services):
         "vms",
         client=client,
         covers=services.__contains__,
+        rights=services,
         deadline_s=world.clock.now_s() + 5.0,
     )
 
