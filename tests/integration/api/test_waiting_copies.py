@@ -25,7 +25,7 @@ CHECKS = pytest.mark.parametrize(
 )
 
 
-async def register(bed, service_id="own", **more):
+async def registers_itself(bed, service_id="own", **more):
     body = {**DB.body, "service_id": service_id, **more}
     return await bed.api.request("POST", "/register", body=body)
 
@@ -41,7 +41,7 @@ async def expire(bed, service_id="own"):
 
 
 async def move(bed, service_id="own"):
-    await register(bed, service_id, host="10.0.0.2")
+    await registers_itself(bed, service_id, host="10.0.0.2")
     await deregister(bed, service_id)
 
 
@@ -57,7 +57,7 @@ async def test_a_copy_from_once_returns_without_an_outage(end, own_id, runs):
     async with registry() as bed:
         if runs != "meanwhile":
             await bed.once(DB)
-        await register(bed, own_id)
+        await registers_itself(bed, own_id)
         await bed.api.request("POST", f"/heartbeat/{own_id}")
         if runs != "before":
             assert not (await bed.once(DB)).reconciler.problems()
@@ -74,21 +74,21 @@ async def test_a_copy_from_once_returns_without_an_outage(end, own_id, runs):
 async def test_a_copy_waits_for_the_last_registration_and_follows_its_source():
     async with registry() as bed:
         await bed.once(DB)
-        await register(bed, "one")
-        await register(bed, "two")
+        await registers_itself(bed, "one")
+        await registers_itself(bed, "two")
         run = await bed.once(pod(1, service_id="db", tags=["new"]))
         assert [one.result for one in run.changes] == ["self_registered"]
 
         await deregister(bed, "one")
         assert not is_copy_listed(bed)
-        await register(bed, "two", host="10.0.0.2")
+        await registers_itself(bed, "two", host="10.0.0.2")
 
         assert (bed.listed(), bed.catalog.registration("db").tags) == ([1, 2], ("new",))
 
 
 async def test_each_run_of_once_says_that_no_copy_is_needed(capsys):
     async with registry() as bed:
-        await register(bed)
+        await registers_itself(bed)
 
         for is_dry_run in (True, False, False, True):
             run = bed.process()
@@ -106,7 +106,7 @@ async def test_each_run_of_once_says_that_no_copy_is_needed(capsys):
 async def test_a_copy_that_was_dropped_meanwhile_does_not_return(is_removed):
     async with registry() as bed:
         await bed.once(DB)
-        await register(bed)
+        await registers_itself(bed)
         await (bed.api.request("DELETE", "/syncs/east") if is_removed else bed.once())
 
         await deregister(bed)
@@ -120,7 +120,7 @@ async def test_only_a_sync_that_follows_its_source_replaces_a_registration(end, 
     async with registry() as bed:
         east = bed.process()
         await east.has(DB)
-        await register(bed)
+        await registers_itself(bed)
         bed.later(30)
         if sync == "stale":
             east.failed("no route")
@@ -137,7 +137,7 @@ async def test_only_a_sync_that_follows_its_source_replaces_a_registration(end, 
 async def test_a_sync_that_has_died_with_the_instance_does_not_hide_the_outage():
     async with registry() as bed:
         east = bed.process()
-        await register(bed)
+        await registers_itself(bed)
         bed.later(2)
         await east.has(DB)
         bed.later(8)
@@ -161,7 +161,7 @@ async def test_only_a_healthy_import_hands_its_verdict_to_a_copy_with_a_check(
     check, metadata, status, end, is_listed
 ):
     async with registry() as bed:
-        await register(bed, metadata=metadata)
+        await registers_itself(bed, metadata=metadata)
         await bed.api.request("POST", "/heartbeat/own", body={"status": status})
         await bed.once(pod(1, service_id="db", **check))
 
