@@ -472,7 +472,7 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     is_partial: bool = False
     # Schema 12, likewise. What its token may register; empty: not known.
     rights: tuple[str, ...] = ()
-    # Schema 12. The catalog sets it if the sync expires without a listed copy.
+    # Schema 12. The catalog sets it if the sync expires with only drained copies.
     ended_empty: bool = False
 
 

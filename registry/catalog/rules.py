@@ -62,7 +62,7 @@ class SchemaRules:
         self.sync_parts: Final = schema >= 12
         # A copy waits while its instance has registered itself, and then returns.
         self.waiting_copies: Final = schema >= 12
-        # The record of a sync tells whether it has expired without any copy.
+        # The record of a sync tells whether it has expired without an undrained copy.
         self.empty_syncs: Final = schema >= 12
         # A reported failure counts even if its note reads "no report yet".
         self.any_note_fails: Final = schema >= 12

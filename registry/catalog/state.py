@@ -434,6 +434,12 @@ class State:
         if gone.registration.service_id not in self.leases:
             tombstones.remember(gone)
 
+    def has_undrained_copy(self, sync: str) -> bool:
+        """True if a sync has a copy that is neither drained nor in maintenance."""
+        own = (self.leases[one].registration for one in self.syncs.copies_of(sync))
+        shown = (self.instance(instance_key(registration)) for registration in own)
+        return any(one and one.status is not Status.DRAINING for one in shown)
+
     def end_copy(self, service_id: ServiceId, when: When, cause: str) -> None:
         """End a copy. No heartbeat revives it."""
         registration = self.leases[service_id].registration

@@ -71,7 +71,7 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     if record is None or record.position != command.expected:
         return Outcome(Code.RENEWED_SINCE)
     report = record.report
-    if record.term and state.rules.empty_syncs and not syncs.copies_of(name):
+    if record.term and state.rules.empty_syncs and not state.has_undrained_copy(name):
         report = replace(report, ended_empty=True)
     syncs.records[name] = replace(record, report=report, term=0)
     cause = cause_texts.sync_expired(name, record.report.ttl_seconds)

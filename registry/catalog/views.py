@@ -482,6 +482,10 @@ class Catalog:
         """True if this copy would wait, as its instance has registered itself."""
         return must_wait(self._state, command.service_id, command)
 
+    def has_undrained_copy(self, sync: str) -> bool:
+        """True if a sync has a copy that is neither drained nor in maintenance."""
+        return self._state.has_undrained_copy(sync)
+
     def copy(self, service_id: str) -> Registration | None:
         """Return the copy with this id, also if it waits."""
         lease = self._state.syncs.waiting.leases.get(ServiceId(service_id))

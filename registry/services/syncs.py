@@ -97,14 +97,16 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
 
 
 def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if a sync has ended and left nothing, as on a machine without containers."""
+    """True for a silent sync on a machine without containers, or in maintenance."""
     record = catalog.syncs.records[name]
     if record.report.kind == "kubernetes":  # It also keeps slices in its cluster.
         return False
     if not record.term:
         return record.report.ended_empty
-    is_gone = state_of(record, now_ms) is SyncState.GONE
-    return is_gone and not catalog.syncs.copies_of(name)
+    state, has_copies = state_of(record, now_ms), bool(catalog.syncs.copies_of(name))
+    # Without copies, nothing shows that a source is away on purpose.
+    is_silent = state is SyncState.GONE or (state is SyncState.STALE and has_copies)
+    return is_silent and not catalog.has_undrained_copy(name)
 
 
 def has_problem(record: SyncRecord, now_ms: int) -> bool:
@@ -126,9 +128,9 @@ def sync_findings(
         return
     report, state = record.report, state_of(record, now_ms)
     last = f"its last report came at {time_of(record.at_ms)}, from {report.holder}"
-    if outdates_nothing(catalog, name, now_ms):
+    if outdates_nothing(catalog, name, now_ms) and not catalog.syncs.copies_of(name):
         if not report.is_stopping:
-            text = f"the sync {name} is gone, and had no copies: {last}"
+            text = f"the sync {name} is gone, and had no copies in use: {last}"
             yield finding("sync_gone", text, sync=name)
         return
     if state is SyncState.EXPIRED:

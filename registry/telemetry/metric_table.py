@@ -87,7 +87,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " expired", "state"),
         "registry_sync_age_seconds": (GAUGE, "Time since a sync last reported a current"
             " list of its source; normally up to 5. Missing after `--once`, and for a"
-            " sync of containers or files that has ended without copies", "sync"),
+            " sync of containers or files that has ended without copies, or is silent"
+            " while all its copies are drained", "sync"),
         "registry_sync_copies": (GAUGE, "Registrations that a sync keeps", "sync"),
         "registry_sync_problems": (GAUGE, "Files, containers, Services and copies that"
             " a sync cannot list", "sync"),

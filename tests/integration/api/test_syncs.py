@@ -226,6 +226,27 @@ async def expire(bed):
     await bed.api.cases.context.propose(end)
 
 
+@pytest.mark.parametrize("is_all_there", [True, False])
+async def test_a_machine_in_maintenance_is_switched_off_without_a_page(is_all_there):
+    async with registry() as bed:
+        east = bed.process()
+        east.kind = "docker"
+        await east.has(pod(1).on("vm"), pod(2).on("vm" if is_all_there else ""))
+        await bed.api.request("PUT", "/machines/vm/maintenance", body={})
+
+        async def pages():
+            return b'age_seconds{sync="east"}' in (await bed.api.get("/metrics")).body
+
+        east.failed("no socket")
+        await east.round()
+        seen = [await pages()]
+        bed.later(120)
+        seen.append(await pages())
+        await expire(bed)
+
+        assert [*seen, await pages()] == [not is_all_there] * 3
+
+
 @pytest.mark.parametrize(
     ("kind", "copies", "end", "pages", "finding"),
     [

@@ -13,7 +13,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs import SyncRecord
-from registry.model import Registration
+from registry.model import Registration, Status
 from tests.support.oracles.naive_memory import Address, Entry, address_of, respelled
 from tests.support.oracles.naive_state import NaiveState
 
@@ -136,7 +136,8 @@ class NaiveSyncs(NaiveState):
             return self._end_unrenewed(sync, command.expected)
         if not record or record.position != command.expected:
             return Outcome(Code.RENEWED_SINCE)
-        if self.schema >= 12 and record.term and not self._copies(sync):
+        statuses = {self._instance(one.identity).status for one in self._copies(sync)}
+        if self.schema >= 12 and record.term and statuses <= {Status.DRAINING}:
             record = replace(record, report=replace(record.report, ended_empty=True))
         self.syncs[sync] = replace(record, term=0)
         copies, ttl_s = self._all_of(sync), record.report.ttl_seconds
