@@ -138,6 +138,9 @@ sync:
   namespaces: []
   # Instead all of them, by a ClusterRole.
   allNamespaces: false
+  # Give each instance the version, tags and weight of its pod, as a canary needs.
+  # The sync reads only metadata, but that right would let it read each pod's environment.
+  readPods: false
   # The namespaces in which it fills Services with the annotation service-registry/from.
   # That right would let it redirect the traffic of any Service there.
   writeSlices: []

@@ -53,15 +53,15 @@ class Namespace:
         spec = {"selector": {"app": name}, "ports": ports} | spec
         self.api.create(f"{self.path}/services", name, metadata=about, spec=spec)
 
-    def start_pod(self, app, ip, *, is_ready=True):
+    def start_pod(self, app, ip, *, is_ready=True, labels=None, port=8080):
         """A pod has its address as its name."""
-        ports = [{"name": "http", "containerPort": 8080}]
+        ports = [{"name": "http", "containerPort": port}]
         spec = {
             "nodeName": NODE,
             "serviceAccountName": "sync",
             "containers": [{"name": "a", "image": "a", "ports": ports}],
         }
-        about = {"name": ip, "labels": {"app": app}}
+        about = {"name": ip, "labels": {"app": app, **(labels or {})}}
         self.api.create(f"{self.path}/pods", ip, metadata=about, spec=spec)
         self.set_ready(ip, is_ready=is_ready)
 

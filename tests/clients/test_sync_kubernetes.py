@@ -135,6 +135,28 @@ def test_pitfall_8_pitfall_10_copy_has_the_target_port_and_ends_with_the_label(
     bed.lists()
 
 
+def test_pods_get_their_versions_once_the_sync_may_read_them(bed, api):
+    shop, label = bed.shop, "app.kubernetes.io/version"
+    ports = [{"port": 443, "targetPort": "http"}]
+    api.patch(f"{shop.path}/services/web", spec={"ports": ports})
+
+    def has(versions):
+        def found():
+            return {i["host"]: i.get("version") for i in instances(bed.url, "web")}
+
+        wait_until(lambda: found() == versions, f"the versions {versions}")
+
+    shop.start_pod("web", A, labels={label: "v1"}, port=8443)
+    bed.sync("--read-pods", says="cannot list resource")
+    has({A: None})
+    shop.allow("", "pods", "list", "watch")
+    has({A: "v1"})
+    shop.start_pod("web", B, labels={label: "v2"}, port=8443)
+    api.patch(f"{shop.path}/pods/{A}", metadata={"labels": {label: "v0"}})
+    has({A: "v0", B: "v2"})
+    assert instances(bed.url, "web")[0]["metadata"]["scheme"] == "https"
+
+
 @pytest.mark.before_release
 def test_pitfall_7_pitfall_10_sync_at_rest_only_renews_and_its_copies_expire(bed):
     bed.shop.start_pod("web", A)

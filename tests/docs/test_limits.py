@@ -14,6 +14,7 @@ from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.copying.sync.docker.sharing import MAX_OWNERS
 from registry.copying.sync.kubernetes.lives import MAX_LOSSES
+from registry.copying.sync.kubernetes.pods import LABELS_S
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
 from registry.health.leases import heartbeats, patience
@@ -328,6 +329,7 @@ BOUNDS = {
     "lost pods of one": f"{MAX_LOSSES:,}",
     "names and addresses of a copy": f"{limits.MAX_MACHINE_NAMES}",
     "containers through which": f"{MAX_OWNERS}",
+    "wait of a new pod": f"{LABELS_S:g} s",
     "copies in one request": f"{limits.MAX_COPIES_AT_ONCE}",
     "body of a request": f"{limits.MAX_COPIES_BYTES >> 10} KiB",
     # Import from Eureka or Consul

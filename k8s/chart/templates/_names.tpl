@@ -76,7 +76,7 @@ metadata:
 
 {{/* The values `sync`. It repeats their defaults, which `--reuse-values` of a release from before the sync lacks. */}}
 {{- define "registry.sync" -}}
-{{- $sync := dict "allNamespaces" false "writeSlices" list "register" (list "*") "discover" (list "*") "ttl" "1h" "podLabels" dict -}}
+{{- $sync := dict "allNamespaces" false "readPods" false "writeSlices" list "register" (list "*") "discover" (list "*") "ttl" "1h" "podLabels" dict -}}
 {{- $_ := set $sync "resources" (fromYaml "{requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 256Mi}}") -}}
 {{- range $key, $value := .Values.sync -}}
 {{- $_ := set $sync $key $value -}}

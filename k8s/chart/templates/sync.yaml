@@ -24,6 +24,9 @@ rules:
   {{- if has $namespace $read }}
   - {apiGroups: [""], resources: [services], verbs: [list, watch]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
+  {{- if $sync.readPods }}
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
+  {{- end }}
   {{- end }}
   {{- if has $namespace $sync.writeSlices }}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [create, update, delete]}
@@ -75,6 +78,9 @@ spec:
             {{- end }}
             {{- range $sync.writeSlices }}
             - --write-slices={{ . }}
+            {{- end }}
+            {{- if $sync.readPods }}
+            - --read-pods
             {{- end }}
             - --ttl={{ $sync.ttl }}
             - --listen=:8102

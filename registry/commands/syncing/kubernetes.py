@@ -39,6 +39,12 @@ _FILE = click.Path(dir_okay=False, path_type=Path)
     " repeated.",
 )
 @click.option(
+    "--read-pods",
+    is_flag=True,
+    help="Give each instance the version, tags and weight of its pod. Needs the right"
+    " to list and watch pods.",
+)
+@click.option(
     "--api-url",
     metavar="URL",
     help="The API server, or `kubectl proxy`. Not needed in a pod.",
@@ -52,6 +58,7 @@ def kubernetes(
     namespace: tuple[str, ...],
     all_namespaces: bool,
     write_slices: tuple[str, ...],
+    read_pods: bool,
     api_url: str | None,
     api_token_file: Path | None,
     api_ca_file: Path | None,
@@ -89,7 +96,8 @@ def kubernetes(
         api = Api(api_url, api_token_file, api_ca_file)
     except ApiError as error:
         raise WrongSetting(f"cannot log in to Kubernetes: {error}") from None
-    start(KubernetesSource(api, name, followed, writable), **options)
+    source = KubernetesSource(api, name, followed, writable, reads_pods=read_pods)
+    start(source, **options)
 
 
 def _namespaces(given: tuple[str, ...], option: str) -> list[str]:

@@ -159,6 +159,9 @@ class Reconciler:
             known = self.known.get(service_id)
             if (known and known.equals(one)) or service_id in self._refused:
                 continue
+            is_as_healthy = known and (known.trouble or "") == one.health_problem
+            if is_as_healthy and listing.is_partial(one.origin):
+                continue
             if is_too_large(one):
                 remark = Remark(service_id, BodyTooLarge.code, "it is far too large")
                 self._refused[service_id] = (one, remark)

@@ -90,3 +90,6 @@ class SourceListing:
     owners: Mapping[str, str] = field(default_factory=dict)
     # How the program of a missing origin has crashed; empty: it has ended in order.
     crash_of: Callable[[str], str] = lambda _origin: ""
+    # True for a wanted origin that lacks fields which its copy may have. That copy is
+    # replaced only if its health has changed.
+    is_partial: Callable[[str], bool] = lambda _origin: False

@@ -154,6 +154,21 @@ def test_sync_gets_only_the_rights_that_its_values_need():
     assert "/ready" not in pods, "Helm would wait for `upgrade finalize`"
 
 
+@pytest.mark.parametrize("more", [{}, {"allNamespaces": True}])
+def test_sync_reads_pods_only_on_request(more):
+    for values in ({}, {"readPods": True}):
+        manifests = rendered({"sync": SYNC | more | values})
+        verbs = [
+            rule["verbs"]
+            for name, role in manifests.of("Role", "ClusterRole")
+            for rule in role["rules"]
+            if "-sync" in name and "pods" in rule["resources"]
+        ]
+        assert verbs == ([["list", "watch"]] if values else [])
+        pods = json.dumps(manifests.find("Deployment", f"{NAME}-sync"))
+        assert ("--read-pods" in pods) == bool(values)
+
+
 @pytest.mark.parametrize("values", [SECURE, SECURE | {"sync": SYNC}])
 def test_reused_values_from_before_the_sync_get_its_defaults(values, tmp_path):
     chart = shutil.copytree(CHART, tmp_path / "chart")

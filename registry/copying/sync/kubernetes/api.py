@@ -29,7 +29,12 @@ MAX_BYTES = 64 * 1024 * 1024
 _TOO_LONG = f"the API server sent more than {MAX_BYTES} bytes at once"
 MAX_RETRY_AFTER_S = 60
 _MAX_REFUSAL_BYTES = 16 * 1024
-_GROUPS = {"services": "/api/v1", "endpointslices": "/apis/discovery.k8s.io/v1"}
+_GROUPS = {
+    "services": "/api/v1",
+    "pods": "/api/v1",
+    "endpointslices": "/apis/discovery.k8s.io/v1",
+}
+_METADATA_ONLY = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1"
 _ADVICE: dict[int, str] = {
     HTTPStatus.UNAUTHORIZED: "; give a valid token in --api-token-file",
     HTTPStatus.FORBIDDEN: "; see docs/sync-kubernetes.md#rights",
@@ -119,6 +124,10 @@ class Api:
         Raises ApiError, also if the caller cannot read or decode that body.
         """
         headers = {"User-Agent": "registry-sync", "Content-Type": "application/json"}
+        if path.startswith(_GROUPS["pods"]) and path.endswith("/pods"):
+            # Whole pods are large, and their environment may hold secrets.
+            is_watch = query is not None and "watch" in query
+            headers["Accept"] = _METADATA_ONLY.format("" if is_watch else "List")
         if token := self._token():
             headers["Authorization"] = f"Bearer {token}"
         self._tls = self._tls or self._read_authority()

@@ -52,7 +52,8 @@ class Pod(NamedTuple):
     problem: str = ""
 
 
-def _pods_in(one: Slice | None) -> Iterator[Pod]:
+def pods_in(one: Slice | None) -> Iterator[Pod]:
+    """Return the pods of a slice that Kubernetes or a person has written."""
     if one is None or one.is_ours:
         return
     ports = tuple((p.name, p.port, p.app_protocol) for p in one.ports or () if p.port)
@@ -98,9 +99,9 @@ class Lives:
         self, name: str, new: Slice | None, now_s: float, *, is_listed: bool
     ) -> list[float]:
         """Take the new state of a slice. Return when to call ``expire``, if at all."""
-        pods = list(_pods_in(new))
+        pods = list(pods_in(new))
         due_s = self._note_starts(pods, now_s + START_S)
-        former = list(_pods_in(self.slices.pop(name, None)))
+        former = list(pods_in(self.slices.pop(name, None)))
         if new is not None:
             self.slices[name] = new
         self._count(pods, 1)
@@ -219,7 +220,7 @@ class Lives:
         return (pod for pod, _ in self._lingering.values())
 
     def _pods(self) -> Iterator[Pod]:
-        return chain(*map(_pods_in, self.slices.values()))
+        return chain(*map(pods_in, self.slices.values()))
 
     def living(self, family: str) -> list[Pod]:
         """Return the pods. Of two with one address, the later one has precedence."""
@@ -229,8 +230,12 @@ class Lives:
         pods = [*self._lost(), *(pod for pod in pods if pod.uid not in ended)]
         return [pod for pod in pods if pod.family == family]
 
+    def is_starting(self, pod: Pod) -> bool:
+        """True if it was never ready, and may still become so in time."""
+        return pod.uid in self._starting
+
     def problem(self, pod: Pod) -> str:
         """Return why a pod is not ready."""
-        if pod.uid in self._starting:
+        if self.is_starting(pod):
             return POD_STARTS
         return NOT_READY if pod.uid in self._failed else NEVER_READY

@@ -7,19 +7,35 @@ pods there are.
    none, the wrong keys are left out.
 2. If that leaves the name or port in doubt, or a slice lacks the port, ready pods keep
    the copies that they have.
+3. With ``--read-pods`` a third watch brings the pods' labels. A pod that is ahead of
+   its labels waits for them, at most for LABELS_S. Without them its copy is partial: it
+   has no version, and replaces an existing copy only if its health has changed.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import Protocol
 
-from registry.copying.sync.kubernetes.lives import Lives, Pod
-from registry.copying.sync.kubernetes.objects import PREFIX, Key, Service, Slice
+from registry.copying.sync.kubernetes.lives import Lives, Pod, pods_in
+from registry.copying.sync.kubernetes.objects import PREFIX, Key, Port, Service, Slice
+from registry.copying.sync.kubernetes.pod_labels import UNKNOWN, Labels
+from registry.copying.sync.kubernetes.schemes import scheme_of
 from registry.copying.sync.kubernetes.settings import Reading, Settings, read
 from registry.copying.sync.source_listing import Wanted, stored
 from registry.copying.sync.target_registry import Known
 
 # How many ports the metadata names, as its keys are limited.
 MAX_PORTS = 16
+LABELS_S = 5.0
+_NO_LABELS = Labels()
+
+
+class LabelSource(Protocol):
+    """See PodWatch."""
+
+    def labels(self, namespace: str, pod: Pod) -> Labels | None: ...
+
+    def error(self, namespace: str) -> str: ...
 
 
 @dataclass(slots=True)
@@ -29,14 +45,23 @@ class Copies:
     wanted: dict[Pod, Wanted] = field(default_factory=dict)
     # The origins whose copies stay as they are.
     kept: set[str] = field(default_factory=set)
+    # The origins of the wanted copies that lack their pods' labels.
+    partial: set[str] = field(default_factory=set)
+    problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
 
 
 class Joined:
     """A Service and its slices. Either may be missing."""
 
-    def __init__(self, sync: str) -> None:
+    def __init__(self, sync: str, pods: LabelSource | None = None) -> None:
+        """Without ``pods``, all copies have the fields of the Service."""
         self._sync = sync
+        self._pods = pods
+        # By uid: the labels in the copies. A copy may outlast its pod.
+        self._labels: dict[str, Labels] = {}
+        # By uid: until when a pod waits for its labels.
+        self._waiting: dict[str, float] = {}
         self.service: Service | None = None
         self.lives = Lives(self._origin)
         self.slices = self.lives.slices
@@ -73,7 +98,28 @@ class Joined:
     def set_slice(self, name: str, new: Slice | None, now_s: float) -> list[float]:
         """Take the new state of a slice. Return when to call ``expire``, if at all."""
         self._is_current = False
-        return self.lives.set_slice(name, new, now_s, is_listed=bool(self.listed_name))
+        due_s = self._await_labels(self.slices.get(name), new, now_s + LABELS_S)
+        is_listed = bool(self.listed_name)
+        return due_s + self.lives.set_slice(name, new, now_s, is_listed=is_listed)
+
+    def _await_labels(
+        self, former: Slice | None, new: Slice | None, until_s: float
+    ) -> list[float]:
+        if not (self._pods and new) or self._pods.error(new.metadata.namespace):
+            return []
+        older = {pod.uid for pod in pods_in(former)}
+        ahead = {
+            pod.uid: until_s
+            for pod in pods_in(new)
+            if pod.uid not in older
+            if self._pods.labels(new.metadata.namespace, pod) is None
+        }
+        self._waiting = ahead | self._waiting
+        return [until_s] if ahead else []
+
+    def relabel(self) -> None:
+        """Call this when the labels of its pods may have changed."""
+        self._is_current = False
 
     def recall(self, copies: Iterable[Known], now_s: float) -> None:
         """Learn from the registry's copies what happened before this process began."""
@@ -90,6 +136,7 @@ class Joined:
     def expire(self, now_s: float) -> None:
         """See Lives."""
         self.lives.expire(now_s)
+        self._waiting = {u: at_s for u, at_s in self._waiting.items() if at_s > now_s}
         self._is_current = False
 
     def copies(self) -> Copies:
@@ -123,27 +170,56 @@ class Joined:
                 f"pod {min(without_port)} lacks the port; if this lasts, compare the"
                 " Service's targetPort with the names of the pod's ports"
             )
+        former, self._labels = self._labels, {}
+        # The pods of a Deployment have the same labels, and get one remark together.
+        alike: dict[Labels, list[tuple[Pod, int]]] = {}
         for (_, port), pod in by_address.items():
-            known = self._copies.wanted.get(pod)
-            made.wanted[pod] = known or self._wanted(service, settings, pod, port)
+            labels = self._labels_of(service, pod) or former.get(pod.uid, UNKNOWN)
+            if labels is UNKNOWN:
+                # The copy of a pod that has failed must say so at once.
+                may_wait = pod.is_serving or self.lives.is_starting(pod)
+                if may_wait and pod.uid in self._waiting:
+                    made.kept.add(self._origin(pod))
+                    continue
+                made.partial.add(self._origin(pod))
+            self._labels[pod.uid] = labels
+            alike.setdefault(labels, []).append((pod, port))
+        for labels, pods in alike.items():
+            fields, problem = labels.over(settings.fields)
+            first = min(pod.name for pod, _ in pods)
+            made.problems += [f"pod {first}: {problem}"] if problem else []
+            made.warnings += (
+                [f"pod {first}: {labels.warning}"] if labels.warning else []
+            )
+            for pod, port in pods:
+                is_same = former.get(pod.uid) == labels
+                known = self._copies.wanted.get(pod) if is_same else None
+                made.wanted[pod] = known or self._wanted(settings, fields, pod, port)
         return made
 
+    def _labels_of(self, service: Service, pod: Pod) -> Labels | None:
+        if self._pods is None:
+            return _NO_LABELS
+        return self._pods.labels(service.metadata.namespace, pod)
+
     def _wanted(
-        self, service: Service, settings: Settings, pod: Pod, port: int
+        self, settings: Settings, fields: Mapping[str, object], pod: Pod, port: int
     ) -> Wanted:
+        service = self.service
+        assert service is not None
         metadata = {"namespace": service.metadata.namespace, "pod": pod.name}
-        for name, number, protocol in sorted(pod.ports)[:MAX_PORTS]:
+        for name, number, _ in sorted(pod.ports)[:MAX_PORTS]:
             if name != settings.port:
                 metadata[f"port_{name}"] = str(number)
-            elif "https" in (name, protocol.lower()):
-                metadata["scheme"] = "https"
+        if scheme := scheme_of(_port(service, settings, pod), port, settings.metadata):
+            metadata["scheme"] = scheme
         body = {
             "name": settings.name,
             "host": pod.host,
             "port": port,
             "metadata": {**metadata, **settings.metadata},
             **({"zone": pod.zone} if pod.zone else {}),
-            **settings.fields,
+            **fields,
         }
         key = (pod.name, pod.uid, *service.metadata.key, settings.name, str(port))
         return Wanted.of(self._sync, key, self._origin(pod), body, pod.problem)
@@ -153,6 +229,13 @@ class Joined:
         assert self.service is not None
         namespace, name = self.service.metadata.key
         return stored(f"pod {namespace}/{pod.name} at {pod.host} of Service {name}")
+
+
+def _port(service: Service, settings: Settings, pod: Pod) -> Port:
+    """Return the listed port. After a mistake, only the slice may still have it."""
+    in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
+    ports = (*service.spec.ports, *in_slice)
+    return next(one for one in ports if one.name == settings.port)
 
 
 def service_in(origin: str) -> Key:

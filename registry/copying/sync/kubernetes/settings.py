@@ -14,8 +14,10 @@ from registry.texts.scalars import flag, whole_number
 from registry.texts.spelling import Names
 
 _ESSENTIAL = ("sync", "from", "name", "port")
-_KEYS = (*_ESSENTIAL, "tags", "version", "weight")
-_NAMES = Names(_KEYS, {"enable": "sync", "enabled": "sync", "service-name": "name"})
+# The keys that are fields of a registration. A pod may have them, too.
+FIELDS = ("tags", "version", "weight")
+_KEYS = (*_ESSENTIAL, *FIELDS)
+NAMES = Names(_KEYS, {"enable": "sync", "enabled": "sync", "service-name": "name"})
 _METADATA = "metadata."
 # Other spellings of the keys of metadata that the registry itself reads.
 _SHORT = {
@@ -43,7 +45,7 @@ class Settings:
     gets_slices: bool
     # Further fields of the registrations.
     fields: Mapping[str, object]
-    metadata: Mapping[str, object]
+    metadata: Mapping[str, str]
 
 
 @dataclass(slots=True)
@@ -67,7 +69,7 @@ def read(service: Service) -> Reading:
         if key == _OF_CHART or not (prefix := LIKE_PREFIX.match(key)):
             continue
         word = key[prefix.end() :]
-        known = word if word.startswith(_METADATA) else _NAMES.nearest(word)
+        known = word if word.startswith(_METADATA) else NAMES.nearest(word)
         if key != f"{PREFIX}{known}":
             meant.add(known)
             choice = f"use one of {', '.join(_KEYS)}, {_METADATA}KEY"
@@ -118,7 +120,7 @@ def _settings(service: Service, given: dict[str, str], reading: Reading) -> Sett
     if len(spec.ports) > 1 and "port" not in given:
         warnings.append(f"its first port, {port}, is used; {PREFIX}port can choose")
 
-    fields, metadata = dict[str, object](), dict[str, object]()
+    fields, metadata = dict[str, object](), dict[str, str]()
     for key in sorted(given.keys() - _ESSENTIAL):
         try:
             if key.startswith(_METADATA):
@@ -126,23 +128,28 @@ def _settings(service: Service, given: dict[str, str], reading: Reading) -> Sett
                 more = metadata | {key.removeprefix(_METADATA): text}
                 metadata = _small(more, MAX_METADATA_KEYS, MAX_METADATA_BYTES)
             elif given[key]:
-                fields[key] = _field(key, given[key])
+                fields[key] = field_of(key, given[key])
         except ValueError as rule:
             reading.problems.append(str(wrong(key, str(rule))))
     return Settings(name, port, gets_slices, fields, metadata)
 
 
-def _field(key: str, text: str) -> object:
-    """Raises ValueError with the rule that the text breaks."""
+def field_of(key: str, text: str) -> object:
+    """Return the value of one of FIELDS. Raises ValueError with the broken rule."""
     if key == "version":
         return _line(text, limits.MAX_LABEL_LENGTH)
     if key == "tags":
         tags = [_line(tag, limits.MAX_TAG_LENGTH) for tag in _tags(text) if tag]
-        return _small(tags, limits.MAX_TAGS, limits.MAX_TAGS_BYTES)
+        return checked_tags(tags)
     weight = whole_number(text)
     if weight is None or not limits.MIN_WEIGHT <= weight <= limits.MAX_WEIGHT:
         raise ValueError(f"must be a whole number from 0 to {limits.MAX_WEIGHT}")
     return weight
+
+
+def checked_tags(tags: list[str]) -> list[str]:
+    """Raises ValueError if they are too many for one instance."""
+    return _small(tags, limits.MAX_TAGS, limits.MAX_TAGS_BYTES)
 
 
 def _short(text: str, max_chars: int) -> str:

@@ -12,6 +12,7 @@ from registry.copying.sync.kubernetes.exporter import Exporter
 from registry.copying.sync.kubernetes.gaps import Gaps
 from registry.copying.sync.kubernetes.names import Names
 from registry.copying.sync.kubernetes.objects import PREFIX, Key, Service, Slice
+from registry.copying.sync.kubernetes.pod_watch import PodWatch
 from registry.copying.sync.kubernetes.pods import Joined, service_in
 from registry.copying.sync.kubernetes.settings import Reading
 from registry.copying.sync.kubernetes.slices import left_over
@@ -34,6 +35,8 @@ class KubernetesSource(Source):
         name: str,
         namespaces: Collection[str],
         writable: Collection[str] = (),
+        *,
+        reads_pods: bool = False,
     ) -> None:
         """No ``namespaces`` stand for all. It writes slices in those ``writable``."""
         super().__init__(name)
@@ -50,6 +53,11 @@ class KubernetesSource(Source):
         # False in a dry run, which cannot wait for the end of a gap.
         self._is_following = False
         self._watches = {one: self._watches_of(one) for one in namespaces or (ALL,)}
+        self._pods = (
+            PodWatch(api, self._watches, self._on_labels, self._on_state)
+            if reads_pods
+            else None
+        )
         self._exporter = Exporter(api, name, self._is_readable, self._announce)
 
     def _watches_of(self, namespace: str) -> tuple[Watch[Service], Watch[Slice]]:
@@ -68,6 +76,8 @@ class KubernetesSource(Source):
                 for services, slices in self._watches.values():
                     group.create_task(services.run())
                     group.create_task(slices.run())
+                for pods in self._pods.watches.values() if self._pods else ():
+                    group.create_task(pods.run())
         finally:
             self._is_following = False
             await self._api.close()
@@ -126,6 +136,8 @@ class KubernetesSource(Source):
             for name, error in errors.items()
         ]
         wanted, warnings, kept = list[Wanted](), list[str](), set[str]()
+        partial: set[str] = set()
+        problems += self._pods.problems() if self._pods else []
         losses: dict[str, str] = {}
         names, services = self._names, sorted(self._marked.values(), key=_age)
         self._decide_names(services, errors)
@@ -142,6 +154,8 @@ class KubernetesSource(Source):
                     copies = joined.copies()
                     wanted += copies.wanted.values()
                     kept |= copies.kept
+                    partial |= copies.partial
+                    wrong += copies.problems
                     unusual += copies.warnings
                     if not service.metadata.deletion_timestamp:
                         losses |= joined.lives.losses
@@ -172,14 +186,26 @@ class KubernetesSource(Source):
             warnings,
             owners=names.owners,
             crash_of=lambda origin: losses.get(origin, ""),
+            is_partial=partial.__contains__,
         )
 
     def _errors(self) -> dict[str, str]:
         return {
             namespace: error
             for namespace, (services, slices) in self._watches.items()
-            if (error := services.error or slices.error)
+            if (error := services.error or slices.error or self._awaits_pods(namespace))
         }
+
+    def _awaits_pods(self, namespace: str) -> str:
+        """The first list waits for the pods' labels, but not if they cannot be read."""
+        is_awaited = self._pods and self._pods.error(namespace) == NOT_READ
+        return NOT_READ if is_awaited else ""
+
+    def _on_labels(self, namespace: str) -> None:
+        for key in self._marked:
+            if key[0] == namespace:
+                self._joined[key].relabel()
+                self._announce()
 
     def _is_readable(self, namespace: str) -> bool:
         return self._errors().keys().isdisjoint((namespace, ALL))
@@ -202,7 +228,7 @@ class KubernetesSource(Source):
         service = new or former
         assert service is not None
         key = service.metadata.key
-        joined = self._joined.setdefault(key, Joined(self.name))
+        joined = self._joined.setdefault(key, Joined(self.name, self._pods))
         now_s = asyncio.get_running_loop().time()
         if joined.listed_name and (new is None or new.metadata.deletion_timestamp):
             self._await_gaps(self._gaps.begin(key, now_s))
@@ -223,7 +249,7 @@ class KubernetesSource(Source):
             self._set_slice(new.service, new.metadata.name, new)
 
     def _set_slice(self, key: Key, name: str, new: Slice | None) -> None:
-        joined = self._joined.setdefault(key, Joined(self.name))
+        joined = self._joined.setdefault(key, Joined(self.name, self._pods))
         loop = asyncio.get_running_loop()
         for at_s in joined.set_slice(name, new, loop.time()):
             loop.call_at(at_s, self._expire, joined, at_s)

@@ -40,8 +40,8 @@ def joined_with(notes=None, joined=None, **spec):
     return joined
 
 
-def pod(ip, uid="", **conditions):
-    about = {"kind": "Pod", "name": "web-0", "uid": uid or ip}
+def pod(ip, uid="", name="web-0", **conditions):
+    about = {"kind": "Pod", "name": name, "uid": uid or ip}
     return {"addresses": [ip], "conditions": conditions, "targetRef": about}
 
 
@@ -69,6 +69,7 @@ class FakeApi:
         about = one["metadata"]
         about["resourceVersion"] = "1"
         kind = "services" if "spec" in one else "endpointslices"
+        kind = "pods" if one.get("kind") == "PartialObjectMetadata" else kind
         for path in (path_of(kind, about["namespace"]), path_of(kind, "")):
             self.objects[path][about["namespace"], about["name"]] = one
             if is_told:
@@ -96,13 +97,17 @@ class FakeApi:
         return web.json_response({"metadata": about, "items": items[:1]})
 
     @asynccontextmanager
-    async def followed(self, namespaces=("shop",), tls=None, **options):
+    async def followed(
+        self, namespaces=("shop",), tls=None, *, reads_pods=False, **options
+    ):
         runner = web.ServerRunner(web.Server(self.handle, handler_cancellation=True))
         await runner.setup()
         port = reserved_port()
         await web.TCPSite(runner, LOOPBACK, port, ssl_context=tls).start()
         url = f"https://localhost:{port}" if tls else f"http://{LOOPBACK}:{port}"
-        source = KubernetesSource(Api(url, **options), "kubernetes-prod", namespaces)
+        source = KubernetesSource(
+            Api(url, **options), "kubernetes-prod", namespaces, reads_pods=reads_pods
+        )
         try:
             async with asyncio.TaskGroup() as group:
                 following = group.create_task(source.follow())
