@@ -26,6 +26,12 @@ NAMESPACE = "platform"
 ANY = "kubectl -n $ns exec statefulset/$name --"
 # Pods see a changed secret or ConfigMap a minute or two later.
 VOLUMES_S = 180.0
+TRUST = "SERVICE_REGISTRY_CA_FILE=/run/secrets/tls/ca.crt"
+PICKS = """
+from registry.client import Registry
+with Registry("https://localhost:8100") as registry:
+    print(*(registry.route("cart").instance.metadata["pod"] for _ in range(40)))
+"""
 
 
 @dataclass
@@ -170,6 +176,52 @@ def test_sync_lists_a_pod_and_lets_it_call_a_registered_service(blue):
     blue.paste("kubectl -n shop delete pod web --wait=false")
     wait_until(lambda: not blue.lists("web"), "the end of the copy")
     blue.paste(*steps("Turn it off", page))
+    blue.wait_well()
+
+
+def test_canary_gets_its_share_by_the_labels_of_its_pod(blue):
+    # The name of a sync that an administrator has removed is not free at once.
+    page, other_name = "docs/sync-kubernetes.md", {"prod": "canary"}
+    for version in ("v1", "v2"):
+        blue.paste(
+            f"kubectl -n shop run cart-{version} --image=service-registry:0.4.0"
+            f" --labels=app=cart,app.kubernetes.io/version={version}"
+            " --command -- python -m http.server 8000"
+        )
+    blue.paste(
+        "kubectl -n shop create service clusterip cart --tcp=80:8000\n"
+        "kubectl -n shop label service cart service-registry/{sync=true,version=v9}"
+    )
+    may = (
+        "kubectl -n shop auth can-i list pods --as=system:serviceaccount:$ns:$name-sync"
+    )
+    blue.paste(replaced(steps("Quick start", page)[0], other_name))
+    assert blue.paste(f"{may} || true") == "no\n"
+    blue.paste(*steps("Versions and tags of pods", page))
+    blue.refresh_volumes()
+
+    def versions():
+        said = blue.paste(f"{ANY} registry services cart --output json || echo {{}}")
+        found = json.loads(said).get("instances", ())
+        return {one["metadata"]["pod"]: one.get("version") for one in found}
+
+    def picked():
+        said = blue.paste(f"{ANY} env {TRUST} python -c {shlex.quote(PICKS)}")
+        return set(said.split())
+
+    wanted = {"cart-v1": "v1", "cart-v2": "v2"}
+    wait_until(lambda: versions() == wanted, "the versions", deadline_s=VOLUMES_S)
+    for pct, pods in ((0, {"cart-v1"}), (50, set(wanted)), (100, {"cart-v2"})):
+        shares = {"v1": 100 - pct, "v2": pct}
+        split = [{"subset": {"version": v}, "pct": n} for v, n in shares.items()]
+        policy = shlex.quote(json.dumps({"routes": [{"split": split}]}))
+        blue.paste(
+            f"kubectl -n $ns exec -i $name-0 -- registry policy cart set - <<< {policy}"
+        )
+        wait_until(lambda pods=pods: picked() == pods, f"calls to {pods}")
+
+    blue.paste("kubectl -n shop delete service,pod --selector app=cart --wait=false")
+    blue.paste(replaced(*steps("Turn it off", page), other_name))
     blue.wait_well()
 
 
