@@ -4,6 +4,7 @@ The tests share a release with the page's values, and each leaves three replicas
 """
 
 import json
+import re
 import shlex
 import shutil
 from dataclasses import dataclass
@@ -53,8 +54,11 @@ class Release:
     def wait_well(self):
         """DNS may not know new pods for 30 s."""
         test = "helm -n $ns test $release --logs || true"
-        well = "all is well: 3 of 3"
-        wait_until(lambda: well in self.paste(test), "helm test", deadline_s=60)
+        # The verdict also counts degraded services, which the clients under load leave.
+        well = re.compile(r"is well[^:]*: 3 of 3")
+        wait_until(
+            lambda: bool(well.search(self.paste(test))), "helm test", deadline_s=60
+        )
 
     def under_load(self, number):
         read = "kubectl -n $ns get secret $name-admin -o jsonpath='{.data.token}'"
