@@ -39,6 +39,8 @@ class Follower:
         self._reconciler = Reconciler(source, target, self._log_change, ttl_s=ttl_s)
         # ``Source.while_writing``; None unless this process has the lease.
         self._writing: asyncio.Task[None] | None = None
+        # True from the start of a report on, which may take the lease, until a refusal.
+        self._may_hold = False
         self._registry_error = "the registry was not asked yet"
         self._changes: Counter[str] = Counter(dict.fromkeys(_MESSAGES, 0))
         # What the log has said last.
@@ -77,7 +79,7 @@ class Follower:
                         async with asyncio.timeout(wait_s if source.name else None):
                             await source.updated.wait()
         finally:
-            if self._writing is not None:
+            if self._may_hold:
                 with suppress(RegistryError, TimeoutError):
                     async with asyncio.timeout(LAST_REPORT_S):
                         await self._reconciler.report(is_stopping=True)
@@ -90,6 +92,7 @@ class Follower:
         source, reconciler = self._source, self._reconciler
         try:
             if self._writing is None or time.monotonic() >= reconciler.report_due_s:
+                self._may_hold = True
                 await reconciler.report()
                 await reconciler.retry_refused()
             if self._writing is None:
@@ -104,6 +107,7 @@ class Follower:
                 await reconciler.report()
                 self._reported = state
         except RegistryError as error:
+            self._may_hold = False
             if self._writing is not None:
                 self._writing.cancel()
                 self._writing = None

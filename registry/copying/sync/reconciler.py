@@ -160,7 +160,7 @@ class Reconciler:
             if (known and known.equals(one)) or service_id in self._refused:
                 continue
             is_as_healthy = known and (known.trouble or "") == one.health_problem
-            if is_as_healthy and listing.is_partial(one.origin):
+            if is_as_healthy and listing.lacks_details(one.origin):
                 continue
             if is_too_large(one):
                 remark = Remark(service_id, BodyTooLarge.code, "it is far too large")

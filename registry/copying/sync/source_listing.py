@@ -92,4 +92,4 @@ class SourceListing:
     crash_of: Callable[[str], str] = lambda _origin: ""
     # True for a wanted origin that lacks fields which its copy may have. That copy is
     # replaced only if its health has changed.
-    is_partial: Callable[[str], bool] = lambda _origin: False
+    lacks_details: Callable[[str], bool] = lambda _origin: False

@@ -1,11 +1,13 @@
 """The reconciler of `registry sync` against a server, with a source that tests set."""
 
+import asyncio
 from contextlib import suppress
 
 import pytest
 
 from registry.catalog.commands import OUTAGES, SCHEMA, SYNC_RIGHTS, EndSync, SetStatus
 from registry.client import Refused
+from registry.copying.sync.following import Follower
 from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.model import Status
 from registry.services.registration import Settings
@@ -430,3 +432,21 @@ async def test_the_last_report_of_a_former_holder_takes_nothing_over():
 
         with pytest.raises(Refused, match="sync_held"):
             await former.reconciler.report(is_stopping=True)
+
+
+async def test_a_process_that_is_stopped_as_it_takes_the_lease_gives_it_back():
+    async with registry() as bed:
+        east = bed.process()
+        east.follow, report = asyncio.Event().wait, east.target.report
+
+        async def stopped_before_the_answer(*arguments):
+            east.target.report = report
+            await report(*arguments)
+            running.cancel()
+            await asyncio.Event().wait()
+
+        east.target.report = stopped_before_the_answer
+        running = asyncio.create_task(Follower(east, east.target, 60.0).run())
+        await asyncio.wait([running])
+
+        assert (await bed.api.get("/syncs")).json["syncs"][0]["state"] == "gone"

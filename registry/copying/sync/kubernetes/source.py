@@ -186,7 +186,7 @@ class KubernetesSource(Source):
             warnings,
             owners=names.owners,
             crash_of=lambda origin: losses.get(origin, ""),
-            is_partial=partial.__contains__,
+            lacks_details=partial.__contains__,
         )
 
     def _errors(self) -> dict[str, str]:
