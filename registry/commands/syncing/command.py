@@ -92,7 +92,12 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
         raise CommandFailed("this command needs replicas of version 0.4.0 or newer")
     if answer.status == NotFound.status:
         raise CommandFailed(answer.problem(), answer.document())
-    result = f"belongs to the namespace {to}" if to else "is released"
+    result = "is released, unless its namespace still has a Service with that name"
+    if to:
+        result = (
+            f"moves to the namespace {to} as soon as the sync sees a ready pod there."
+            " `registry sync list` shows a problem until then"
+        )
     print_result(output, answer.body, f"{plain(service)} {result}")
 
 

@@ -157,7 +157,7 @@ class Reconciler:
         put = []
         for service_id, one in wanted.items():
             known = self.known.get(service_id)
-            if (known and known.equals(one)) or service_id in self._refused:
+            if (known and self._is_right(known, one)) or service_id in self._refused:
                 continue
             is_as_healthy = known and (known.trouble or "") == one.health_problem
             if is_as_healthy and listing.lacks_details(one.origin):
@@ -180,6 +180,12 @@ class Reconciler:
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
                 await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
+
+    def _is_right(self, known: Known, wanted: Wanted) -> bool:
+        # A dry run may be made on another machine, and is about the source alone.
+        if self._is_dry_run:
+            return known.digest == wanted.digest
+        return known.equals(wanted)
 
     def _by_id(self, wanted: Sequence[Wanted]) -> dict[str, Wanted]:
         """If two copies have one id, the one that is listed already stays."""

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from registry.client import Refused
 from registry.copying.sync.files import source as files
+from registry.copying.sync.source_listing import SourceListing
 from tests.integration.syncing.docker.fake_engine import FakeEngine
 from tests.support.api.syncs import pod, registry
 
@@ -137,3 +138,31 @@ async def test_an_operator_finds_failing_containers_under_their_machine():
         failures = (await bed.api.get("/failures")).json
         assert failures["summary"]["text"] == "3 of 3 failures are on the host 10.0.1.7"
         assert "it fails" in (await bed.findings("10.0.1.7"))["unhealthy"]
+
+
+async def test_a_sync_that_cannot_tell_its_machines_address_says_so():
+    engine = FakeEngine()
+    engine.add("shop")
+
+    listing = await engine.listing(network="shop_back", host="")
+
+    assert "only by the name machine-of-docker: set --host" in listing.warnings[0]
+
+
+async def test_a_dry_run_on_another_machine_shows_no_change():
+    async with registry() as bed:
+        await bed.process().has(pod(1).on("vm-7"))
+        dry = bed.process(is_dry_run=True)
+        dry.now = SourceListing([pod(1).on("laptop")])
+        dry.changed()
+
+        await dry.reconciler.read_copies()
+        await dry.reconciler.reconcile()
+
+        assert dry.changes == []
+
+
+async def test_prometheus_targets_do_not_hold_up_the_definitions_beside_them(tmp_path):
+    targets = {"targets.json": [{"targets": ["10.0.0.1:9100"]}]}
+
+    assert len(await wanted_by(tmp_path, DEFINITIONS | targets, host="10.0.0.7")) == 3

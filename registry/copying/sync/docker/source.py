@@ -345,6 +345,11 @@ class DockerSource(Source):
                 body = {"name": one.name, "host": host, "port": port, **one.fields}
                 copy = Wanted.of(self.name, key, origin, body, health_problem)
                 wanted.append(copy.on(self._machine_address, self._engine_name))
+        if wanted and not self._machine_address:
+            warnings.append(
+                "the address of the engine's machine is unknown, so a maintenance finds"
+                f" its containers only by the name {self._engine_name}: set --host"
+            )
         marks = set(map(_mark, kept))
         crashes = {_mark(one): run.crash for one, run in self._runs.items()}
         return SourceListing(

@@ -132,7 +132,8 @@ class File:
                 if document is not None:
                     file._add(text, index, document)
         except Mistake as mistake:
-            return cls.unread(name, f"line {text.line(mistake.place)}: {mistake}")
+            file = cls.unread(name, f"line {text.line(mistake.place)}: {mistake}")
+            file.may_hide_checks &= str(mistake) != _TARGETS
         return file
 
     @classmethod
