@@ -474,6 +474,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     rights: tuple[str, ...] = ()
     # Schema 12. The catalog sets it if the sync expires with only drained copies.
     ended_empty: bool = False
+    # With ``is_partial``: the part that cannot be read has no copies.
+    is_part_empty: bool = False
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):

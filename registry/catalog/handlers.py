@@ -342,12 +342,15 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
     when = When(position, command.at_ms)
     service_id = command.service_id
     lease, gone = state.leases.get(service_id), state.gone.get(service_id)
-    former = lease or gone
+    former = lease or gone or state.syncs.waiting.leases.get(service_id)
     if former is None:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration = former.registration
     if command.name and registration.name != command.name:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
+    if lease is None and gone is None:
+        state.drop_waiting(service_id, position)
+        return Outcome(Code.OK)
     cause, logged = cause_texts.DEREGISTERED, cause_texts.BY_REQUEST
     if command.crashed and state.rules.crashes:
         cause = logged = cause_texts.crashed(command.crashed)

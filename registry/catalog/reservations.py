@@ -5,61 +5,87 @@ catalog only stores it; the sync lists no other part under that name.
 
 1. A sync can reserve a name, but only an operator changes or ends a reservation.
 2. A reservation outlives the copies, the lease and the record of its sync.
-3. At the limit, a new reservation replaces those of a sync without a record, or else
-   the oldest one of its own sync that has no copies.
+3. A reservation counts towards the client that made it. At the limit, new ones replace
+   those of the client that has the most. So no client loses a name to one that has
+   more, and none can keep the others from reserving.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
-from registry.catalog.syncs import checksum_of
+from registry.catalog.syncs import Syncs, checksum_of
 from registry.model import ServiceName
 
 
 class Reservations:
     """The owners of names. Snapshots hold ``items``; the rest is derived (I8)."""
 
-    __slots__ = ("_count", "checksums", "owners")
+    __slots__ = ("_clients", "_shares", "checksums", "owners")
 
     def __init__(self) -> None:
-        # By sync, and then by service, oldest first. No entry is empty.
+        # By sync, and then by service. No entry is empty, and none has an order.
         self.owners: dict[str, dict[ServiceName, str]] = {}
         self.checksums: dict[str, int] = {}
-        self._count = 0
+        self._clients: dict[tuple[str, ServiceName], str] = {}
+        # By client, and then by sync. Only the services have an order: oldest first.
+        self._shares: dict[str, dict[str, dict[ServiceName, None]]] = {}
 
     def __len__(self) -> int:
-        return self._count
+        return len(self._clients)
 
     def of(self, sync: str) -> Mapping[ServiceName, str]:
         """Return the owners of a sync's names; valid until a change."""
         return self.owners.get(sync, {})
 
-    def items(self) -> list[tuple[str, ServiceName, str]]:
-        """Return the sync, the service and the owner of each reservation."""
+    def items(self) -> list[tuple[str, ServiceName, str, str]]:
+        """Return the sync, service, owner and client of each name, oldest first."""
         return [
-            (sync, service, owner)
-            for sync, owners in self.owners.items()
-            for service, owner in owners.items()
+            (sync, service, self.owners[sync][service], client)
+            for (sync, service), client in self._clients.items()
         ]
 
-    def put(self, sync: str, service: ServiceName, owner: str) -> None:
-        """Set the owner of a name; an empty one ends the reservation."""
-        owners, checksum = self.owners.setdefault(sync, {}), self.checksums.get(sync, 0)
-        if former := owners.pop(service, ""):
-            checksum -= checksum_of(service, former)
-        if owner:
-            owners[service] = owner
-            checksum += checksum_of(service, owner)
-        self.checksums[sync] = checksum
-        self._count += bool(owner) - bool(former)
-        if not owners:
-            self.end_all(sync)
+    def put(self, sync: str, service: ServiceName, owner: str, client: str) -> None:
+        """Reserve a free name."""
+        self.owners.setdefault(sync, {})[service] = owner
+        self.checksums[sync] = self.checksums.get(sync, 0) + checksum_of(service, owner)
+        self._clients[sync, service] = client
+        self._shares.setdefault(client, {}).setdefault(sync, {})[service] = None
 
-    def end_all(self, sync: str) -> None:
-        """End the reservations of a sync that has some."""
-        self._count -= len(self.owners.pop(sync))
-        del self.checksums[sync]
+    def end(self, sync: str, service: ServiceName) -> str:
+        """End a reservation, and return its client."""
+        self.checksums[sync] -= checksum_of(service, self.owners[sync].pop(service))
+        if not self.owners[sync]:
+            del self.owners[sync], self.checksums[sync]
+        client = self._clients.pop((sync, service))
+        share = self._shares[client]
+        del share[sync][service]
+        if not share[sync]:
+            del share[sync]
+        if not share:
+            del self._shares[client]
+        return client
+
+    def replaceable(
+        self, syncs: Syncs, client: str, count: int
+    ) -> Iterator[tuple[str, ServiceName]]:
+        """Yield what ``count`` new names of a client may replace, in that order.
+
+        First come the names of syncs without a record, then those without copies, each
+        from the largest sync first. A client's own names with copies stay.
+        """
+        totals = {c: sum(map(len, share.values())) for c, share in self._shares.items()}
+        most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))
+        if most - count < totals.get(client, 0) + count:
+            loser = client
+        share = self._shares.get(loser, {})
+        order = sorted(share, key=lambda s: (s in syncs.records, -len(share[s]), s))
+        for has_copies in (False,) if loser == client else (False, True):
+            for sync in order:
+                for service in share[sync]:
+                    if syncs.has_service(sync, service) == has_copies:
+                        yield sync, service
 
     def discard(self, count: int) -> None:
         """Free some entries of a state that is no longer used."""
-        if self.owners:
-            self.end_all(next(reversed(self.owners)))
+        for entries in (self._clients, self.owners, self._shares):
+            for _ in range(min(count, len(entries))):
+                entries.popitem()

@@ -379,7 +379,7 @@ SECTIONS: tuple[Section[Any], ...] = (
     ),
     Section(
         "reservations",
-        tuple[str, ServiceName, str],
+        tuple[str, ServiceName, str, str],
         SYNC_PARTS,
         items=lambda state: state.reservations.items(),
         load=_each(lambda state, item: state.reservations.put(*item)),

@@ -395,7 +395,7 @@ class State:
             assert copy is not None
             if key_of(lease.registration) not in free or service_id in self.leases:
                 continue
-            if self.syncs.records[copy.sync].vouches(alive_ms, when.at_ms):
+            if self.syncs.records[copy.sync].vouches(left.name, alive_ms, when.at_ms):
                 has_passed = is_handover and key_of(lease.registration) == key_of(left)
                 self._show_again(lease, when, has_passed=has_passed and not is_expiry)
             self.drop_waiting(service_id, when.position)

@@ -99,40 +99,32 @@ def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
 
 def reserve_names(state: State, _position: int, command: ReserveNames) -> Outcome:
     """Reserve those of the names that are free; see ``reservations``."""
-    name, reserved, left_out = command.name, state.reservations, 0
+    name, reserved = command.name, state.reservations
     if not is_by_holder(state, name, command.fence):
         return Outcome(Code.NOT_THE_HOLDER)
     advance(state, name, command.fence)
+    client, most = state.syncs.records[name].report.client, state.limits.reserved_names
     new = {s: o for s, o in command.owners if o and s not in reserved.of(name)}
-    _make_room(state, name, len(new))
-    for service, owner in new.items():
-        if len(reserved) < state.limits.reserved_names:
-            reserved.put(name, service, owner)
-        else:
-            left_out += 1
-    return Outcome(Code.OK, left_out)
-
-
-def _make_room(state: State, name: str, count: int) -> None:
-    reserved, most = state.reservations, state.limits.reserved_names - count
-    if len(reserved) <= most:
-        return
-    for sync in sorted(reserved.owners.keys() - state.syncs.records.keys()):
-        if len(reserved) > most:
-            reserved.end_all(sync)
-    listed = state.syncs.services.get(name, {})
-    unused = (service for service in reserved.of(name) if service not in listed)
-    for service in list(islice(unused, max(0, len(reserved) - most))):
-        reserved.put(name, service, "")
+    if (excess := len(reserved) + len(new) - most) > 0:
+        replaceable = reserved.replaceable(state.syncs, client, len(new))
+        for key in list(islice(replaceable, excess)):
+            reserved.end(*key)
+    taken = list(new.items())[: max(0, most - len(reserved))]
+    for service, owner in taken:
+        reserved.put(name, service, owner, client)
+    return Outcome(Code.OK, len(new) - len(taken))
 
 
 def release_name(state: State, _position: int, command: ReleaseName) -> Outcome:
     """End one reservation of a sync or all, or change an owner."""
     name, reserved = command.name, state.reservations
     if command.service in reserved.of(name):
-        reserved.put(name, command.service, command.to)
+        client = reserved.end(name, command.service)
+        if command.to:
+            reserved.put(name, command.service, command.to, client)
     elif reserved.of(name) and not command.service:
-        reserved.end_all(name)
+        for service in list(reserved.of(name)):
+            reserved.end(name, service)
     else:
         return Outcome(Code.UNCHANGED)
     return Outcome(Code.OK)

@@ -15,6 +15,7 @@ all copies of a sync end with the lease of its record, which each report renews.
    address or its id. It keeps its id, its claims on names and its room in the catalog,
    and its sync changes and ends it like any copy. The command that ends the last such
    registration shows the copy again, or ends it unless its sync ``vouches`` for it.
+   ``Deregister`` ends a waiting copy, unless another registration has its id.
 """
 
 import zlib
@@ -67,17 +68,19 @@ class SyncRecord(
         """True if a command comes from the holder, and is not late."""
         return 0 < self.term == fence[0] and self.step <= fence[1]
 
-    def vouches(self, alive_ms: int, now_ms: int) -> bool:
+    def vouches(self, service: ServiceName, alive_ms: int, now_ms: int) -> bool:
         """True if a waiting copy may replace an instance last alive at ``alive_ms``.
 
-        A sync with a lease may have ended with its machine, and its copy would list a
-        dead instance. So it must have reported a current list lately, and well after
-        ``alive_ms``. A wrong clock that fails this test only delays the copy until
-        the sync's next report.
+        A sync that follows its source may have ended with its machine, and its copy
+        would list a dead instance. So it must have reported a current list lately, and
+        well after ``alive_ms``. A wrong clock that fails this test only delays the copy
+        until the sync's next report.
         """
         report = self.report
-        if not self.term or not report.ttl_seconds:
-            return self.term > 0
+        if not self.term or any(service in one.services for one in report.unrenewed):
+            return False
+        if self.is_applied:
+            return True
         after_ms = now_ms - TAKE_OVER_S * 1000
         if alive_ms < now_ms:
             after_ms = max(after_ms, (alive_ms + now_ms) / 2)
@@ -189,6 +192,11 @@ class Syncs(CopyIndex):
         """True if this is a copy of the sync, whether it waits or not."""
         waiting = self.waiting.copies_of(name)
         return service_id in self.copies_of(name) or service_id in waiting
+
+    def has_service(self, name: str, service: ServiceName) -> bool:
+        """True if the sync has a copy of this service, whether it waits or not."""
+        waiting = self.waiting.services.get(name, ())
+        return service in self.services.get(name, ()) or service in waiting
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries of a state that is no longer used."""

@@ -211,9 +211,7 @@ class Discovery:
     def name_of(self, service_id: str) -> str | None:
         """Return the service of an id, also of one that ended not long ago."""
         catalog = self._catalog
-        found = catalog.registration(service_id)
-        if found is None and (gone := catalog.gone(service_id)) is not None:
-            found = gone.registration
+        found = catalog.copy(service_id) or catalog.last_holder(service_id)
         # The record of a machine has no name, and is no registration for clients.
         return None if found is None else found.name or None
 

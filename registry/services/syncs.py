@@ -80,8 +80,9 @@ def silence_s(record: SyncRecord, now_ms: int) -> float:
 
 
 def age_s(record: SyncRecord, now_ms: int) -> float:
-    """Return how long ago the sync was last known to have a current list."""
-    return record.report.source_age_s + silence_s(record, now_ms)
+    """Return how long ago the sync's copies were last known to be current."""
+    stale_s = 0.0 if record.report.is_part_empty else record.report.source_age_s
+    return stale_s + silence_s(record, now_ms)
 
 
 def state_of(record: SyncRecord, now_ms: int) -> SyncState:
@@ -147,9 +148,12 @@ def sync_findings(
     elif state is SyncState.STALE:
         since_ms = max(0, record.at_ms - int(report.source_age_s * 1000))
         what = "a part of its source" if report.is_partial else "its source"
+        risk = "its copies may be outdated"
+        if report.is_part_empty:
+            risk = "it misses what is added there"
         text = (
             f"the sync {name} has not been able to read {what} since"
-            f" {time_of(since_ms)}, so its copies may be outdated"
+            f" {time_of(since_ms)}, so {risk}"
         )
         text += f": {report.source_error}" if has_details else ""
         yield finding("sync_stale", text, holder=report.holder)
@@ -342,9 +346,8 @@ class SyncWriter:
         Raises SyncNameTaken or TooManySyncs.
         """
         if report.is_partial and not self._context.proposals.agreed_rules().sync_parts:
-            report = replace(
-                report, source_error="", source_age_s=0.0, is_partial=False
-            )
+            report = replace(report, source_error="", source_age_s=0.0)
+            report = replace(report, is_partial=False, is_part_empty=False)
         # After a refusal, this replica has applied the report that it had missed.
         for _ in range(3):
             record = self.record()

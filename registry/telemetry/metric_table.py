@@ -86,7 +86,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
             " expired", "state"),
         "registry_sync_age_seconds": (GAUGE, "Time since a sync last reported a current"
-            " list of its source; normally up to 5. Missing after `--once`, and for a"
+            " list of its source, not counting namespaces without copies;"
+            " normally up to 5. Missing after `--once`, and for a"
             " sync of containers or files that has ended without copies, or is silent"
             " while all its copies are drained", "sync"),
         "registry_sync_copies": (GAUGE, "Registrations that a sync keeps", "sync"),

@@ -4,8 +4,6 @@ import asyncio
 from collections import Counter
 from contextlib import suppress
 
-from msgspec.structs import asdict
-
 from registry.addresses import host_port
 from registry.client import RegistryError, Unavailable
 from registry.commands import failures
@@ -16,6 +14,7 @@ from registry.copying.sync.target_registry import Known, TargetRegistry
 
 FIRST_LIST_S = 120.0
 _SIGNS = {"added": "+", "changed": "~", "removed": "-", "self_registered": "="}
+_FIELDS = ("service_id", "origin", "digest", "service_name", "host", "port")
 
 
 async def apply_once(
@@ -83,7 +82,7 @@ async def _read(source: Source) -> None:
 
 
 def _fields(copy: Known) -> dict[str, object]:
-    return {key: value for key, value in asdict(copy).items() if key != "waiting"}
+    return {name: getattr(copy, name) for name in _FIELDS}
 
 
 def _line(change: Change) -> str:

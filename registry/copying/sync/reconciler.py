@@ -109,6 +109,7 @@ class Reconciler:
         if source.partial_error:
             report["partial_error"] = stored(source.partial_error)
             report["partial_age_seconds"] = now_s - source.failed_at_s
+            report["partial_empty"] = not source.outdates(self.known.values())
         held = await self._target.report(source.name, report)
         self._term, self._must_report = held.term, bool(report["source_error"])
         self._registry_problems = held.problems

@@ -66,6 +66,10 @@ class Source(ABC):
         self.error = cause
         self.updated.set()
 
+    def outdates(self, copies: Iterable[Known]) -> bool:
+        """True if the part that cannot be read has one of these copies."""
+        return True
+
     def failed_in_part(self, cause: str) -> None:
         """Say why a part cannot be read, while the rest is current; empty: all is."""
         self._note_failure()

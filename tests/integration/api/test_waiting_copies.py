@@ -1,6 +1,7 @@
 """A copy waits while its instance has registered itself, and then returns."""
 
 import asyncio
+import json
 
 import pytest
 
@@ -8,7 +9,7 @@ from registry.catalog.commands import Expire, Expiry
 from registry.commands.syncing.once import apply_once
 from registry.copying.sync.source_listing import SourceListing
 from registry.model import COPY_MARK
-from tests.support.api.syncs import pod, registry
+from tests.support.api.syncs import permit, pod, registry
 from tests.support.api.tokens import by, gate_of
 
 DB = pod(1, service_id="db")
@@ -102,6 +103,19 @@ async def test_each_run_of_once_says_that_no_copy_is_needed(capsys):
             assert "0 added, 0 changed, 0 removed, 0 unchanged" in summary
 
 
+async def test_the_json_of_once_has_the_fields_of_the_release(capsys):
+    async with registry() as bed:
+        run = bed.process()
+        run.now, run.follow = SourceListing([DB]), lambda: asyncio.sleep(0)
+        run.changed()
+        capsys.readouterr()
+
+        await apply_once(run, run.target, is_dry_run=True, output="json")
+
+        (added,) = json.loads(capsys.readouterr().out)["added"]
+        assert " ".join(added) == "service_id origin digest service_name host port"
+
+
 @pytest.mark.parametrize("is_removed", [False, True])
 async def test_a_copy_that_was_dropped_meanwhile_does_not_return(is_removed):
     async with registry() as bed:
@@ -132,6 +146,38 @@ async def test_only_a_sync_that_follows_its_source_replaces_a_registration(end, 
         assert is_copy_listed(bed) == (sync == "runs")
         await east.has(DB)
         assert is_copy_listed(bed)
+
+
+async def test_a_silent_process_without_a_lease_gets_no_copy_back():
+    async with registry() as bed:
+        await bed.process(ttl_s=0.0).has(DB)
+        await registers_itself(bed)
+        bed.later(30)
+
+        await expire(bed)
+
+        assert not is_copy_listed(bed)
+
+
+@pytest.mark.parametrize("how", ["deregistered", "by a stranger", "without the right"])
+async def test_a_waiting_copy_ends_by_its_id_or_with_the_right_of_its_token(how):
+    async with registry(gate=gate_of("ops")) as bed:
+        permit(bed, shop="shop", guest="cafe", policy="shop cafe")
+        ask, east = bed.api.request, bed.process(client="policy")
+        own = {**DB.body, "service_id": "own"}
+        await ask("POST", "/register", body=own, headers=by("shop"))
+        await east.has(DB)
+        if how == "without the right":
+            permit(bed, shop="shop", policy="cafe")
+            await east.round()
+        else:
+            client, status = ("shop", 200) if how == "deregistered" else ("guest", 403)
+            answer = await ask("DELETE", "/deregister/db", headers=by(client))
+            assert answer.status == status
+
+        await ask("DELETE", "/deregister/own", headers=by("shop"))
+
+        assert is_copy_listed(bed) == (how == "by a stranger")
 
 
 async def test_a_sync_that_has_died_with_the_instance_does_not_hide_the_outage():

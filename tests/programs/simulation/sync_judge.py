@@ -64,7 +64,7 @@ class SyncJudge(LeaseJudge):
         self._mute: set[str] = set()
         self._heard_s: dict[str, float] = {}
         self._before: dict[str, Registration] = {}
-        self._reserved: set[tuple[str, str, str]] = set()
+        self._reserved: set[tuple[str, str, str, str]] = set()
         self._waiting: dict[str, Registration] = {}
 
     def _weigh(
@@ -135,7 +135,7 @@ class SyncJudge(LeaseJudge):
         before: dict[str, Registration],
         after: dict[str, Registration],
     ) -> None:
-        """Only its own sync ends a waiting copy that has no lease."""
+        """A waiting copy from `--once` ends only by its sync, or by its id."""
         leases, waited = machine.state.syncs.waiting.leases, self._waiting
         self._waiting = {i: lease.registration for i, lease in leases.items()}
         copies = {i: one for i, one in before.items() if one.copy} | waited
@@ -150,7 +150,8 @@ class SyncJudge(LeaseJudge):
             if new is not None and new.copy == old.copy:
                 continue
             held = self._holdings.get(sync)
-            may_end = not held or held.report.ttl_seconds
+            is_named = isinstance(command, Deregister) and _names(command, service_id)
+            may_end = not held or is_named or _may_drop(held.report, old)
             if service_id not in waited:
                 may_end = isinstance(command, Deregister)
             if new is not None or not may_end:
@@ -221,6 +222,12 @@ def _sync_of(command: AnyCommand) -> str:
     if isinstance(command, ReportSync | EndCopies | EndSync | ReserveNames):
         return command.name
     return command.copy.sync if isinstance(command, Register) and command.copy else ""
+
+
+def _may_drop(report: SyncReport, copy: Registration) -> bool:
+    """True unless a waiting copy must return, as one from `--once` does."""
+    is_lost = any(copy.name in lease.services for lease in report.unrenewed)
+    return is_lost or bool(report.ttl_seconds) or not report.is_stopping
 
 
 def _names(command: AnyCommand, service_id: str) -> bool:

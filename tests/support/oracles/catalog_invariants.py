@@ -161,7 +161,7 @@ def _check_syncs(state: State) -> None:
             _demand(other.name == r.name and not other.copy, "a copy lost its id", r)
     _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")
     reserved, sums = state.reservations, dict[str, int]()
-    for sync, service, owner in reserved.items():
+    for sync, service, owner, _ in reserved.items():
         sums[sync] = sums.get(sync, 0) + checksum_of(service, owner)
     _demand(sums == reserved.checksums, "the checksums of reserved names differ")
     is_counted = len(reserved.items()) == len(reserved) <= state.limits.reserved_names

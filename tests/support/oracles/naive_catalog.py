@@ -293,7 +293,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         is_expiry, now = cause.startswith("lease_expired"), self._now
         is_handover = "registry-import" in left.registration.metadata and was_healthy
         for old, size in self._freed_by(left):
-            if self._vouches(old.copy.sync, left.heartbeat_ms if is_expiry else None):
+            if self._vouches(old, left.heartbeat_ms if is_expiry else None):
                 new = replace(old, generation=now.position, registered_at_ms=now.at_ms)
                 entry = self._new_entry(new, now.at_ms, size)
                 self._say("registered", new)
@@ -333,6 +333,10 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         service_id = command.service_id
         gone, entry = self._gone.find(service_id), self._find(service_id)
         former = gone or entry
+        waiting, _ = self.waiting.get(service_id, (None, 0))
+        if former is None and waiting and command.name in ("", waiting.name):
+            self._stop_waiting(service_id)
+            return Code.OK
         if former is None or command.name not in ("", former.registration.name):
             return Code.UNKNOWN_SERVICE_ID
         crash = ""

@@ -43,7 +43,7 @@ class NaiveState:
         self.schema = schema
         self.syncs: dict[str, SyncRecord] = {}
         # The owner by sync and service, oldest first.
-        self.reserved: dict[tuple[str, str], str] = {}
+        self.reserved: dict[tuple[str, str], tuple[str, str]] = {}
         # The copies that wait, each with its size, in the order of their last write.
         self.waiting: dict[str, tuple[Registration, int]] = {}
         self._limits = limits

@@ -72,9 +72,11 @@ class NaiveSyncs(NaiveState):
             if not self._find(service_id) and not self._has_own(address_of(copy))
         ]
 
-    def _vouches(self, sync: str, silent_since_ms: int | None) -> bool:
-        record, now_ms = self.syncs[sync], self._now.at_ms
-        if record.term and not record.report.ttl_seconds:
+    def _vouches(self, copy: Registration, silent_since_ms: int | None) -> bool:
+        record, now_ms = self.syncs[copy.copy.sync], self._now.at_ms
+        if any(copy.name in lost.services for lost in record.report.unrenewed):
+            return False
+        if record.term and record.report.is_stopping and not record.report.ttl_seconds:
             return True
         if not record.term or record.report.is_stopping or record.report.source_error:
             return False
@@ -154,24 +156,36 @@ class NaiveSyncs(NaiveState):
             return Outcome(Code.NOT_THE_HOLDER)
         self._advance(sync, command.fence)
         new = {(sync, s): o for s, o in command.owners if (sync, s) not in reserved}
-        for orphan in sorted({key[0] for key in reserved} - set(self.syncs)):
-            if len(reserved) + len(new) > most:
-                self._release_name(ReleaseName(name=orphan, service="", at_ms=0))
-        listed = {entry.address[0] for entry in self._copies(sync)}
-        for key in [key for key in reserved if key[0] == sync and key[1] not in listed]:
-            if len(reserved) + len(new) > most:
+        client = self.syncs[sync].report.client
+        clients = [one for _, one in reserved.values()]
+        loser = max(sorted(clients)[::-1], key=clients.count, default=client)
+        if clients.count(loser) - clients.count(client) < 2 * len(new):
+            loser = client
+        names = [key for key in reserved if reserved[key][1] == loser]
+
+        def is_used(key: tuple[str, str]) -> bool:
+            return any(one.name == key[1] for one in self._all_of(key[0]))
+
+        def rank(key: tuple[str, str]) -> tuple[bool, bool, int, str]:
+            size = sum(other[0] == key[0] for other in names)
+            return is_used(key), key[0] in self.syncs, -size, key[0]
+
+        for key in sorted(names, key=rank):
+            if len(reserved) + len(new) > most and (
+                loser != client or not is_used(key)
+            ):
                 del reserved[key]
         taken = list(new.items())[: most - len(reserved)]
-        reserved.update(taken)
+        reserved.update((key, (owner, client)) for key, owner in taken)
         return Outcome(Code.OK, len(new) - len(taken))
 
     def _release_name(self, command: ReleaseName) -> Code:
         sync, service = command.name, command.service
         keys = [k for k in self.reserved if k[0] == sync and service in ("", k[1])]
         for key in keys:
-            del self.reserved[key]
+            _, client = self.reserved.pop(key)
             if service and command.to:
-                self.reserved[key] = command.to
+                self.reserved[key] = (command.to, client)
         return Code.OK if keys else Code.UNCHANGED
 
     def _end_unrenewed(self, sync: str, position: int) -> Outcome:

@@ -131,7 +131,7 @@ class Pair:
         _same(*map(_without_heartbeats, (catalog.machine_records(), naive.machines())))
         _same(catalog.syncs.records.items(), naive.syncs.items())
         reserved = catalog.reservations
-        assert {(s, n): owner for s, n, owner in reserved.items()} == naive.reserved
+        assert reserved.items() == [(*k, *v) for k, v in naive.reserved.items()]
         waiting = catalog.syncs.waiting.leases.values()
         _same([(w.registration, w.size_bytes) for w in waiting], naive.waiting.values())
         _same(catalog.drains(), naive.drains())

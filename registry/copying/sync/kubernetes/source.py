@@ -90,6 +90,11 @@ class KubernetesSource(Source):
         """See Source."""
         self._recalled = _by_service(copies)
 
+    def outdates(self, copies: Iterable[Known]) -> bool:
+        """The slices that it writes count like copies."""
+        used = {*self._writable, *(service_in(copy.origin)[0] for copy in copies)}
+        return not used.isdisjoint(self._errors())
+
     def _hand_over_recalled(self) -> None:
         errors, now_s = self._errors(), asyncio.get_running_loop().time()
         for key in [key for key in self._recalled if key[0] not in errors]:

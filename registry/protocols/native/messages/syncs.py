@@ -100,6 +100,7 @@ _REPORT: Table = (
     Field("stopping", FLAG, "Another process may take over at once"),
     Field("partial_error", _LINE, "Why a part of the source cannot be read"),
     Field("partial_age_seconds", number(0, 10**9), "For how long that has been so"),
+    Field("partial_empty", FLAG, "That part has no copies, so nothing is outdated"),
 )
 _ITEM: Table = (
     Field("service_id", any_text(limits.MAX_COPIES_BYTES), is_required=True),
@@ -151,8 +152,10 @@ def report(body: bytes, warn: Warn = ignore) -> SyncReport:
     found = _values(body, _REPORT, warn)
     stale_s = float(found.pop("source_age_seconds", 0))
     partial_s = float(found.pop("partial_age_seconds", 0))
+    is_empty = found.pop("partial_empty", False)
     if (error := found.pop("partial_error", "")) and not found.get("source_error"):
-        found, stale_s = found | {"source_error": error, "is_partial": True}, partial_s
+        found |= {"source_error": error, "is_partial": True, "is_part_empty": is_empty}
+        stale_s = partial_s
     ttl_s, is_stopping = float(found.pop("ttl_seconds")), found.pop("stopping", False)
     return SyncReport(
         **found, ttl_seconds=ttl_s, source_age_s=stale_s, is_stopping=is_stopping

@@ -246,13 +246,33 @@ async def test_at_the_limit_a_new_name_replaces_only_one_without_copies():
         assert (east.reconciler.problems(), bed.listed("bar")) == ([NO_ROOM], [3])
 
 
+async def test_a_token_that_fills_the_limit_takes_no_name_from_another_one():
+    async with registry(gate=gate_of("ops")) as bed:
+        permit(bed, shop="shop cafe bar", guest="test-*")
+        bed.api.cases.machine.state.limits = Limits(reserved_names=8)
+        east, tests = bed.process(client="shop"), [f"test-{n}" for n in range(10)]
+        await east.has(owners={"shop": "prod"})
+        for name in tests:
+            await bed.process(name, "guest").has(pod(1, name=name), owners={name: "a"})
+
+        await east.has(owners={"cafe": "prod", "bar": "prod"})
+
+        assert bed.catalog.reservations.of("east").keys() == {"shop", "cafe", "bar"}
+        assert not east.reconciler.problems()
+
+
 @BEFORE_AND_AFTER
-async def test_a_forbidden_namespace_makes_the_sync_stale(schema):
+@pytest.mark.parametrize("namespace", ["prod", "staging"])
+async def test_a_forbidden_namespace_makes_the_sync_stale_and_pages_for_its_copies(
+    schema, namespace
+):
     async with registry(schema=schema) as bed:
         cluster = Cluster(bed)
         cluster.create("prod")
-        cluster.source, cluster.reconciler = cluster.process(forbidden=["staging"])
-        cluster.source.identity = "prod"
+        cluster.source, cluster.reconciler = cluster.process()
+        cluster.source.identity = ""
+        await cluster.round()
+        await cluster.start(forbidden=[namespace])
         cluster.source.failed_at_s -= 100
 
         assert await cluster.round() == [PROD]
@@ -261,11 +281,13 @@ async def test_a_forbidden_namespace_makes_the_sync_stale(schema):
         metrics = sync_metrics(bed.catalog, bed.api.cases.clock.wall_ms())
         is_stale = schema == SCHEMA
         assert shown["state"] == ("stale" if is_stale else "current")
-        assert (metrics["registry_sync_age_seconds"]["east"] >= 100) == is_stale
-        assert ("namespace staging: 403" in shown["source_error"]) == is_stale
-        assert bed.catalog.syncs.records["east"].report.identity == "prod"
-        cluster.source._watches["staging"][0]._set_error("")
-        cluster.source._watches["staging"][1]._set_error("")
+        pages = metrics["registry_sync_age_seconds"]["east"] >= 100
+        assert pages == (is_stale and namespace == "prod")
+        assert metrics["registry_sync_problems"]["east"] == 1
+        assert (f"namespace {namespace}: 403" in shown["source_error"]) == is_stale
+        assert bed.catalog.syncs.records["east"].report.identity
+        cluster.source._watches[namespace][0]._set_error("")
+        cluster.source._watches[namespace][1]._set_error("")
         await cluster.round()
         assert (await bed.api.get("/syncs")).json["syncs"][0]["state"] == "current"
 

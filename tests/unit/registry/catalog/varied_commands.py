@@ -194,6 +194,8 @@ class VariedCommands(EveryCommand):
         if not ids:
             return self._copy()
         copy = catalog.copy(self._pick(ids))
+        if self._chance(0.05):
+            return replace(self._deregister_own(), service_id=copy.service_id)
         slots = catalog.slots_at((copy.name, copy.host, copy.port))
         if copy.service_id in catalog.syncs.waiting.leases and self._chance(0.7):
             own = catalog.lease(self._pick(slots).ids[0] if slots else copy.service_id)
