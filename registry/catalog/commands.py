@@ -476,6 +476,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     ended_empty: bool = False
     # With ``is_partial``: the part that cannot be read has no copies.
     is_part_empty: bool = False
+    # With ``ended_empty``: the address and the machine of one of those copies, if any.
+    ended_drained: tuple[tuple[Key, tuple[str, ...]], ...] = ()
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):

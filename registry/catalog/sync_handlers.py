@@ -18,7 +18,7 @@ from registry.catalog.commands import (
     ReserveNames,
 )
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import Slot, When
+from registry.catalog.records import Slot, When, key_of
 from registry.catalog.state import State
 from registry.catalog.syncs import SyncRecord
 from registry.model import InstanceDescription, ServiceId, Status
@@ -73,6 +73,10 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     report = record.report
     if record.term and state.rules.empty_syncs and not state.has_undrained_copy(name):
         report = replace(report, ended_empty=True)
+        if first := min(syncs.copies_of(name), default=None):
+            copy = state.leases[first].registration
+            drained = key_of(copy), copy.machine or (copy.host,)
+            report = replace(report, ended_drained=(drained,))
     syncs.records[name] = replace(record, report=report, term=0)
     cause = cause_texts.sync_expired(name, record.report.ttl_seconds)
     if command.removes_record:

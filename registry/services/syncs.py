@@ -26,10 +26,12 @@ from registry.catalog.commands import (
     EndCopies,
     EndSync,
     Fence,
+    Key,
     ReportSync,
     SyncReport,
     Unrenewed,
 )
+from registry.catalog.machines import matches
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs import GONE_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
@@ -40,7 +42,7 @@ from registry.errors import (
     TooManySyncs,
     UnknownSync,
 )
-from registry.model import ServiceId, ServiceName
+from registry.model import ServiceId, ServiceName, Status
 from registry.replication.context import ReplicaContext
 from registry.services.advice import Finding, finding
 from registry.services.discovery import CONSISTENT, Discovery
@@ -103,11 +105,21 @@ def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
     if record.report.kind == "kubernetes":  # It also keeps slices in its cluster.
         return False
     if not record.term:
-        return record.report.ended_empty
+        drained = (_is_drained(catalog, *one) for one in record.report.ended_drained)
+        return record.report.ended_empty and all(drained)
     state, has_copies = state_of(record, now_ms), bool(catalog.syncs.copies_of(name))
     # Without copies, nothing shows that a source is away on purpose.
     is_silent = state is SyncState.GONE or (state is SyncState.STALE and has_copies)
     return is_silent and not catalog.has_undrained_copy(name)
+
+
+def _is_drained(catalog: Catalog, key: Key, machine: tuple[str, ...]) -> bool:
+    """True if an instance that is gone would be drained, if it came back."""
+    return catalog.drain(key) is not None or any(
+        record.status is Status.DRAINING and matches(record.registration.tags, key[0])
+        for name in machine
+        for record in catalog.machine_records(name)
+    )
 
 
 def has_problem(record: SyncRecord, now_ms: int) -> bool:

@@ -247,6 +247,8 @@ async def test_a_machine_in_maintenance_is_switched_off_without_a_page(is_all_th
         await expire(bed)
 
         assert [*seen, await pages()] == [not is_all_there] * 3
+        await bed.api.request("DELETE", "/machines/vm/maintenance")
+        assert await pages(), "the maintenance is over, and the sync is not back"
 
 
 @pytest.mark.parametrize(

@@ -71,7 +71,8 @@ class Release:
 
     def refresh_volumes(self):
         """The kubelet renews a pod's volumes at once when the pod changes."""
-        self.paste("kubectl -n $ns annotate pod --all --overwrite seen=$RANDOM")
+        # A pod that has just been replaced may vanish meanwhile.
+        self.paste("kubectl -n $ns annotate pod --all --overwrite seen=$RANDOM || true")
 
 
 @pytest.fixture(scope="module")

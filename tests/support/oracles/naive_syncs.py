@@ -140,7 +140,11 @@ class NaiveSyncs(NaiveState):
             return Outcome(Code.RENEWED_SINCE)
         statuses = {self._instance(one.identity).status for one in self._copies(sync)}
         if self.schema >= 12 and record.term and statuses <= {Status.DRAINING}:
-            record = replace(record, report=replace(record.report, ended_empty=True))
+            report = replace(record.report, ended_empty=True)
+            for r in [one.registration for one in self._copies(sync)][:1]:
+                drained = (r.name, r.host, r.port), r.machine or (r.host,)
+                report = replace(report, ended_drained=(drained,))
+            record = replace(record, report=report)
         self.syncs[sync] = replace(record, term=0)
         copies, ttl_s = self._all_of(sync), record.report.ttl_seconds
         cause = f"lease_expired: no report of the sync {sync} for {ttl_s:g} s"
