@@ -31,8 +31,8 @@ def test_files_are_applied_once_and_then_followed(cluster, closed_port, tmp_path
     wait_for("orders-db")
 
     file.write_text(example.replace("tags", "tgas"))
-    (folder / "b.hcl").write_text('service { name = "web", port = 80 }')
-    with sync_process(*command, "--host", "web.invalid", log=log) as sync:
+    (folder / "b.hcl").write_text(f'service {{ name = "web", port = {closed_port} }}')
+    with sync_process(*command, "--host", "127.0.0.1", log=log) as sync:
         sync.wait_for_log("file a.yaml: line 5: tgas is an unknown field", READY_S)
         wait_for("orders-db", "web")
         file.write_text("[]")
