@@ -23,7 +23,9 @@ from registry.model import Registration
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
 
-INTERVAL_S, TIMEOUT_S, FAILURES = 10.0, 3.0, 2
+# The time-out allows for one lost packet. It also decides how many hanging ports are
+# judged within a minute: about 2,000.
+INTERVAL_S, TIMEOUT_S, FAILURES = 10.0, 2.0, 2
 # The pauses between the probes of a port that has never answered.
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 1.0, 300.0
 LOOK_EACH_S = 1.0

@@ -17,11 +17,12 @@ all checks of an instance together, and such an answer counts for each of them.
 At most 256 questions are open, as many as a replica answers at once: more would be
 answered too late. The rest waits, once per check.
 
-**The other replicas** probe each suspected check once, at most 256 at a time.
-Verdicts are sent 20 ms after the first one, so a target that hangs does not delay the
-others. A question is skipped if the answer would come too late, or if its leader no
-longer leads. This side runs on every replica all the time, since a leader ignores its
-own questions.
+**The other replicas** probe each suspected check once, at most 256 at a time. The ports
+of copies have a queue of their own, since another duty of the leader asks about them:
+in one queue, twice as many questions would all be answered too late. Verdicts are sent
+20 ms after the first one, so a target that hangs does not delay the others. A question
+is skipped if the answer would come too late, or if its leader no longer leads. This
+side runs on every replica all the time, since a leader ignores its own questions.
 """
 
 import asyncio
@@ -135,6 +136,11 @@ class SecondOpinion:
     def has_room(self) -> bool:
         """True if less urgent questions would not delay others."""
         return len(self._open) + len(self._waiting) < MAX_ITEMS
+
+    @property
+    def room(self) -> int:
+        """How many more questions would be asked at once."""
+        return max(0, MAX_OPEN - len(self._open) - len(self._waiting))
 
     def ask(self, checked: RunningCheck) -> None:
         """Ask soon, unless a question about the check is open."""
@@ -305,7 +311,8 @@ class OpinionGiver(Listener):
         self._prober = GuardedProber(prober, context.clock)
         self._ports = GuardedProber(ports, context.clock)
         self._settings = settings
-        self._questions: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
+        self._of_checks: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
+        self._of_ports: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
         # The verdicts to send, each with the position of its Suspect.
         self._verdicts: WorkQueue[_AskedId, tuple[int, Verdict]] = WorkQueue()
         context.listen(self)
@@ -319,7 +326,10 @@ class OpinionGiver(Listener):
         now_s = self._clock.now_s()
         for item in command.items:
             asked = _Asked(item, position, command.replica, now_s)
-            self._questions.put((position, item), asked)
+            registration = self._context.catalog.registration(item.service_id)
+            is_port = registration is not None and needs_port_probe(registration)
+            queue = self._of_ports if is_port else self._of_checks
+            queue.put((position, item), asked)
 
     async def run(self) -> None:
         """Answer until cancelled."""
@@ -331,7 +341,8 @@ class OpinionGiver(Listener):
                 self._send, size=MAX_WAITING, in_flight=MAX_PROBES, gather_s=GATHER_S
             )
             group.create_task(sending)
-            group.create_task(self._questions.run(self._probe, in_flight=MAX_PROBES))
+            for queue in (self._of_checks, self._of_ports):
+                group.create_task(queue.run(self._probe, in_flight=MAX_PROBES))
 
     async def _probe(self, asked: _Asked) -> None:
         results = await asyncio.gather(*self._probes(asked))

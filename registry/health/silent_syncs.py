@@ -18,6 +18,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum, auto
+from itertools import islice
 
 import structlog
 
@@ -137,6 +138,10 @@ class _Leadership:
         self._verdicts = StatusChanges(context, self._checks, failed=self._look_again)
         # The checks that most replicas have found dead since the last look.
         self._dead: dict[RunningCheck, None] = {}
+        # The ports that may have answered only the others, in the order of their turns.
+        self._unsure: dict[RunningCheck, None] = {}
+        # Those of them that have failed the others' last probe.
+        self._failed_there: set[RunningCheck] = set()
         self._held_since_s: float | None = None
         # When to judge again whether that hold goes on.
         self._judge_s = 0.0
@@ -164,6 +169,7 @@ class _Leadership:
                 async for key in self._lane.paced(outdated):
                     self._follow(key)
                 await self._unlist_dead()
+                self._ask_about_unsure()
 
     async def _listen_to_syncs(self) -> None:
         known, self._syncs = self._syncs, {}
@@ -219,8 +225,13 @@ class _Leadership:
     def _drop(self, key: InstanceKey) -> None:
         for checked in self._checks.pop(key, ()):
             self._scheduler.drop(checked)
-            self.opinions.withdraw(checked)
-            self._dead.pop(checked, None)
+            self._acquit(checked)
+
+    def _acquit(self, checked: RunningCheck) -> None:
+        self.opinions.withdraw(checked)
+        self._dead.pop(checked, None)
+        self._unsure.pop(checked, None)
+        self._failed_there.discard(checked)
 
     def _look_again(self, checked: RunningCheck) -> None:
         self.outdated[checked.key] = None
@@ -236,27 +247,35 @@ class _Leadership:
         delay_s = ASK_EACH_S if result.is_inconclusive else step.delay_s
         self._scheduler.enter(checked, started_s + delay_s, is_ailing=not result.passed)
         if result.passed:
-            self.opinions.withdraw(checked)
-            self._dead.pop(checked, None)
+            self._acquit(checked)
             self._verdicts.withdraw(checked, but=Status.HEALTHY)
             if step.action is Action.PASS:
                 self._list_again(checked)
         elif result.is_inconclusive:
-            # The port may have answered the others. Surer questions come first.
-            has_others = len(self._context.view().voters) > 1
-            if has_others and self.opinions.has_room and not self.is_holding:
-                self.opinions.ask(checked)
+            if len(self._context.view().voters) > 1:
+                self._unsure[checked] = None
         elif step.action is Action.SUSPECT and not self.is_holding:
+            self.opinions.ask(checked)
+
+    def _ask_about_unsure(self) -> None:
+        """They get the room that surer questions leave."""
+        room = 0 if self.is_holding else self.opinions.room
+        for checked in list(islice(self._unsure, room)):
+            del self._unsure[checked]
             self.opinions.ask(checked)
 
     def decided(
         self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
-        if dead:
-            self._dead[checked] = None
-        else:
+        if not dead:
+            self._failed_there.discard(checked)
             checked.judgement.others_disagreed(self._clock.now_s())
             self._list_again(checked)
+        elif checked.fails_here or checked in self._failed_there:
+            self._dead[checked] = None
+        else:  # One failure is not enough.
+            self._failed_there.add(checked)
+            self._unsure[checked] = None
 
     def undecided(self, checked: RunningCheck) -> None:
         """The next failed probe asks again."""

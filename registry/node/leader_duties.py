@@ -33,6 +33,10 @@ from registry.replication.readiness import EVICTIONS_HELD
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
 
+# The ports of new copies, and those of silent syncs, get one probe at a time for so
+# many of the health checks.
+NEW_SHARE, SILENT_SHARE = 16, 4
+
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
 
 
@@ -58,11 +62,11 @@ class Duties(Listener):
         self.monitor = HealthMonitor(
             context, prober, settings, max_probes, self.heartbeats
         )
-        self._ports = OpenPorts(context, prober, max(1, max_probes // 16))
+        self._ports = OpenPorts(context, prober, max(1, max_probes // NEW_SHARE))
         self._silent_syncs = SilentSyncs(
             context,
             self._ports,
-            max(1, max_probes // 4),
+            max(1, max_probes // SILENT_SHARE),
             since_s=self._expiry.since_s,
             are_leases_held=lambda: bool(self._expiry.problems()),
         )

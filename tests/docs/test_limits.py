@@ -33,6 +33,7 @@ from registry.http.fast.cached_answers import (
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.node import issuer_fetch
+from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
@@ -191,6 +192,9 @@ BOUNDS = {
     "notes of a named": f"{MAX_NOTES_LENGTH} characters",
     "checks at once": f"{scheduler.MAX_AT_ONCE:,} (an eighth of the open files "
     "allowed, if that is less)",
+    "probes of [the ports": f"{scheduler.MAX_AT_ONCE // SILENT_SHARE} for silent syncs "
+    f"and {scheduler.MAX_AT_ONCE // NEW_SHARE} for new copies (fewer in proportion to "
+    "the checks)",
     "body of an answer": _size(http.MAX_BODY_BYTES),
     "redirects of a check": f"{http.MAX_REDIRECTS}",
     "redirects of a named check": f"{http.MAX_REDIRECTS_OF_NAMED}",

@@ -19,8 +19,8 @@ Limit = tuple[int, int]
 # What Linux allows by default (fs.nr_open). It replaces "no limit".
 MAX_DESCRIPTORS = 1_048_576
 RESERVED_DESCRIPTORS = 256
-# 2,000 connections are kept, and 1,024 probes and 256 opinions run at once. The rest is
-# for second tries on a new connection and for name servers.
+# 2,000 connections are kept, and 1,024 probes of checks, 320 of copies' ports and 512
+# opinions run at once. The rest is for second tries and for name servers.
 MAX_FOR_CHECKS = 4_096
 MAX_FOR_DNS = 256
 MAX_FOR_XDS = 4_096

@@ -9,7 +9,8 @@ import pytest
 from cluster.status import Role
 from registry.catalog.commands import SCHEMA, Drain, Register, ReportSync, SyncReport
 from registry.catalog.records import POSITION_BITS
-from registry.health.open_ports import OpenPorts
+from registry.health import second_opinion
+from registry.health.open_ports import TIMEOUT_S, OpenPorts
 from registry.health.second_opinion import OpinionGiver
 from registry.health.silent_syncs import HOLD_S, SilentSyncs
 from registry.model import Check, Copy, Status
@@ -17,7 +18,7 @@ from registry.ports import ProbeResult
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, REFUSED, FakeProber, World
 
-TIMED_OUT = ProbeResult(passed=False, cause="timed out after 3 s")
+TIMED_OUT = ProbeResult(passed=False, cause="timed out after 2 s")
 
 
 class Platform(World):
@@ -118,7 +119,7 @@ class Platform(World):
         for name in at or self.members:
             for port in ports:
                 self.probers[name].answers[port] = result
-                self.probers[name].delays_s[port] = 3.0 * (result is TIMED_OUT)
+                self.probers[name].delays_s[port] = TIMEOUT_S * (result is TIMED_OUT)
 
     def open(self, *ports, at=None):
         for name in at or self.members:
@@ -147,7 +148,7 @@ async def test_the_copies_of_a_machine_without_power_leave_within_a_minute(other
         await asyncio.sleep(30.0)
 
         assert p.listed() == {200}
-        cause = "port_closed: timed out after 3 s, and the sync one is silent"
+        cause = "port_closed: timed out after 2 s, and the sync one is silent"
         assert p.shown(1) == (Status.UNHEALTHY, cause)
 
 
@@ -243,6 +244,65 @@ async def test_the_others_decide_if_the_leader_never_reached_a_port():
         await asyncio.sleep(40.0)
 
         assert p.listed() == {80}
+
+
+@virtually
+async def test_one_failed_probe_of_the_others_unlists_nothing():
+    async with Platform().running() as p:
+        p.close(80, at="a")
+        await p.copies("one", 80)
+        del p.reporting["one"]
+        p.close(80, at="bc", result=REFUSED)
+        for _ in range(600):
+            if len(p.probers["b"].asked) < 2:
+                await asyncio.sleep(0.1)
+
+        p.open(80, at="bc")
+        await asyncio.sleep(5.0)
+
+        assert p.listed() == {80}
+
+
+@pytest.fixture
+def few_questions(monkeypatch):
+    monkeypatch.setattr(second_opinion, "MAX_OPEN", 4)
+    monkeypatch.setattr(second_opinion, "MAX_PROBES", 4)
+    monkeypatch.setattr(second_opinion, "MAX_ITEMS", 4)
+
+
+@pytest.mark.usefixtures("few_questions")
+@virtually
+async def test_each_port_that_the_leader_may_not_probe_gets_its_turn():
+    async with Platform().running() as p:
+        ports = range(1, 21)
+        p.close(*ports, at="a", result=REFUSED)
+        await p.copies("one", *ports)
+        del p.reporting["one"]
+        p.close(*ports, at="bc")
+
+        await asyncio.sleep(55.0)
+
+        assert p.listed() == set()
+
+
+@pytest.mark.usefixtures("few_questions")
+@virtually
+async def test_hanging_ports_and_hanging_checks_do_not_block_each_others_verdicts():
+    async with Platform().running() as p:
+        ports, checked = range(1, 31), range(31, 61)
+        check = Check(kind="tcp", interval_seconds=10.0, timeout_seconds=5.0)
+        await p.copies("one", *ports)
+        await p.copies("one", *checked, check=check)
+        p.lose_power("one", *ports, *checked)
+        p.prober.answers = p.probers["a"].answers
+        for name in "bc":
+            p.probers[name].delays_s |= dict.fromkeys(checked, 5.0)
+        monitor = asyncio.create_task(p.monitor.run())
+
+        await asyncio.sleep(90.0)
+        monitor.cancel()
+
+        assert p.listed() == set()
 
 
 @virtually
