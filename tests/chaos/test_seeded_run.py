@@ -13,7 +13,8 @@ from tests.programs.chaos.evidence import Call, Ending, Fault, Look
 from tests.programs.chaos.run import cluster_settings, run_chaos
 from tests.support.examples import ALL_EXAMPLES
 
-pytestmark = pytest.mark.docker
+# The gate has the same run on processes: tests/e2e/test_chaos.py.
+pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
 SIZES, FAULTS_S, LEAST_FAULTS = ((3, 5), 60.0, 5) if ALL_EXAMPLES else ((3,), 30.0, 2)
 LEAST_CALLS = 1_000
