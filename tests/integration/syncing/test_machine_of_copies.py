@@ -166,3 +166,15 @@ async def test_prometheus_targets_do_not_hold_up_the_definitions_beside_them(tmp
     targets = {"targets.json": [{"targets": ["10.0.0.1:9100"]}]}
 
     assert len(await wanted_by(tmp_path, DEFINITIONS | targets, host="10.0.0.7")) == 3
+
+
+async def test_the_end_of_a_maintenance_warns_if_the_sync_is_not_back():
+    async with registry() as bed:
+        east = bed.process()
+        await east.has(pod(1).on("vm-7"))
+        await maintenance(bed, "vm-7")
+        await east.reconciler.report(is_stopping=True)
+
+        answer = await bed.api.request("DELETE", "/machines/vm-7/maintenance")
+
+        assert "the sync east was stopped" in answer.json["warnings"][0]

@@ -35,6 +35,7 @@ from registry.services.machines import (
     is_maintenance,
     machines_known_as,
 )
+from registry.services.syncs import sync_findings
 
 _WIDER = "was written with a token for more services, and only such a token"
 
@@ -118,7 +119,17 @@ class MachinesApi(Endpoints):
         ended = await writer.remove(records, deadline_s=deadline_s)
         held = (record for record in machine.records if record.maintenance)
         _tell_of_staying(request, writer, held, records, "a maintenance", "ends")
+        if ended:
+            self._tell_of_syncs(request, machine)
         return _written(machine.name, self._context.catalog.index, ended=ended)
+
+    def _tell_of_syncs(self, request: web.Request, machine: Machine) -> None:
+        """Warn if copies return to the lists while their sync is not back."""
+        catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
+        copies = filter(None, (each.registration.copy for each in machine.instances))
+        for name in sorted({copy.sync for copy in copies}):
+            for found in sync_findings(catalog, name, now_ms, has_details=False):
+                warn(request, found.text)
 
     @handles("DELETE /machines/{machine}")
     async def remove(self, request: web.Request) -> web.Response:
