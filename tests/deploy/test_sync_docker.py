@@ -208,3 +208,19 @@ def test_restarts_remove_nothing_that_lives(bed):
 
     history = ask(bed.url, f"/services/{bed.name}/history")["history"]
     assert [one["to"] for one in history if one["port"] == 8000] == ["healthy"]
+
+
+def test_a_container_keeps_the_hosts_network_when_its_owner_is_removed(bed):
+    labels = engine.labels(bed.name)
+    owner = bed.client.containers.run(
+        IMAGE, SLEEP, detach=True, labels=labels, network_mode="host"
+    )
+    bed.run("web", network_mode=f"container:{owner.id}", ports=None)
+    bed.expect(web="healthy")
+    assert bed.sync.stop() == 0
+    owner.remove(force=True)
+    bed.run("later")
+
+    bed.sync.start()
+
+    bed.expect(web="healthy", later="healthy")

@@ -81,6 +81,7 @@ class _State(_Answer):
 
 
 class _Config(_Answer):
+    hostname: str = ""
     labels: dict[str, str] = {}
     exposed_ports: dict[str, object] = {}
     stop_signal: str | int = ""

@@ -14,7 +14,9 @@ MAX_OWNERS = 8
 
 
 async def join_owner(
-    container: Container, inspect: Callable[[str], Awaitable[Container | None]]
+    container: Container,
+    inspect: Callable[[str], Awaitable[Container | None]],
+    machine_name: str,
 ) -> str:
     """Give a container its owner's addresses. Return why it is unplugged, if it is."""
     owner, joined = container, []
@@ -24,6 +26,11 @@ async def join_owner(
             break
         joined.append(owner.state.started_at)
         if (found := await inspect(owner_id)) is None:
+            # A container has its owner's host name. In the host's network, that is the
+            # name of the machine.
+            if machine_name and container.config.hostname == machine_name:
+                container.host_config.network_mode = "host"
+                return ""
             return _lost(owner_id[:12], "was removed; create this container again")
         owner = found
     container.host_config.network_mode = owner.host_config.network_mode

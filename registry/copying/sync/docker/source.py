@@ -257,7 +257,7 @@ class DockerSource(Source):
                     found, unplugged = await engine.inspect(container_id), ""
                     if found and found.is_alive:
                         inspect = partial(self._inspect_owner, engine, container_id)
-                        unplugged = await join_owner(found, inspect)
+                        unplugged = await join_owner(found, inspect, self._engine_name)
             except EngineFailed as error:
                 self._unread[container_id] = str(error)
                 # The first list does not wait for retries.

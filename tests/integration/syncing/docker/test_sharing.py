@@ -96,3 +96,12 @@ async def test_a_chain_is_followed_to_the_networks_owner(engine):
         assert not trouble(source)
         starts(engine, "vpn", 2)
         await until(lambda: trouble(source))
+
+
+async def test_the_hosts_network_outlasts_an_owner_that_is_removed(engine):
+    engine.containers["web"]["Config"]["Hostname"] = engine.info["Name"]
+    is_removed(engine, "vpn")
+
+    (web,) = (await engine.listing()).wanted
+
+    assert (web.health_problem, web.body["host"]) == ("", "10.0.0.7")
