@@ -88,9 +88,15 @@ class Remark(msgspec.Struct, frozen=True):
     waiting: bool = False
 
 
-class _Page(msgspec.Struct):
-    copies: list[Known]
+class _Page(msgspec.Struct, kw_only=True):
     next: str = ""
+
+
+P = TypeVar("P", bound=_Page)
+
+
+class _Copies(_Page):
+    copies: list[Known]
 
 
 class _Name(msgspec.Struct):
@@ -98,9 +104,8 @@ class _Name(msgspec.Struct):
     owner: str
 
 
-class _Names(msgspec.Struct):
+class _Names(_Page):
     names: list[_Name] = []
-    next: str = ""
     problems: list[str] = []
 
 
@@ -135,15 +140,8 @@ class TargetRegistry:
 
     async def copies(self, sync: str) -> dict[str, Known]:
         """Return all copies of a sync by their ids."""
-        found: dict[str, Known] = {}
-        after = None
-        while True:
-            path = path_of("syncs", sync, "copies", after=after, consistent="true")
-            page = await self._ask(_Page, "GET", path)
-            found |= {one.service_id: one for one in page.copies}
-            if page.next <= (after or ""):
-                return found
-            after = page.next
+        pages = await self._pages(_Copies, sync, "copies")
+        return {one.service_id: one for page in pages for one in page.copies}
 
     async def write(
         self,
@@ -166,15 +164,8 @@ class TargetRegistry:
 
     async def names(self, sync: str) -> dict[str, str]:
         """Return the owner of each name that a sync has reserved."""
-        found: dict[str, str] = {}
-        after = None
-        while True:
-            path = path_of("syncs", sync, "names", after=after, consistent="true")
-            page = await self._ask(_Names, "GET", path)
-            found |= {one.service_name: one.owner for one in page.names}
-            if page.next <= (after or ""):
-                return found
-            after = page.next
+        pages = await self._pages(_Names, sync, "names")
+        return {one.service_name: one.owner for page in pages for one in page.names}
 
     async def reserve(
         self, sync: str, term: int, owners: Sequence[tuple[str, str]]
@@ -185,6 +176,16 @@ class TargetRegistry:
         body = {"term": term, "step": self._step, "names": names}
         path = path_of("syncs", sync, "names")
         return (await self._ask(_Names, "POST", path, body)).problems
+
+    async def _pages(self, kind: type[P], sync: str, what: str) -> list[P]:
+        pages: list[P] = []
+        after = None
+        while True:
+            path = path_of("syncs", sync, what, after=after, consistent="true")
+            pages.append(await self._ask(kind, "GET", path))
+            if pages[-1].next <= (after or ""):
+                return pages
+            after = pages[-1].next
 
     async def _ask(
         self, kind: type[T], method: str, path: str, body: object = None
