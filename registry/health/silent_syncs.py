@@ -140,7 +140,7 @@ class _Leadership:
         self._dead: dict[RunningCheck, None] = {}
         # The ports that may have answered only the others, in the order of their turns.
         self._unsure: dict[RunningCheck, None] = {}
-        # Those of them that have failed the others' last probe.
+        # The unsure ports whose last probe has failed at the other replicas.
         self._failed_there: set[RunningCheck] = set()
         self._held_since_s: float | None = None
         # When to judge again whether that hold goes on.

@@ -21,7 +21,7 @@ from registry.replication.context import ReplicaContext
 from registry.services.failures import has_failed, lost_registrations
 from registry.services.machines import Machine, Sees, machine_named, nodes_at
 
-# Of the services, and of the zones, in a machine's `usage`.
+# A machine's `usage` names at most so many services, and so many zones.
 MAX_NAMES = 200
 _SORTED_AT_ONCE = 2_000
 _IP_ADDRESS = re.compile(r"[0-9.]+|.*:.*")

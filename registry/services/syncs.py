@@ -55,7 +55,7 @@ BARRED_S = 300.0
 # Bounds for the ``Unrenewed`` of one report. Further services get their turn when these
 # have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
-# Of longer rights of a token, a report keeps only a digest.
+# If a token's rights are longer, a report keeps only their digest.
 MAX_RIGHTS_BYTES = 4 * 1024
 # The services that a problem names.
 MAX_NAMED = 5

@@ -14,7 +14,7 @@ class Reserved:
     def __init__(self) -> None:
         # The owner of each reserved name, such as a namespace.
         self.owners: Mapping[str, str] = {}
-        # The sync's copies, which show who is listed under a name.
+        # The sync's copies, which show the owner that is listed under each name.
         self.copies: Collection[Known] = ()
         self.problems: list[str] = []
         self._checksum: int | None = 0

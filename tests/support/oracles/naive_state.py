@@ -3,6 +3,7 @@
 See ``naive_catalog``, which owns the rules; here is how little there is to keep.
 """
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
 from msgspec.structs import replace
@@ -36,7 +37,7 @@ ALL_EXPIRED = "lease_expired: only expired registrations are left"
 Told = tuple[str, str, Transition]
 
 
-class NaiveState:
+class NaiveState(ABC):
     """Registrations, oldest generation first, and what is known of their addresses."""
 
     def __init__(self, limits: Limits = LIMITS, schema: int = SCHEMA) -> None:
@@ -188,8 +189,9 @@ class NaiveState:
         if service_id in self.waiting:
             self._claims.release(self.waiting.pop(service_id)[0], self._now.position)
 
+    @abstractmethod
     def _return_copies(self, left: Entry, cause: str, *, was_healthy: bool) -> None:
-        raise NotImplementedError
+        """List the copies that have waited for this entry; see ``NaiveCatalog``."""
 
     def _remove(self, entry: Entry) -> None:
         self._entries.remove(entry)

@@ -24,7 +24,7 @@ class Names:
         self._reserved = reserved
         # The owners of the names that are in use, or are not reserved yet.
         self.owners: dict[str, str] = {}
-        # Those of them that hold even if the registry has no reservation.
+        # The owners that keep their names even if the registry has no reservation.
         self._remembered: dict[str, str] = {}
         # The namespaces that are still listed under a name that they have lost.
         self._former: dict[str, str] = {}

@@ -73,7 +73,7 @@ def _is_due(writer: Writer, records: list[Registration], r: Registration) -> boo
     client = writer.client
     states = {result.state for result in writer.catalog.results(r.service_id)}
     if client.node and states and CheckState.FAILING not in states:
-        return False  # As in Consul, nobody can force a living machine out.
+        return False  # As in Consul, force-leave spares a living machine.
     node = annotations.node_name(r)
     return client.has_own_agent or host_value(node) == host_value(client.machine)
 
