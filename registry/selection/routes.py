@@ -7,7 +7,7 @@ makes the same ones.
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from struct import Struct
 from typing import NamedTuple
 
@@ -81,6 +81,20 @@ def _row(number: int, route: Route) -> _Row:
     borders = list(accumulate(share.pct for share in route.split[:last]))
     orders = [(parts[i], *parts[:i], *parts[i + 1 :]) for i in range(last + 1)]
     return match, borders, orders
+
+
+def draws_of(routes: Sequence[Route], number: int | None) -> list[tuple[float, Parts]]:
+    """Return each result that ``RouteTable.parts`` has for a route, and its percentage.
+
+    Without a number: for the calls that match no condition.
+    """
+    if number is None:
+        if not routes or routes[-1].match:
+            return [(100.0, _WHOLE)]
+        number = len(routes) - 1
+    _, borders, orders = _row(number, routes[number])
+    pcts = [high - low for low, high in pairwise([0.0, *borders, 100.0])]
+    return [(pct, parts) for pct, parts in zip(pcts, orders, strict=True) if pct > 0]
 
 
 def subset_of(routes: Sequence[Route], part: Part) -> Subset | None:
