@@ -26,6 +26,7 @@
     +- UnknownCheck           404  no such check that a service reports: register again
     +- UnknownService         404  no instance is registered under this name
     +- UnknownInstance        404  the service has no such instance
+    +- UnknownVersion         404  the service has no instance of this version
     +- UnknownMember          404  the cluster has no such member
     +- UnknownMachine         404  no machine has this name or address
     +- UnknownSync            404  no sync has this name
@@ -37,6 +38,7 @@
     +- RegistrationChanged    409  the registration changed since it was read
     +- NotDrained             409  the instance is not drained
     +- NotDown                409  the service is not down
+    +- CanaryRefused          409  this step of a release is not possible now
     +- BreakerChanged         409  the breaker changed in the meantime; look again
     +- ChangeRefused          409  the members cannot be changed like this now
     +- IndexUnknownHistory    409  this cluster never had that index: start again at 0
@@ -291,6 +293,14 @@ class UnknownService(RegistryError):
     title = "There is no such service"
 
 
+class UnknownVersion(RegistryError):
+    """The service has no instance of this version."""
+
+    status = 404
+    code = "unknown_version"
+    title = "There is no such version"
+
+
 class UnknownInstance(RegistryError):
     """The service has no such instance."""
 
@@ -384,6 +394,15 @@ class NotDrained(RegistryError):
     status = 409
     code = "not_drained"
     title = "The instance is not drained"
+    retry_safe = True
+
+
+class CanaryRefused(RegistryError):
+    """The instances or the policy do not allow this step of a release."""
+
+    status = 409
+    code = "canary_refused"
+    title = "This step of a release is not possible"
     retry_safe = True
 
 

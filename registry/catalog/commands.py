@@ -12,6 +12,7 @@ from typing import get_args
 import msgspec
 
 from registry.catalog.policy import Policy
+from registry.catalog.policy_history import Release
 from registry.model import (
     BreakerState,
     CheckFinding,
@@ -40,7 +41,8 @@ BRINGS = {
     " a sync that cannot read one namespace is stale;"
     " a check fails whatever its note says; an incomplete snapshot is refused;"
     " `registry expect`, lost instances, services that keep crashing, no outage by a"
-    " maintenance or by one look-up; copies that die with their sync leave the lists",
+    " maintenance or by one look-up; copies that die with their sync leave the lists;"
+    " `registry canary`, the calls of each version, the history of policies",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -58,6 +60,7 @@ GUARDED_NAMES = 12
 SYNC_RIGHTS = 12
 SYNC_PARTS = 12
 SERVICE_STATES = 12
+RELEASES = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -385,6 +388,10 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     # Position of the policy that it replaces; 0: there is none; -1: whatever it is.
     expected: int = -1
     at_ms: int
+    # Ignored before schema 12; see ``PolicyChange``.
+    by: str = ""
+    is_automatic: bool = False
+    release: Release | None = None
 
 
 class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
@@ -633,6 +640,45 @@ class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=Tr
     at_ms: int
 
 
+class VersionCounts(msgspec.Struct, gc=False, array_like=True):
+    """The reported calls of one version."""
+
+    version: str
+    calls: int = 0
+    errors: int = 0
+    # As in ``CallCounts``. One latency of a sample weighs as much as several calls.
+    latencies: dict[int, float] = {}
+    # The sum of the squares of those weights.
+    squares: float = 0.0
+
+
+class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
+    """The reported calls of one service within ``span_ms``, by version."""
+
+    service: ServiceName
+    span_ms: int
+    # The step of the service's release at the first of these calls; 0: there was none.
+    step_ms: int
+    versions: tuple[VersionCounts, ...]
+
+
+class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
+    """The same by instance. Few are ever asked for, so ``rows`` is encoded."""
+
+    service: ServiceName
+    span_ms: int
+    rows: bytes
+
+
+class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=True):
+    """The calls that were reported to one replica, by version. It changes nothing."""
+
+    schema: int = RELEASES
+    versions: tuple[ServiceCounts, ...]
+    instances: tuple[InstanceCounts, ...]
+    at_ms: int
+
+
 AnyCommand = (
     Register
     | Deregister
@@ -664,6 +710,7 @@ AnyCommand = (
     | NoteLooks
     | Expect
     | Lapse
+    | NoteVersions
 )
 
 

@@ -57,6 +57,7 @@ from registry.catalog.interning import shared_description, shared_seconds
 from registry.catalog.limits import MAX_LOOKED_AT_TO_CLEAR, MAX_OUTPUT_LENGTH
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policy import DEFAULT, max_ejected
+from registry.catalog.policy_history import PolicyChange
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -956,6 +957,9 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
             cause = cause_texts.POLICY_REPLACED
     when = When(position, command.at_ms)
     state.changed_policies.append(name)
+    if state.rules.policy_history:
+        known = (policy, command.by, command.is_automatic, command.release)
+        state.policy_history.add(name, PolicyChange(position, command.at_ms, *known))
     service = state.services.get(name)
     if service is not None:
         service.index = when.index

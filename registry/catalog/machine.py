@@ -37,6 +37,7 @@ from registry.catalog.commands import (
     NoteCallers,
     NoteLooks,
     NoteTraffic,
+    NoteVersions,
     Opinion,
     Outcomes,
     Register,
@@ -178,6 +179,10 @@ class Listener(ABC):
         """A replica has counted the reported calls of each caller."""
         return
 
+    def versions_counted(self, command: NoteVersions) -> None:
+        """A replica has counted the reported calls of each version and instance."""
+        return
+
 
 class CatalogMachine:
     """Applies commands to the catalog, and saves and restores it.
@@ -272,6 +277,8 @@ class CatalogMachine:
                     listener.heard(position, command)
                 case NoteTraffic():
                     listener.counted(command)
+                case NoteVersions():
+                    listener.versions_counted(command)
 
     def applied(self, index: int) -> None:
         """Make ``index`` the catalog's index: its entry is applied completely."""

@@ -74,6 +74,10 @@ class SchemaRules:
         # The leader unlists a silent sync's copies whose ports no longer answer. An
         # older leader would never list them again.
         self.port_probes: Final = schema >= 12
+        # The last policies are kept, with their authors and releases.
+        self.policy_history: Final = schema >= 12
+        # Replicas write the calls of each version and instance.
+        self.version_traffic: Final = schema >= 12
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -19,6 +19,7 @@ from registry.catalog.commands import (
     NAMED_CHECKS,
     OUTAGES,
     OWN_CHECKS,
+    RELEASES,
     SEPARATE_INSTANCES,
     SERVICE_STATES,
     SHIPPED_EVENTS,
@@ -35,6 +36,7 @@ from registry.catalog.lapsing import Lapsing
 from registry.catalog.name_claims import Claim
 from registry.catalog.named_checks import MarkedResult
 from registry.catalog.outages import Outage
+from registry.catalog.policy_history import PolicyChange
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -390,6 +392,13 @@ SECTIONS: tuple[Section[Any], ...] = (
         SYNC_RIGHTS,
         items=lambda state: state.syncs.waiting.leases.values(),
         load=_each(lambda state, lease: state.keep_waiting(share_lease(lease), 0)),
+    ),
+    Section(
+        "policy_history",
+        tuple[ServiceName, tuple[PolicyChange, ...]],
+        RELEASES,
+        items=lambda state: state.policy_history.entries.items(),
+        load=_each(lambda state, item: state.policy_history.put(*item)),
     ),
 )
 

@@ -92,6 +92,7 @@ from registry.catalog.named_checks import (
     status_by_results,
 )
 from registry.catalog.outages import Outages
+from registry.catalog.policy_history import PolicyHistory
 from registry.catalog.records import (
     Crowd,
     Lease,
@@ -163,6 +164,7 @@ class State:
         self.maintenance: dict[ServiceId, Drain] = {}
         self.breakers = BreakerRecords()
         self.policies: dict[ServiceName, PolicyRecord] = {}
+        self.policy_history = PolicyHistory()
         self.history = History(
             max_in_all=limits.history, max_of_service=limits.history_of_service
         )
@@ -903,7 +905,7 @@ class State:
             self.addresses, self.breakers, self.history, self.names, self.events,
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
             self.outages, self.callers, self.claims, self.setbacks, self.expectations,
-            self.reservations,
+            self.reservations, self.policy_history,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

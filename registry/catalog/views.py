@@ -42,6 +42,7 @@ from registry.catalog.name_claims import (
 from registry.catalog.outages import Outage, Outages, ServiceState
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import DEFAULT, Policy
+from registry.catalog.policy_history import PolicyHistory, Release
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -508,6 +509,15 @@ class Catalog:
         """Return a service's own policy, or else the default."""
         record = self._state.policies.get(ServiceName(name))
         return DEFAULT if record is None else record.policy
+
+    @property
+    def policy_history(self) -> PolicyHistory:
+        """The last policies of each service. Read-only."""
+        return self._state.policy_history
+
+    def release(self, name: str) -> Release | None:
+        """Return the release that the split of a service's policy is for."""
+        return self._state.policy_history.releases.get(ServiceName(name))
 
     def policies(self) -> list[ServiceName]:
         """Return the names that have a policy of their own, oldest first; a copy."""

@@ -62,6 +62,7 @@ from registry.services.drains import Drains
 from registry.services.left_machines import LeftMachines
 from registry.services.refusals import Refusals
 from registry.services.registration import CheckRules, Registrar, Settings, service_ids
+from registry.services.versions.answers import Versions
 from registry.services.watch import Watch
 from registry.services.why import Why
 from registry.telemetry import logs
@@ -253,6 +254,7 @@ class RegistryNode:
         )
         self.duties.add_to(replica.add_duty)
         replica.add_duty("breakers", self.routing.outliers.run)
+        replica.add_duty("splits", self.routing.splits.run)
         replica.add_duty("left machines", LeftMachines(shared).run)
         replica.add_duty("catalog events", events.run)
 
@@ -357,6 +359,8 @@ class RegistryNode:
             "activity": context.activity.run,
             "callers": self._callers.run,
             "traffic": context.traffic.run,
+            "versions": self.routing.counter.run,
+            "last hour": context.versions.last_hour.run,
         }
         async with asyncio.TaskGroup() as group:
             for name, task in tasks.items():
@@ -386,6 +390,7 @@ class RegistryNode:
         machine, refusals = self.replication.machine, Refusals()
         hosts = HostAddresses(shared.catalog, shared.pacer)
         shared.listen(hosts)
+        traffic = TrafficMeter(shared)
         return Context(
             **vars(shared),
             config=self._config,
@@ -402,7 +407,8 @@ class RegistryNode:
             reports=self.routing.reports,
             policies=self.routing.policies,
             breakers=self.routing.breakers,
-            traffic=TrafficMeter(shared),
+            traffic=traffic,
+            versions=Versions(shared, traffic, self._config.load_balancing.strategy),
             why=Why(
                 replace(shared, view=self._view_with_problems),
                 refusals,

@@ -1,7 +1,8 @@
 """The parts of routing that one replica runs, wired together.
 
     on every replica   picks and their leases, reports of calls
-    while leading      outlier detection, which opens and closes the breakers
+    while leading      outlier detection, which opens and closes the breakers, and the
+                       splits of releases
 
 This module does not know the cluster, so the simulation uses it, too.
 """
@@ -19,6 +20,8 @@ from registry.routing.picks.picker import Picker
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from registry.routing.policies.policies import Policies
+from registry.routing.releases.keeper import SplitKeeper
+from registry.services.versions.counter import CallCounter
 
 
 class Routing:
@@ -51,10 +54,12 @@ class Routing:
             strategy=strategy,
             is_skipped=self._gatherer.is_skipped,
         )
-        self.reports = Reports(context, leases, self._gatherer)
+        self.counter = CallCounter(context)
+        self.reports = Reports(context, leases, self._gatherer, self.counter)
         self.policies = Policies(context)
         self.breakers = BreakerControl(context)
-        # A duty of the leader.
+        # Duties of the leader.
+        self.splits = SplitKeeper(context, strategy)
         self.outliers = OutlierDetection(context, check_soon, is_enabled=has_breakers)
 
     async def run(self) -> None:

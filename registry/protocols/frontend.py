@@ -15,6 +15,7 @@ from registry.routing.picks.slow_start import SlowStart
 from registry.routing.policies.policies import Policies
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.drains import Drains
+from registry.services.versions.answers import Versions
 from registry.services.watch import Watch
 from registry.services.why import Why
 from registry.telemetry.activity import Activity
@@ -33,6 +34,7 @@ class Context(ServerContext):
     policies: Policies
     breakers: BreakerControl
     traffic: TrafficMeter
+    versions: Versions
     why: Why
     activity: Activity
     consensus: Operated

@@ -315,6 +315,8 @@ ADVICE = {
     "service_cut_off": "`registry breakers` says how its calls have failed",
     "service_too_few": "start more instances, or lower the expected number: `registry"
     " expect {service} NUMBER`",
+    "service_worse_version": "`registry canary {service}` compares the versions; with"
+    " a version and `--abort` it takes that version's calls away",
     "service_calls_fail": "`registry callers {service}` shows each caller's errors",
     "asked_for": "correct the name in these callers, or `registry dismiss {service}`",
     "none_left": "register it again",

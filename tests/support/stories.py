@@ -39,7 +39,9 @@ class Story(CatalogDriver):
 
     def verdict(self):
         return verdict_of(
-            self.catalog, SimpleNamespace(failed=lambda _: self.calls), "web"
+            self.catalog,
+            SimpleNamespace(failed=lambda _: self.calls, worse=lambda _: ()),
+            "web",
         )
 
     def said(self):

@@ -10,6 +10,7 @@ from registry.http.problems import error_response
 from registry.protocols.frontend import Frontend
 from registry.protocols.native.endpoints.access import AccessApi
 from registry.protocols.native.endpoints.breakers import BreakerApi
+from registry.protocols.native.endpoints.canaries import CanaryApi
 from registry.protocols.native.endpoints.drains import DrainingApi
 from registry.protocols.native.endpoints.explain import ExplainApi
 from registry.protocols.native.endpoints.machines import MachinesApi
@@ -24,6 +25,7 @@ from registry.protocols.native.endpoints.snapshot import SnapshotApi
 from registry.protocols.native.endpoints.states import StatesApi
 from registry.protocols.native.endpoints.status import StatusApi
 from registry.protocols.native.endpoints.syncs import SyncsApi
+from registry.protocols.native.endpoints.traffic import TrafficApi
 from registry.protocols.native.endpoints.upgrade import UpgradeApi
 from registry.protocols.native.hints.advice import advise, needs_hints
 from registry.protocols.native.hints.nearly_right import (
@@ -45,6 +47,7 @@ from registry.protocols.native.stream.endpoint import EventsApi
 _GROUPS = (
     AccessApi,
     BreakerApi,
+    CanaryApi,
     DocsApi,
     DrainingApi,
     ExplainApi,
@@ -60,6 +63,7 @@ _GROUPS = (
     StatesApi,
     StatusApi,
     SyncsApi,
+    TrafficApi,
     UpgradeApi,
 )
 

@@ -68,6 +68,7 @@ class Target(msgspec.Struct, frozen=True, gc=False):
     settings: BreakerSettings
     is_counted: bool
     is_on_trial: bool
+    version: str
 
 
 class OutcomeGatherer(Listener):
@@ -125,7 +126,8 @@ class OutcomeGatherer(Listener):
         settings = self.settings(key[0])
         is_on = is_judged(settings, is_enabled=self._is_enabled)
         is_counted = is_on and state not in NOT_COUNTED
-        return Target(key, instance.epoch, settings, is_counted, state in ON_TRIAL)
+        known = (is_counted, state in ON_TRIAL, instance.registration.version)
+        return Target(key, instance.epoch, settings, *known)
 
     def add_at(
         self, now_s: float, target: Target, reporter: str, counts: Counts

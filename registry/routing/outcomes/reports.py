@@ -24,12 +24,12 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
 from registry.addresses import split_host_port
-from registry.catalog.commands import Counts, InstanceKey, PickReport
+from registry.catalog.commands import Counts, InstanceKey, Key, PickReport
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
 from registry.catalog.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
-from registry.model import Breaker, BreakerState, Instance
+from registry.model import Breaker, BreakerState, Instance, Registration
 from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.counting import (
     NOTHING,
@@ -43,6 +43,7 @@ from registry.routing.outcomes.counting import (
 )
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.picks.leases import ENDED_KEPT, PickLeases
+from registry.services.versions.counter import CallCounter
 
 CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 # From here on, a status may be an error by the policy of a service that is not known.
@@ -118,12 +119,17 @@ class Reports(Listener):
     """Takes the reports that clients send to this replica."""
 
     def __init__(
-        self, context: ReplicaContext, leases: PickLeases, gatherer: OutcomeGatherer
+        self,
+        context: ReplicaContext,
+        leases: PickLeases,
+        gatherer: OutcomeGatherer,
+        counter: CallCounter,
     ) -> None:
         self._context = context
         self._catalog = context.catalog
         self._leases = leases
         self._gatherer = gatherer
+        self._counter = counter
         # The last picks in the traffic. The leases know only those that they ended.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
         self._with_successes: OrderedDict[tuple[str, Hashable], None] = OrderedDict()
@@ -151,6 +157,7 @@ class Reports(Listener):
             view = self._context.view()
             others = frozenset(m.node_id for m in view.members) - {view.node_id}
         for report in reports:
+            called = None if add_traffic is None else self._called(report)
             answer = (
                 self._of_pick(report, reporter, others)
                 if report.pick
@@ -158,7 +165,7 @@ class Reports(Listener):
             )
             answers[answer] += 1
             if add_traffic is not None and answer != "duplicates":
-                self._count_traffic(report, add_traffic)
+                self._count_traffic(report, add_traffic, called)
             if answer not in ("unknown", "duplicates"):
                 _count(report, ended)
         for outcome, count in ended.items():
@@ -220,10 +227,17 @@ class Reports(Listener):
         # A sample stands for all calls of its group, so those without a latency have
         # a group of their own.
         groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
+        of_instances: dict[tuple[Key, str, bool], list[float]] = defaultdict(list)
         for at_s, target, reporter, add, latency_ms in waiting:
             self._gatherer.add_at(at_s, target, reporter, OK)
             if add is not None:
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
+                of_instances[target.key, target.version, latency_ms > 0].append(
+                    latency_ms
+                )
+        for (key, version, is_timed), latencies_ms in of_instances.items():
+            sample_ms = latencies_ms if is_timed else ()
+            self._counter.add(key, version, len(latencies_ms), 0, sample_ms)
         for (add, name, is_timed), latencies_ms in groups.items():
             add(name, len(latencies_ms), 0, latencies_ms if is_timed else ())
         self._context.observer.observe_report(_SUCCESS, len(waiting))
@@ -247,7 +261,17 @@ class Reports(Listener):
         self.settle()
         return (service, client) in self._with_successes
 
-    def _count_traffic(self, report: Report, add: AddTraffic) -> None:
+    def _called(self, report: Report) -> Registration | None:
+        """Return the instance of a report, if this replica can tell."""
+        if (lease := self._leases.lease_of(report.pick)) is not None:
+            return self._catalog.last_holder(lease.service_id)
+        instance = self._instance(report.service, report.instance)
+        is_of_service = self.service_of(report) in (None, report.service)
+        return instance.registration if instance and is_of_service else None
+
+    def _count_traffic(
+        self, report: Report, add: AddTraffic, called: Registration | None
+    ) -> None:
         service = self.service_of(report)
         if service is None:
             service = report.service
@@ -260,13 +284,19 @@ class Reports(Listener):
                 self._in_traffic.popitem(last=False)
         if report.outcome:
             counts = self._counts(report, self._gatherer.settings(service))
-            sample_ms = (report.latency_ms,) if report.latency_ms else ()
-            add(service, 1, counts.errors + counts.connect_errors, sample_ms)
-            return
-        share = TRAFFIC_WINDOW_MS / max(TRAFFIC_WINDOW_MS, report.window_ms)
-        errors = report.error + report.timeout + report.connect_error
-        if total := round((report.ok + errors) * share):
-            add(service, total, round(errors * share), report.sample_ms)
+            total, errors = 1, counts.errors + counts.connect_errors
+            sample_ms: Sequence[float] = (
+                (report.latency_ms,) if report.latency_ms else ()
+            )
+        else:
+            share = TRAFFIC_WINDOW_MS / max(TRAFFIC_WINDOW_MS, report.window_ms)
+            failed = report.error + report.timeout + report.connect_error
+            total, errors = round((report.ok + failed) * share), round(failed * share)
+            sample_ms = report.sample_ms
+        if total:
+            add(service, total, errors, sample_ms)
+        if total and called is not None:
+            self._counter.add(key_of(called), called.version, total, errors, sample_ms)
 
     def _of_pick(self, report: Report, reporter: str, others: frozenset[str]) -> str:
         lease = self._leases.end(report.pick)

@@ -111,6 +111,10 @@ class PickLeases:
         """Return whether this replica has a lease with this id."""
         return pick in self._in_flight
 
+    def lease_of(self, pick: str) -> PickLease | None:
+        """Return the lease with this id, if this replica has it."""
+        return self._in_flight.get(pick)
+
     def service_of(self, pick: str) -> str | None:
         """Return the service of a call, which its id names; "" if this is no id.
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from registry.catalog.commands import SetPolicy
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
+from registry.catalog.policy_history import Release
 from registry.catalog.records import PolicyRecord
 from registry.errors import (
     InternalRefusal,
@@ -69,13 +70,22 @@ class Policies:
         *,
         expected: int = WHATEVER,
         deadline_s: float,
+        by: str = "",
+        release: Release | None = None,
     ) -> PolicyWritten:
         """Replace the expected policy of a service; None returns to the default.
 
         Raises PolicyChanged, or TooManyPolicies.
         """
         at_ms = self._clock.wall_ms()
-        command = SetPolicy(name=name, policy=policy, expected=expected, at_ms=at_ms)
+        command = SetPolicy(
+            name=name,
+            policy=policy,
+            expected=expected,
+            at_ms=at_ms,
+            by=by,
+            release=release,
+        )
         try:
             proposed = await self._proposals.propose(command, deadline_s=deadline_s)
         except OutcomeUnknown as error:

@@ -9,8 +9,6 @@ import asyncio
 from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from itertools import accumulate
-from math import log
 from typing import NamedTuple
 
 import msgspec
@@ -22,9 +20,16 @@ from registry.catalog.outages import ServiceState
 from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
+from registry.services.callers.latencies import (
+    add_latencies,
+    add_sample,
+    percentile_ms,
+    short,
+)
 from registry.services.callers.naming import Client, Naming
 from registry.services.callers.reporter import MAX_BYTES, ROUND_S
 from registry.services.callers.spreading import COMMAND_STEPS, Sleep, Spreader
+from registry.services.versions.comparisons import Comparisons
 
 WINDOW_MS = 60_000
 # The counts of all replicas have arrived after this time.
@@ -33,9 +38,6 @@ COMPLETE_MS = int(ROUND_S * 1000) + 1_000
 RESTS_S = 0.5
 # The commands of one replica in a round, and those of all replicas that are kept.
 MAX_COMMANDS, MAX_KEPT = 4, 250
-# Each bucket of latency is this factor above the one before: 10 % off at most.
-BUCKET_FACTOR = 1.2
-MIN_LATENCY_MS, MAX_LATENCY_MS = 0.1, 3_600_000.0
 
 
 class Traffic(msgspec.Struct, frozen=True):
@@ -55,7 +57,9 @@ class Calls(NamedTuple):
     errors: int = 0
 
 
-class _Counted(NamedTuple):
+class Counted(NamedTuple):
+    """The calls of one round of one replica, and the time at which it ended."""
+
     at_ms: int
     counts: CallCounts
 
@@ -73,10 +77,12 @@ class TrafficMeter(Listener):
         # What did not fit into the last round, oldest first.
         self._unsent: dict[DependencyKey, CallCounts] = {}
         self._kept: deque[NoteTraffic] = deque()
-        self._heard: dict[str, dict[DependencyKey, list[_Counted]]] = {}
+        self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
         # The errors in ``_heard``, by service; only of those that have any.
         self._errors: dict[str, int] = {}
+        self.comparisons = Comparisons(context.catalog, context.clock)
         context.listen(self)
+        context.listen(self.comparisons)
 
     def add(
         self,
@@ -94,11 +100,7 @@ class TrafficMeter(Listener):
             counts = self._pending[service, client] = CallCounts((service, "", ""))
         counts.calls += calls
         counts.errors += errors
-        buckets = counts.latencies
-        for latency_ms in latencies_ms:
-            bounded_ms = min(MAX_LATENCY_MS, max(MIN_LATENCY_MS, latency_ms))
-            bucket = round(log(bounded_ms, BUCKET_FACTOR))
-            buckets[bucket] = buckets.get(bucket, 0.0) + calls / len(latencies_ms)
+        add_sample(counts.latencies, calls, latencies_ms)
 
     async def run(self) -> None:
         """Report until cancelled."""
@@ -149,16 +151,16 @@ class TrafficMeter(Listener):
         self._errors.clear()
 
     def counted(self, command: NoteTraffic) -> None:
-        recent_ms = self._recent_ms()
-        if command.at_ms not in recent_ms:
+        recent = recent_ms(self._clock.wall_ms())
+        if command.at_ms not in recent:
             return
         self._kept.append(command)
         for counts in command.items:
             callers = self._heard.setdefault(counts.key[0], {})
-            callers.setdefault(counts.key, []).append(_Counted(command.at_ms, counts))
+            callers.setdefault(counts.key, []).append(Counted(command.at_ms, counts))
             if counts.errors:
                 self._add_errors(counts.key[0], counts.errors)
-        while len(self._kept) > MAX_KEPT or self._kept[0].at_ms not in recent_ms:
+        while len(self._kept) > MAX_KEPT or self._kept[0].at_ms not in recent:
             for counts in self._kept.popleft().items:
                 if counts.errors:
                     self._add_errors(counts.key[0], -counts.errors)
@@ -177,6 +179,10 @@ class TrafficMeter(Listener):
         """Return the services of which a call may have failed lately; a copy."""
         return list(self._errors)
 
+    def worse(self, service: str) -> tuple[tuple[str, str], ...]:
+        """Return the versions that do worse than the others, with the reasons."""
+        return self.comparisons.worse(service)
+
     def failed(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Calls:
@@ -188,44 +194,48 @@ class TrafficMeter(Listener):
 
     def _found(
         self, service: str, keys: Iterable[DependencyKey] | None
-    ) -> list[_Counted]:
-        callers, recent_ms = self._heard.get(service, {}), self._recent_ms()
+    ) -> list[Counted]:
+        callers, recent = self._heard.get(service, {}), recent_ms(self._clock.wall_ms())
         return [
             one
             for key in (callers if keys is None else keys)
             for one in callers.get(key, ())
-            if one.at_ms in recent_ms
+            if one.at_ms in recent
         ]
-
-    def _recent_ms(self) -> range:
-        now_ms = self._clock.wall_ms()
-        return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
 
     def of(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Traffic | None:
         """Return the traffic of a service, or of some of its callers; None: unknown."""
-        end_ms, found = self._clock.wall_ms() - COMPLETE_MS, self._found(service, keys)
-        if not found:
-            return None
-        total = CallCounts((service, "", ""))
-        for one in found:
-            _add_to(total, one.counts)
-        return Traffic(
-            _short(_per_second(found, end_ms)),
-            _short(total.errors / total.calls),
-            *(_percentile_ms(total.latencies, share) for share in (0.5, 0.95, 0.99)),
-        )
+        return summed(self._found(service, keys), self._clock.wall_ms())
+
+
+def recent_ms(now_ms: int) -> range:
+    """Return the times at which a round may have ended if it is to count."""
+    return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
+
+
+def summed(found: list[Counted], now_ms: int) -> Traffic | None:
+    """Return the traffic of these rounds; None if there are none."""
+    if not found:
+        return None
+    total = CallCounts(("", "", ""))
+    for one in found:
+        _add_to(total, one.counts)
+    return Traffic(
+        short(_per_second(found, now_ms - COMPLETE_MS)),
+        short(total.errors / total.calls),
+        *(percentile_ms(total.latencies, share) for share in (0.5, 0.95, 0.99)),
+    )
 
 
 def _add_to(total: CallCounts, counts: CallCounts) -> None:
     total.calls += counts.calls
     total.errors += counts.errors
-    for bucket, calls in counts.latencies.items():
-        total.latencies[bucket] = total.latencies.get(bucket, 0.0) + calls
+    add_latencies(total.latencies, counts.latencies)
 
 
-def _per_second(found: list[_Counted], end_ms: int) -> float:
+def _per_second(found: list[Counted], end_ms: int) -> float:
     """The rounds of replicas overlap, so each counts by its part of the window."""
     end_ms = max(end_ms, min(at_ms for at_ms, _ in found))
     begin_ms = max(end_ms - WINDOW_MS, min(at_ms - c.span_ms for at_ms, c in found))
@@ -234,14 +244,3 @@ def _per_second(found: list[_Counted], end_ms: int) -> float:
         inside_ms = min(at_ms, end_ms) - max(at_ms - counts.span_ms, begin_ms)
         calls += counts.calls * max(0, inside_ms) / counts.span_ms
     return 1000 * calls / (end_ms - begin_ms)
-
-
-def _percentile_ms(latencies: dict[int, float], share: float) -> float | None:
-    buckets, wanted = sorted(latencies), share * sum(latencies.values())
-    below = accumulate(latencies[bucket] for bucket in buckets)
-    reached = (b for b, calls in zip(buckets, below, strict=True) if calls >= wanted)
-    return next((_short(BUCKET_FACTOR**bucket) for bucket in reached), None)
-
-
-def _short(value: float) -> float:
-    return float(f"{value:.3g}")

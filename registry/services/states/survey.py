@@ -59,6 +59,7 @@ async def survey_of(
     setbacks, expectations = catalog.setbacks, catalog.expectations
     suspects: set[str] = {*_may_be_down(catalog), *traffic.with_errors()}
     suspects.update(setbacks.losses.entries, setbacks.failures.entries)
+    suspects.update(traffic.comparisons.names())
     suspects.update(expectations.by_operator, expectations.left.entries)
     counts: Counter[HealthState] = Counter()
     async for names in lane.slices(catalog.names()):

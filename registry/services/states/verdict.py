@@ -52,6 +52,7 @@ TROUBLED = (HealthState.DOWN, HealthState.DEGRADED)
 class ProblemCode(StrEnum):
     """What is wrong with a service. A later version may add codes."""
 
+    WORSE_VERSION = auto()
     CRASHING = auto()
     LOST = auto()
     UNHEALTHY = auto()
@@ -74,6 +75,9 @@ class Problem(Struct, frozen=True, gc=False):
     count: int = 0
     # For UNROUTED: the route that has no instance.
     route: Route | None = None
+    # For WORSE_VERSION: the version, and its figures in words.
+    version: str = ""
+    reason: str = ""
 
 
 class Tally(Struct, frozen=True, gc=False):
@@ -125,7 +129,11 @@ _CODES = {
 
 def verdict_of(catalog: Catalog, traffic: TrafficMeter, name: str) -> Verdict:
     """Judge one service. It reads each instance only if some are not listed."""
-    return _Judge(catalog, ServiceName(name), traffic.failed(name)).verdict()
+    worse = [
+        Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
+        for version, reason in traffic.worse(name)
+    ]
+    return _Judge(catalog, ServiceName(name), traffic.failed(name), worse).verdict()
 
 
 def is_plain(catalog: Catalog, service: Service) -> bool:
@@ -142,10 +150,13 @@ def is_plain(catalog: Catalog, service: Service) -> bool:
 class _Judge:
     """Judges one service at one moment."""
 
-    def __init__(self, catalog: Catalog, name: ServiceName, calls: Calls) -> None:
+    def __init__(
+        self, catalog: Catalog, name: ServiceName, calls: Calls, worse: list[Problem]
+    ) -> None:
         self._catalog = catalog
         self._name = name
         self._calls = calls
+        self._worse = worse
         self._service = catalog.service_record(name)
         self._outage = catalog.outage_of(name)
         self._expectation = catalog.expectation(name)
@@ -173,7 +184,8 @@ class _Judge:
         if routes and not routes[-1].match and not self._can_fail_over():
             return HealthState.DOWN, (self._unrouted(routes[-1]),)
         problems = (*self._of_instances(), *map(self._unrouted, routes[:1]))
-        if problems := (*problems, *self._of_number(), *self._of_calls()):
+        worse = self._worse if self._tally.listed else ()
+        if problems := (*worse, *problems, *self._of_number(), *self._of_calls()):
             return HealthState.DEGRADED, problems
         if self._tally.listed:
             return HealthState.HEALTHY, ()

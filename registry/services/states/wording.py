@@ -42,6 +42,10 @@ def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
     count, is_down = problem.count, verdict.health is HealthState.DOWN
     some = "1 instance is" if count == 1 else f"{count} instances are"
     match problem.code:
+        case ProblemCode.WORSE_VERSION:
+            if not problem.version:
+                return f"its instances without a version do worse: {problem.reason}"
+            return f"version {problem.version} does worse: {problem.reason}"
         case ProblemCode.CRASHING:
             is_lost = kind_of(problem.cause) in LOSSES
             does = "keeps crashing" + ("" if is_lost else " or turning unhealthy")

@@ -5,7 +5,7 @@ from math import log
 
 from registry.catalog.callers import ADDRESS, ITSELF
 from registry.catalog.commands import CallCounts, Dependency, NoteCallers, NoteTraffic
-from registry.services.callers.traffic import BUCKET_FACTOR
+from registry.services.callers.latencies import BUCKET_FACTOR
 from tests.support.api.harness import Harness
 
 SPAN_S = 10

@@ -20,6 +20,7 @@ from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.frontend import NativeFrontend
 from registry.protocols.native.rules import WITHOUT_HEAD
 from registry.services.callers.traffic import TrafficMeter
+from registry.services.versions.answers import Versions
 from tests.support.api.use_cases import UseCases
 
 
@@ -40,6 +41,7 @@ def context_of(
     )
     if request_deadline_s is not None:
         config = replace(config, request_deadline_seconds=request_deadline_s)
+    traffic = TrafficMeter(cases.context)
     usual: dict[str, Any] = vars(cases.context) | {
         "metrics": cases.metrics,
         "discovery": cases.discovery,
@@ -54,7 +56,8 @@ def context_of(
         "reports": cases.routing.reports,
         "policies": cases.routing.policies,
         "breakers": cases.routing.breakers,
-        "traffic": TrafficMeter(cases.context),
+        "traffic": traffic,
+        "versions": Versions(cases.context, traffic, config.load_balancing.strategy),
         "why": cases.why,
         "activity": cases.activity,
         "consensus": cases.consensus,

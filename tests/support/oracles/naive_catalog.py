@@ -30,6 +30,7 @@ from registry.catalog.commands import (
     NoteCallers,
     NoteLooks,
     NoteTraffic,
+    NoteVersions,
     Opinion,
     Outcomes,
     Register,
@@ -69,7 +70,7 @@ from tests.support.oracles.naive_syncs import GAVE_WAY, NaiveSyncs
 from tests.support.oracles.naive_upgrades import NaiveUpgrades
 
 FORGOTTEN_AT_ONCE = 1_000
-MESSAGES = (Suspect, Opinion, Outcomes, NoteTraffic)
+MESSAGES = (Suspect, Opinion, Outcomes, NoteTraffic, NoteVersions)
 # Every other command needs a case in ``_carry_out``.
 CHANGE_NO_INSTANCE = (*MESSAGES, NoteCallers, Dismiss, NoteLooks, Expect, Lapse)
 

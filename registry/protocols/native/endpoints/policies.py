@@ -6,46 +6,31 @@ is a condition like ``If-Match``, so no client overwrites a change that it has n
 The other fields that only answers have are ignored.
 """
 
-import re
-
 import orjson
 from aiohttp import web
 
 from registry.catalog.name_claims import WITH_PORT
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
-from registry.errors import InvalidField, InvalidPolicy, NotPermitted, PolicyChanged
-from registry.fields import STRING, Kind, one_of, pattern_schema
+from registry.errors import InvalidPolicy, NotPermitted, PolicyChanged
 from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
     age_headers,
     is_unchanged,
     json_response,
-    without_encoding,
 )
 from registry.http.guard import may, permit
 from registry.http.reading.json_body import Fields, json_object
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints.policy_conditions import etag, expected_of
 from registry.protocols.native.messages import options, parameters
-from registry.protocols.native.messages.parameters import Header
 from registry.protocols.native.messages.render import timestamp
 from registry.routing.policies.document import full
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
-from registry.services.discovery import CONSISTENT
 from registry.texts.spelling import Names
 
-ETAG = re.compile(r'(?:W/)?"([0-9A-Za-z]{1,8})-([0-9]{1,19})"')
-# ``_expected`` checks these headers together.
-CONDITIONS = (
-    Header(
-        "If-Match",
-        Kind(STRING.check, pattern_schema(f"(?:[*]|{ETAG.pattern})")),
-        "The `ETag` of the policy to replace. 412 if it has changed",
-    ),
-    Header("If-None-Match", one_of("*"), "Write only if the service has no policy"),
-)
 # Fields that an answer has in addition to the policy.
 _ANSWERED = Names(("service_name", "default", "position", "updated_at", "warnings"))
 
@@ -79,7 +64,7 @@ class PolicyApi(Endpoints):
         permit(request, Right.DISCOVER, *policy.failover)
         self._guard_name(request, name)
         deadline_s = self._context.deadline_s()
-        expected = await self._expected(request, name, deadline_s)
+        expected = await expected_of(self._context, request, name, deadline_s)
         if position is not None:
             if expected not in (WHATEVER, position):
                 raise PolicyChanged("If-Match and position name different policies")
@@ -96,7 +81,7 @@ class PolicyApi(Endpoints):
         """May be repeated."""
         name = parameters.NAME.read(request)
         deadline_s = self._context.deadline_s()
-        expected = await self._expected(request, name, deadline_s)
+        expected = await expected_of(self._context, request, name, deadline_s)
         written = await self._context.policies.delete(
             name, expected=expected, deadline_s=deadline_s
         )
@@ -124,62 +109,6 @@ class PolicyApi(Endpoints):
         if cluster_id:
             headers["ETag"] = etag(cluster_id, position)
         return headers
-
-    async def _expected(
-        self, request: web.Request, name: ServiceName, deadline_s: float
-    ) -> int:
-        """Return the position of the policy that the headers want to replace."""
-        wanted = ",".join(request.headers.getall("If-Match", ())) or None
-        only_new = request.headers.get("If-None-Match")
-        if only_new is not None and (wanted is not None or only_new.strip() != "*"):
-            raise InvalidField(
-                "If-None-Match may only be *, and not together with If-Match",
-                field="If-None-Match",
-            )
-        if only_new is not None:
-            return NONE
-        # * always matches: a service without a policy of its own has the defaults.
-        if wanted is None or wanted.strip() == "*":
-            return WHATEVER
-        # Before it has caught up, this replica may not know the id of its cluster.
-        await self._context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
-        positions = self._positions(wanted)
-        if len(positions) == 1:
-            return positions.pop()
-        record = self._context.policies.get(name)
-        position = NONE if record is None else record.position
-        if position not in positions:
-            raise PolicyChanged("no ETag in If-Match is that of the present policy")
-        return position
-
-    def _positions(self, if_match: str) -> set[int]:
-        """Return the positions in a list of ETags.
-
-        Weak ETags are accepted too, as clients of earlier versions still have them.
-        """
-        cluster = self._context.discovery.cluster_id()[:8]
-        positions = set()
-        for tag in if_match.split(","):
-            matched = ETAG.fullmatch(without_encoding(tag.strip()))
-            if matched is None:
-                raise InvalidField(
-                    "If-Match must be *, or ETags of this policy in double quotes",
-                    field="If-Match",
-                )
-            if matched[1] == cluster:
-                positions.add(int(matched[2]))
-        if not positions:
-            raise PolicyChanged("If-Match names a policy of another cluster")
-        return positions
-
-
-def etag(cluster_id: str, position: int) -> str:
-    """Return the ETag of one state of one policy; position 0: the default policy.
-
-    The ETag is strong, since proxies and libraries refuse weak ones in ``If-Match``
-    (RFC 9110, 13.1.1).
-    """
-    return f'"{cluster_id[:8]}-{position}"'
 
 
 def _taken(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:

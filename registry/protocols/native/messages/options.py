@@ -416,6 +416,9 @@ REFUSED_NAME = Option(
 REFUSED_LIMIT = replace(LIMIT, kind=whole(1, KEPT))
 OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, 1_000))
 STATES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
+TRAFFIC_INSTANCES = Option(
+    "instances", whole(0, 5_000), "The largest number of instances"
+)
 DEPENDENCIES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
 CRASHED = Option(
     "crashed",

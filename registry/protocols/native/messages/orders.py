@@ -1,17 +1,19 @@
-"""The bodies of operators' orders: drains, breakers and expectations.
+"""The bodies of operators' orders: drains, breakers, expectations and canaries.
 
 Drains call the time limit ``seconds``, breakers ``limit_seconds``. Each also takes the
 other name.
 """
 
-from registry.catalog.limits import MAX_EXPECTED, MAX_REASON_LENGTH
+from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH, MAX_REASON_LENGTH
 from registry.fields import (
     Field,
     Reading,
     Table,
     described,
     invalid,
+    number,
     seconds,
+    text,
     whole,
 )
 from registry.http.reading.explanations import Explained, explanation, parsed
@@ -73,6 +75,24 @@ _EXPECTATION: Table = (
 )
 EXPECTATION_SCHEMA = described("ExpectationOrder", "The number.", _EXPECTATION)
 _KNOWN_OF_EXPECTATION = KnownFields(_EXPECTATION)
+MIN_CANARY_PCT, MAX_CANARY_PCT = 0.1, 99.9
+_VERSION = text(MAX_LABEL_LENGTH, 1)
+_CANARY_SHARE: Table = (
+    Field("version", _VERSION, "The version to release", is_required=True),
+    Field(
+        "pct",
+        number(MIN_CANARY_PCT, MAX_CANARY_PCT),
+        "Its share of the calls, in percent",
+        is_required=True,
+        other_words=("percent", "percentage", "share", "weight"),
+    ),
+)
+_CANARY_END: Table = (Field("version", _VERSION, "Without it: the present canary"),)
+CANARY_SHARE_SCHEMA = described(
+    "CanaryShare", "A version and its share.", _CANARY_SHARE
+)
+CANARY_END_SCHEMA = described("CanaryEnd", "The version that is meant.", _CANARY_END)
+_KNOWN_OF_SHARE, _KNOWN_OF_END = KnownFields(_CANARY_SHARE), KnownFields(_CANARY_END)
 
 
 def drain(body: bytes, warn: Warn = ignore) -> DrainRequest:
@@ -105,6 +125,20 @@ def expectation(body: bytes, warn: Warn = ignore) -> int:
     sent, _ = _KNOWN_OF_EXPECTATION.renamed(optional_object(body), warn)
     instances: int = Reading(sent).values(_EXPECTATION)["instances"]
     return instances
+
+
+def canary_share(body: bytes, warn: Warn = ignore) -> tuple[str, float]:
+    """Parse the body of a canary's step; return the version and its percentage."""
+    sent, _ = _KNOWN_OF_SHARE.renamed(optional_object(body), warn)
+    found = Reading(sent).values(_CANARY_SHARE)
+    return found["version"], round(float(found["pct"]), 3)
+
+
+def canary_version(body: bytes, warn: Warn = ignore) -> str | None:
+    """Parse the optional body of a promotion or a rollback."""
+    sent, _ = _KNOWN_OF_END.renamed(optional_object(body), warn)
+    version: str | None = Reading(sent).values(_CANARY_END).get("version")
+    return version
 
 
 def _reading(body: bytes, known: KnownFields, warn: Warn) -> Explained:

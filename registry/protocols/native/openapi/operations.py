@@ -11,6 +11,7 @@ from registry.errors import (
     AmbiguousId,
     AskAnotherMember,
     BreakerChanged,
+    CanaryRefused,
     ChangeRefused,
     DiskFailed,
     InvalidField,
@@ -37,9 +38,10 @@ from registry.errors import (
     UnknownService,
     UnknownServiceId,
     UnknownSync,
+    UnknownVersion,
 )
 from registry.fields import Schema, Table
-from registry.protocols.native.endpoints import policies
+from registry.protocols.native.endpoints import policy_conditions
 from registry.protocols.native.messages import (
     heartbeat,
     options,
@@ -56,6 +58,8 @@ from registry.services.callers import dependencies
 from registry.services.failures import Failures
 from registry.services.states.answers import HealthList, ServiceHealth
 from registry.services.states.expectations import Expectation, Expectations
+from registry.services.versions.answers import ServiceTraffic
+from registry.services.versions.last_hour import TrafficHistory
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -85,6 +89,14 @@ class Operation:
 _UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, *problems.WRITE)
 _DRAIN: Problems = (*_UNKNOWN_ID, *problems.BODY, TooManyDrains)
 _SET_POLICY: Problems = (*problems.WRITE, InvalidField, PolicyChanged)
+_CANARY: Problems = (
+    *_SET_POLICY,
+    *problems.BODY,
+    UnknownService,
+    UnknownVersion,
+    CanaryRefused,
+    TooManyPolicies,
+)
 _PICK: Problems = (*problems.READ, UnknownService, NoAvailableInstance)
 _MEMBERS: Problems = (
     *problems.WRITE,
@@ -200,7 +212,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Set the policy of a service",
             POLICY,
             (*_SET_POLICY, *problems.BODY, InvalidPolicy, TooManyPolicies),
-            policies.CONDITIONS,
+            policy_conditions.CONDITIONS,
             POLICY,
             example={"balancing": {"policy": "p2c"}},
         ),
@@ -208,7 +220,45 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Remove the policy of a service: the defaults apply",
             POLICY,
             _SET_POLICY,
-            policies.CONDITIONS,
+            policy_conditions.CONDITIONS,
+        ),
+        "GET /services/{service_name}/traffic": Operation(
+            "Calls, errors and latency of each version and instance, with verdicts",
+            ServiceTraffic,
+            problems.READ,
+            (options.TRAFFIC_INSTANCES, *_READ),
+        ),
+        "GET /services/{service_name}/traffic/history": Operation(
+            "The instances and calls of each version in the last hour",
+            TrafficHistory,
+            problems.READ,
+            _READ,
+        ),
+        "PUT /services/{service_name}/canary": Operation(
+            "Give a version a share of the calls, and the other versions the rest",
+            ServiceTraffic,
+            _CANARY,
+            policy_conditions.CONDITIONS,
+            orders.CANARY_SHARE_SCHEMA,
+            example={"version": "v2", "pct": 10},
+        ),
+        "POST /services/{service_name}/canary/promote": Operation(
+            "Give the canary all calls",
+            ServiceTraffic,
+            _CANARY,
+            policy_conditions.CONDITIONS,
+            orders.CANARY_END_SCHEMA,
+            is_body_needed=False,
+            example={"version": "v2"},
+        ),
+        "POST /services/{service_name}/canary/abort": Operation(
+            "Roll the canary back: it gets no more calls",
+            ServiceTraffic,
+            _CANARY,
+            policy_conditions.CONDITIONS,
+            orders.CANARY_END_SCHEMA,
+            is_body_needed=False,
+            example={"version": "v2"},
         ),
         "GET /breakers": Operation(
             "Circuit breakers that are not closed, with their causes",

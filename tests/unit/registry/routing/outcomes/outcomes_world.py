@@ -24,6 +24,7 @@ from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.gatherer import OutcomeGatherer
 from registry.routing.outcomes.reports import Report, ReportAnswer, Reports
 from registry.routing.picks.leases import PickLease, PickLeases
+from registry.services.versions.counter import CallCounter
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import FakeConsensus
@@ -73,7 +74,9 @@ class World:
         self.gatherer = OutcomeGatherer(
             self.context, self.leases, is_enabled=is_enabled
         )
-        self.reports = Reports(self.context, self.leases, self.gatherer)
+        self.reports = Reports(
+            self.context, self.leases, self.gatherer, CallCounter(self.context)
+        )
         for port in range(80, 80 + instances):
             self.register(port)
 

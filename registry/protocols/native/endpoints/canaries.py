@@ -1,0 +1,103 @@
+"""`/services/{service_name}/canary`: the steps of a release.
+
+Each changes only the split of the policy, and may be repeated.
+"""
+
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+from aiohttp import web
+
+from registry.errors import PolicyChanged, UnknownService, UpgradePending
+from registry.http.access.grants import Right
+from registry.http.answers import INDEX_HEADER, json_response
+from registry.http.guard import may, permit
+from registry.http.warnings import warn
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints.policy_conditions import (
+    author_of,
+    expected_of,
+    present_etag,
+)
+from registry.protocols.native.messages import orders, parameters
+from registry.routing.policies.policies import NONE, WHATEVER
+from registry.routing.releases.keeper import planner_of
+from registry.routing.releases.plans import Plan, Planner
+from registry.services.discovery import CONSISTENT
+from registry.services.nearest import nearest_names
+
+# How often a step without If-Match is planned again after another change of the policy.
+MAX_TRIES = 3
+
+_encode = msgspec.json.Encoder().encode
+
+
+class CanaryApi(Endpoints):
+    """Handlers for the steps of a release."""
+
+    @handles("PUT /services/{service_name}/canary")
+    async def share(self, request: web.Request) -> web.Response:
+        body = await self._context.read_body(request)
+        version, pct = orders.canary_share(body, partial(warn, request))
+        return await self._step(request, lambda p, ms: p.share(version, pct, ms))
+
+    @handles("POST /services/{service_name}/canary/promote")
+    async def promote(self, request: web.Request) -> web.Response:
+        body = await self._context.read_body(request)
+        version = orders.canary_version(body, partial(warn, request))
+        return await self._step(request, lambda p, ms: p.promote(version, ms))
+
+    @handles("POST /services/{service_name}/canary/abort")
+    async def abort(self, request: web.Request) -> web.Response:
+        body = await self._context.read_body(request)
+        version = orders.canary_version(body, partial(warn, request))
+        return await self._step(request, lambda p, ms: p.roll_back(version, ms))
+
+    async def _step(
+        self, request: web.Request, make: Callable[[Planner, int], Plan | None]
+    ) -> web.Response:
+        context, name = self._context, parameters.NAME.read(request)
+        # The answer, and a refusal, tell of the service's versions.
+        permit(request, Right.DISCOVER, name)
+        catalog, deadline_s = context.catalog, context.deadline_s()
+        expected = await expected_of(context, request, name, deadline_s)
+        await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+        if not catalog.rules.policy_history:
+            raise UpgradePending("canaries work after `registry upgrade finalize`")
+        if catalog.service_record(name) is None and catalog.policy(name) is None:
+            raise await self._unknown(request, name)
+        for left in reversed(range(MAX_TRIES)):
+            record = catalog.policy(name)
+            position = NONE if record is None else record.position
+            if expected not in (WHATEVER, position):
+                raise PolicyChanged(
+                    f"the policy of {name} has changed since it was read"
+                )
+            planner = planner_of(context, name, context.config.load_balancing.strategy)
+            if (plan := make(planner, context.clock.wall_ms())) is None:
+                break
+            try:
+                await context.policies.put(
+                    name,
+                    plan.policy,
+                    expected=position,
+                    deadline_s=deadline_s,
+                    by=author_of(request),
+                    release=plan.release,
+                )
+                break
+            except PolicyChanged:
+                if not left:
+                    raise
+        etag = present_etag(context, name)
+        answer = context.versions.of(name, max_instances=0, etag=etag)
+        return json_response(_encode(answer), {INDEX_HEADER: str(catalog.index)})
+
+    async def _unknown(self, request: web.Request, name: str) -> UnknownService:
+        sees = partial(may, request, Right.DISCOVER)
+        names = filter(sees, self._context.catalog.names())
+        lane = self._context.pacer.lane("suggestions")
+        nearest = await nearest_names(name, names, 1, lane)
+        hint = f"; did you mean {nearest[0]}?" if nearest else ""
+        return UnknownService(f"no instance of {name} is registered{hint}")

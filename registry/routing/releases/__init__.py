@@ -1,0 +1,1 @@
+"""Releases of a version by the split of its service's policy."""

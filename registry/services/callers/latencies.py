@@ -1,0 +1,39 @@
+"""Latencies as a histogram with buckets that grow by a factor. Pure."""
+
+from collections.abc import Sequence
+from itertools import accumulate
+from math import log
+
+# Each bucket of latency is this factor above the one before: 10 % off at most.
+BUCKET_FACTOR = 1.2
+MIN_LATENCY_MS, MAX_LATENCY_MS = 0.1, 3_600_000.0
+
+# How many calls fell into each bucket.
+Latencies = dict[int, float]
+
+
+def add_sample(latencies: Latencies, calls: int, sample_ms: Sequence[float]) -> None:
+    """Add calls, of which ``sample_ms`` has the latencies of some."""
+    for latency_ms in sample_ms:
+        bounded_ms = min(MAX_LATENCY_MS, max(MIN_LATENCY_MS, latency_ms))
+        bucket = round(log(bounded_ms, BUCKET_FACTOR))
+        latencies[bucket] = latencies.get(bucket, 0.0) + calls / len(sample_ms)
+
+
+def add_latencies(total: Latencies, latencies: Latencies) -> None:
+    """Add one histogram to another."""
+    for bucket, calls in latencies.items():
+        total[bucket] = total.get(bucket, 0.0) + calls
+
+
+def percentile_ms(latencies: Latencies, share: float) -> float | None:
+    """Return the latency that this share of the calls kept; None without any."""
+    buckets, wanted = sorted(latencies), share * sum(latencies.values())
+    below = accumulate(latencies[bucket] for bucket in buckets)
+    reached = (b for b, calls in zip(buckets, below, strict=True) if calls >= wanted)
+    return next((short(BUCKET_FACTOR**bucket) for bucket in reached), None)
+
+
+def short(value: float) -> float:
+    """Round to three digits."""
+    return float(f"{value:.3g}")

@@ -1,0 +1,192 @@
+"""The versions of a service as clients see them. The structs are the API's answers."""
+
+from collections import Counter
+from datetime import UTC, datetime
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.catalog.commands import VersionCounts
+from registry.catalog.policy_history import ReleasePhase
+from registry.replication.context import ReplicaContext
+from registry.selection.shares import shares_of
+from registry.services.callers.latencies import add_latencies, percentile_ms
+from registry.services.callers.traffic import Counted, Traffic, TrafficMeter, summed
+from registry.services.versions.judging import ALONE_REASON, Judgement, VersionVerdict
+from registry.services.versions.last_hour import LastHour
+from registry.services.versions.last_minute import LastMinute
+from registry.services.versions.splits import canary_of, split_of
+
+NO_CALLS = "no call has been reported for it"
+
+
+class VersionTraffic(Struct):
+    """One version. The empty `version` stands for the instances without one.
+
+    `share_pct` is what it really gets of the calls that match no route's condition.
+    `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
+    behind the verdict: since its release began, or of the last ten minutes.
+    """
+
+    version: str
+    listed: int
+    instances: int
+    share_pct: float
+    traffic: Traffic | None
+    calls: int
+    errors: int
+    p95_ms: float | None
+    verdict: VersionVerdict
+    reason: str
+
+
+class InstanceTraffic(Struct):
+    """The calls of one instance in the last minute. It may have gone since."""
+
+    address: str
+    version: str
+    calls: int
+    errors: int
+    traffic: Traffic
+
+
+class Canary(Struct):
+    """The version that is being released, or whose release has ended lately.
+
+    `pct` is its share in the split. `since` is the time of the last step; it is null if
+    the split was written by hand.
+    """
+
+    version: str
+    phase: ReleasePhase
+    pct: float
+    since: datetime | None
+    step_age_seconds: float | None
+
+
+class CallerWithoutPolicies(Struct):
+    """A caller that gets each version at its share of the instances."""
+
+    name: str
+    protocol: Literal["consul", "eureka", "dns"]
+
+
+class ServiceTraffic(Struct):
+    """The calls of a service, by version and by instance, of the whole cluster.
+
+    The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
+    a change of the canary.
+    """
+
+    service_name: str
+    traffic: Traffic | None
+    versions: list[VersionTraffic]
+    canary: Canary | None
+    policy_etag: str
+    instances: list[InstanceTraffic]
+    instances_left_out: int
+    callers_without_policies: list[CallerWithoutPolicies]
+    callers_without_policies_count: int
+
+
+class Versions:
+    """Hears the counts of versions and instances, and answers for them."""
+
+    def __init__(
+        self, context: ReplicaContext, traffic: TrafficMeter, strategy: str
+    ) -> None:
+        """``strategy``: where the policy of a service does not say."""
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._traffic = traffic
+        self._strategy = strategy
+        self.last_minute = LastMinute(context.clock)
+        self.last_hour = LastHour(context)
+        context.listen(self.last_minute)
+        context.listen(self.last_hour)
+
+    def of(self, name: str, *, max_instances: int, etag: str) -> ServiceTraffic:
+        """Return the traffic of a service."""
+        instances = self._instances(name) if max_instances else []
+        return ServiceTraffic(
+            service_name=name,
+            traffic=self._traffic.of(name),
+            versions=self.versions(name),
+            canary=self._canary(name),
+            policy_etag=etag,
+            instances=instances[:max_instances],
+            instances_left_out=len(instances[max_instances:]),
+            callers_without_policies=[],
+            callers_without_policies_count=0,
+        )
+
+    def versions(self, name: str) -> list[VersionTraffic]:
+        """Return the versions that have an instance or calls, and the canary."""
+        catalog, now_ms = self._catalog, self._clock.wall_ms()
+        view, policy = catalog.service(name), catalog.policy_in_force(name)
+        every = Counter(i.registration.version for i in view.instances) if view else {}
+        listed = Counter(i.registration.version for i in view.listed) if view else {}
+        shares = shares_of(view, policy, self._strategy)
+        rounds = self.last_minute.of_versions(name)
+        judged = self._traffic.comparisons.of(name)
+        canary = canary_of(policy, catalog.release(name))
+        found = []
+        for version in sorted({*every, *rounds, *([canary] if canary else ())}):
+            own = rounds.get(version, [])
+            verdict, reason, counts = judged.get(version) or _not_compared(own, rounds)
+            found.append(
+                VersionTraffic(
+                    version,
+                    listed.get(version, 0),
+                    every.get(version, 0),
+                    shares.get(version, 0.0),
+                    summed(own, now_ms),
+                    counts.calls,
+                    counts.errors,
+                    percentile_ms(counts.latencies, 0.95),
+                    verdict,
+                    reason,
+                )
+            )
+        return found
+
+    def _instances(self, name: str) -> list[InstanceTraffic]:
+        now_ms, found = self._clock.wall_ms(), []
+        for (address, version), rounds in self.last_minute.of_instances(name).items():
+            total, traffic = _total(rounds), summed(rounds, now_ms)
+            assert traffic is not None
+            found.append(
+                InstanceTraffic(address, version, total.calls, total.errors, traffic)
+            )
+        return sorted(found, key=lambda one: (-one.errors, one.address))
+
+    def _canary(self, name: str) -> Canary | None:
+        policy, release = (
+            self._catalog.policy_in_force(name),
+            self._catalog.release(name),
+        )
+        version, split = canary_of(policy, release), split_of(policy)
+        if version is None or split is None:
+            return None
+        pct = split.pcts.get(version, 0.0)
+        if release is None:
+            return Canary(version, ReleasePhase.RUNNING, pct, None, None)
+        since = datetime.fromtimestamp(release.step_ms // 1000, UTC)
+        age_s = max(0, self._clock.wall_ms() - release.step_ms) / 1000
+        return Canary(version, release.phase, pct, since, age_s)
+
+
+def _not_compared(own: list[Counted], rounds: dict[str, list[Counted]]) -> Judgement:
+    """A comparison begins with the next calls, or no other version has any."""
+    if own and len(rounds) == 1:
+        return Judgement(VersionVerdict.ALONE, ALONE_REASON, _total(own))
+    return Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
+
+
+def _total(rounds: list[Counted]) -> VersionCounts:
+    total = VersionCounts("")
+    for _, counts in rounds:
+        total.calls += counts.calls
+        total.errors += counts.errors
+        add_latencies(total.latencies, counts.latencies)
+    return total
