@@ -104,6 +104,7 @@ from registry.services.syncs import (
     MAX_UNRENEWED_BYTES,
     MAX_WITH_METRICS,
 )
+from registry.services.versions import comparisons
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
@@ -207,6 +208,8 @@ BOUNDS = {
     "changes that a stream": f"{MAX_REMEMBERED:,}",
     "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy",
     "time for a stream's": f"{catch_up.SLOW_S:g} s",
+    "services whose versions": f"{comparisons.MAX_SERVICES:,}, and those with a running"
+    f" release; {comparisons.MAX_VERSIONS} versions each",
     "policies of services": f"{limits.MAX_POLICIES:,}",
     "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
     f"{rules.MAX_FAILOVER} services to fail over to",

@@ -1,7 +1,7 @@
 """The leader's duty to keep the splits of releases up to date.
 
-A version that comes later gets its share of the calls, and a split that keeps no call
-from any instance is removed. The leader touches no split that was written by hand.
+A version that comes later gets its share of the calls, and a split that has no
+instances to keep apart is removed. The leader touches no split that people wrote.
 """
 
 import asyncio

@@ -156,13 +156,14 @@ class Planner:
         return self._plan(pcts, retired, replace(release, keeps_proportions=False))
 
     def is_needless(self) -> bool:
-        """True if the split keeps no call from any instance that there is."""
-        release = self._release
+        """True if the split has no instances to keep apart."""
+        release, versions = self._release, self._weights.keys()
         assert release is not None
         if release.phase is ReleasePhase.RUNNING:
-            return self._weights.keys() == {release.version}
+            return versions == {release.version}
         held_back = self._retired(ANY) | {ANY}
-        return not release.keeps_proportions and held_back.isdisjoint(self._weights)
+        is_one_sided = held_back.isdisjoint(versions) or held_back.issuperset(versions)
+        return is_one_sided and not release.keeps_proportions
 
     def without_split(self) -> Plan:
         """End the release: every version gets calls by its instances."""

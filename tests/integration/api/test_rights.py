@@ -46,6 +46,7 @@ PERMITTED = {
     '`discover = ["*"]`': {"discover all", "admin"},
     "`report` or `discover`": {"report", "discover", "discover all", "admin"},
     "`policy`": {"policy", "admin"},
+    "`policy` and `discover`": {"admin"},
     # No entry has `backup` while the role is "discover all".
     "`backup`": {"backup", "discover all", "admin"},
     "`admin`": {"admin"},

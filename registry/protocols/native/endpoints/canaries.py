@@ -38,28 +38,31 @@ class CanaryApi(Endpoints):
 
     @handles("PUT /services/{service_name}/canary")
     async def share(self, request: web.Request) -> web.Response:
-        body = await self._context.read_body(request)
+        body = await self._body(request)
         version, pct = orders.canary_share(body, partial(warn, request))
         return await self._step(request, lambda p, ms: p.share(version, pct, ms))
 
     @handles("POST /services/{service_name}/canary/promote")
     async def promote(self, request: web.Request) -> web.Response:
-        body = await self._context.read_body(request)
+        body = await self._body(request)
         version = orders.canary_version(body, partial(warn, request))
         return await self._step(request, lambda p, ms: p.promote(version, ms))
 
     @handles("POST /services/{service_name}/canary/abort")
     async def abort(self, request: web.Request) -> web.Response:
-        body = await self._context.read_body(request)
+        body = await self._body(request)
         version = orders.canary_version(body, partial(warn, request))
         return await self._step(request, lambda p, ms: p.roll_back(version, ms))
+
+    async def _body(self, request: web.Request) -> bytes:
+        # The answer, and a refusal, tell of the service's versions.
+        permit(request, Right.DISCOVER, parameters.NAME.read(request))
+        return await self._context.read_body(request)
 
     async def _step(
         self, request: web.Request, make: Callable[[Planner, int], Plan | None]
     ) -> web.Response:
         context, name = self._context, parameters.NAME.read(request)
-        # The answer, and a refusal, tell of the service's versions.
-        permit(request, Right.DISCOVER, name)
         catalog, deadline_s = context.catalog, context.deadline_s()
         expected = await expected_of(context, request, name, deadline_s)
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
