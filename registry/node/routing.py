@@ -7,6 +7,7 @@
 This module does not know the cluster, so the simulation uses it, too.
 """
 
+import asyncio
 from collections.abc import Callable
 
 from registry.catalog.commands import Key
@@ -46,10 +47,12 @@ class Routing:
         self.leases = leases = PickLeases(context.view().node_id, incarnation)
         self._gatherer = OutcomeGatherer(context, leases, is_enabled=has_breakers)
         self.slow_start = SlowStart(context)
+        self._permits = TrialPermits(context, steady_s)
+        self._gatherer.trial_ended = self._permits.ended
         self.picker = Picker(
             context,
             leases=leases,
-            permits=TrialPermits(context, steady_s),
+            permits=self._permits,
             slow_start=self.slow_start,
             strategy=strategy,
             is_skipped=self._gatherer.is_skipped,
@@ -64,7 +67,9 @@ class Routing:
 
     async def run(self) -> None:
         """Run the work of every replica until cancelled."""
-        await self._gatherer.run()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._gatherer.run())
+            group.create_task(self._permits.exchange.run())
 
     def counters(self) -> dict[str, float]:
         """Return the metrics."""

@@ -105,6 +105,17 @@ def subset_of(routes: Sequence[Route], part: Part) -> Subset | None:
     return route.subset if part.share < 0 else route.split[part.share].subset
 
 
+def trial_parts(routes: Sequence[Route], parts: Parts, key: str) -> Parts:
+    """Return the parts whose half-open instances may get a call as a trial call.
+
+    A call without a key could have been drawn for any share above 0 %. Otherwise a
+    small canary would wait long for its trial calls.
+    """
+    if key:
+        return parts[:1]
+    return (parts[0], *[p for p in parts[1:] if routes[p.route].split[p.share].pct])
+
+
 def points_of(service: str, purpose: bytes) -> Callable[[str], float]:
     """Return a function from keys to points in [0, 100). It must never change.
 

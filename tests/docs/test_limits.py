@@ -87,7 +87,7 @@ from registry.protocols.xds import (
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
 from registry.routing.outcomes import pending
-from registry.routing.picks import leases
+from registry.routing.picks import leases, permit_exchange
 from registry.routing.policies import rules
 from registry.services import (
     client_troubles,
@@ -214,6 +214,8 @@ BOUNDS = {
     "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
     f"{rules.MAX_FAILOVER} services to fail over to",
     "picks in one request": f"{route_options.MAX_PICKS}",
+    "instances in one request for a trial": f"{route_options.MAX_ON_TRIAL}",
+    "messages about trial permits": f"{permit_exchange.MAX_WAITING:,}",
     "reports of calls": f"{report_rules.MAX_REPORTS:,}",
     "body of `POST": _size(report.MAX_BODY_BYTES),
     "leased picks": f"{leases.MAX_LEASES:,}",

@@ -114,10 +114,11 @@ def test_failing_instance_is_cut_off_tried_and_listed_again(
     passed = [call for call in trials if call.outcome == "success"]
     way = transitions(urls[1], at.name, bad.address)
     deals = [state for _, state, _ in way].count("half_open")
-    assert len(trials) <= PERMITS * deals
+    assert len(trials) - len(passed) <= PERMITS * deals
     assert len(passed) >= PERMITS
     if deals == 2:  # Unless a permit was not used in time, and dealt again.
-        assert len(passed) == PERMITS
+        # A passed call frees its permit, until its replica has seen enough of them.
+        assert len(passed) <= PERMITS * len(urls)
     # From when all had cut it off until its last trial call passed: nothing else.
     returned_s = passed[PERMITS - 1].told_s
     between = [c for c in three.to(bad.address) if gone_s < c.picked_s]

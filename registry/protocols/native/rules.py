@@ -70,6 +70,7 @@ RULES: dict[str, Rule] = {
     "POST /register": Rule(Right.REGISTER),
     "POST /report": Rule(Right.REPORT, is_routine=True),
     "POST /route": Rule(Right.DISCOVER, is_routine=True),
+    "POST /route/{service_name}/trial": Rule(Right.REPORT, named, is_routine=True),
     "POST /heartbeat/{service_id}": RENEW,
     "DELETE /deregister/{service_id}": WRITE_ID,
     "GET /services": ALL,
@@ -129,6 +130,7 @@ RULES: dict[str, Rule] = {
 PRIORITIES: dict[str, Priority] = {
     "POST /register": Priority.REGISTRATION,
     "POST /route": Priority.BATCH,
+    "POST /route/{service_name}/trial": Priority.BATCH,
     "POST /report": Priority.BATCH,
     "GET /events": Priority.WATCH,
     "GET /services": Priority.COSTLY,

@@ -35,12 +35,15 @@ from registry.pacer import SLICE
 from registry.ports import ClusterView
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue, wait_for_event
-from registry.routing.breakers.circuit_breaker import CircuitBreaker
+from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
 from registry.routing.breakers.transitions import Step
+from registry.routing.picks.permit_exchange import is_transfer
 
 # Reports of this age still count for a new leader. It is about the time from the loss
 # of a leader until the duties of the next one have started.
 UNJUDGED_S = 1.0
+# Replicas take no permits until they have followed the new leader for ``LATE_S``.
+FIRST_DEAL_S = LATE_S + 0.5
 # Beyond these, the oldest reports are dropped. Calls that keep failing are reported
 # again.
 MAX_UNJUDGED = 64
@@ -125,13 +128,25 @@ class OutlierDetection(Listener):
         self._leadership = _Leadership(self._context, self)
         since_s = self._context.clock.now_s() - UNJUDGED_S
         for heard_s, command in self._unjudged:
-            if heard_s >= since_s:
-                self._leadership.heard(command)
+            self._leadership.heard(
+                command if heard_s >= since_s else self._only_trials(command)
+            )
         self._unjudged.clear()
         try:
             await self._leadership.run()
         finally:
             self._leadership = None
+
+    def _only_trials(self, command: Outcomes) -> Outcomes:
+        """Keep the calls to half-open instances, which count for their whole round."""
+
+        def is_trial(item: Heard) -> bool:
+            instance = self._context.catalog.shown(item.key)
+            breaker = None if instance is None else instance.breaker
+            return breaker is not None and breaker.state is BreakerState.HALF_OPEN
+
+        items = tuple(filter(is_trial, command.items))
+        return msgspec.structs.replace(command, items=items)
 
 
 @dataclass(slots=True, eq=False)
@@ -223,6 +238,7 @@ class _Leadership:
         # Instances with a transition to propose.
         self._transitions: WorkQueue[Key, Judged] = WorkQueue()
         self._wake = asyncio.Event()
+        self._deals_from_s = self._clock.now_s() + FIRST_DEAL_S
 
     def __len__(self) -> int:
         return len(self._instances)
@@ -335,6 +351,8 @@ class _Leadership:
         return msgspec.structs.replace(settings, mode=BreakerMode.DISABLED)
 
     def _hear(self, heard: Heard) -> None:
+        if is_transfer(heard):
+            return
         self._detection.heard_total += 1
         judged = self._instances.get(heard.key) or self._add(heard.key)
         if judged is None:
@@ -364,8 +382,12 @@ class _Leadership:
         if now_s < judged.not_before_s:
             self._due.put(key, judged.not_before_s)
             return
-        if judged.breaker.next_step(now_s, self._context.random) is not None:
-            self._transitions.put(key, judged)
+        step = judged.breaker.next_step(now_s, self._context.random)
+        if step is not None:
+            if step.permits and now_s < self._deals_from_s:
+                self._due.put(key, self._deals_from_s)
+            else:
+                self._transitions.put(key, judged)
             return
         due_s = judged.breaker.due_s()
         if due_s is not None:

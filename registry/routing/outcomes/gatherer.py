@@ -34,7 +34,7 @@ from registry.routing.outcomes.counting import (
 )
 from registry.routing.outcomes.local_skips import LocalSkips
 from registry.routing.outcomes.pending import PendingOutcomes
-from registry.routing.picks.leases import PickLeases
+from registry.routing.picks.leases import PickLease, PickLeases
 
 SEND_EACH_S = 0.25
 # How long to wait beyond the deadline. The consensus answers before that, and knows
@@ -102,6 +102,8 @@ class OutcomeGatherer(Listener):
         # Counts the successes that wait in ``Reports``. It is called before the counts
         # are read or changed, so that they keep the order of their arrival.
         self.settle: Callable[[], None] = lambda: None
+        # Called with the report on each trial call.
+        self.trial_ended: Callable[[PickLease, Counts], None] = lambda *_: None
         context.listen(self)
 
     def settings(self, name: str) -> BreakerSettings:
@@ -118,6 +120,13 @@ class OutcomeGatherer(Listener):
         instance = self._catalog.shown(key)
         if instance is not None and epoch == instance.epoch and calls(counts):
             self.add_at(self._clock.now_s(), self.target(instance), reporter, counts)
+
+    def add_leased(self, lease: PickLease, reporter: str, counts: Counts) -> None:
+        """Count the reported call of a lease that has just ended."""
+        if lease.is_permit:
+            counts = counts if calls(counts) else UNREPORTED
+            self.trial_ended(lease, counts)
+        self.add(lease.key, lease.epoch, reporter, counts)
 
     def target(self, instance: Instance) -> Target:
         """Return how calls count until the instance or its policy changes."""
@@ -281,7 +290,7 @@ class OutcomeGatherer(Listener):
                 self._skips.drop(key)
         for lease in self._leases.expire(self._clock.now_s()):
             self._expired += 1
-            if lease.is_permit:
+            if lease.is_permit and not lease.is_ahead:
                 self.add(lease.key, lease.epoch, NO_REPORTER, UNREPORTED)
 
     def _end_reported(self, replica: str, report: PickReport) -> None:
@@ -294,7 +303,5 @@ class OutcomeGatherer(Listener):
             latency_ms=report.latency_ms,
             settings=self.settings(lease.key[0]),
         )
-        if lease.is_permit and not calls(counts):
-            counts = UNREPORTED
         # The client that reported is not known here, so its replica stands for it.
-        self.add(lease.key, lease.epoch, f"replica {replica}", counts)
+        self.add_leased(lease, f"replica {replica}", counts)

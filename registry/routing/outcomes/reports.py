@@ -34,10 +34,8 @@ from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.counting import (
     NOTHING,
     OK,
-    UNREPORTED,
     CallOutcome,
     aggregated,
-    calls,
     counts_of,
     fails,
 )
@@ -303,12 +301,10 @@ class Reports(Listener):
         if lease is None:
             return self._without_lease(report, others)
         counts = self._counts(report, self._gatherer.settings(lease.key[0]))
-        if lease.is_permit and not calls(counts):
-            counts = UNREPORTED
         instance = self._catalog.shown(lease.key)
         if instance is None or lease.epoch != instance.epoch:
             return "ignored"
-        self._gatherer.add(lease.key, lease.epoch, reporter, counts)
+        self._gatherer.add_leased(lease, reporter, counts)
         return "ignored" if _is_cut_off(instance) else "accepted"
 
     def _without_lease(self, report: Report, others: frozenset[str]) -> str:

@@ -38,6 +38,8 @@ class PickLease:
     is_permit: bool
     began_s: float
     ends_s: float
+    # The client has fetched this permit ahead, and may never make the call.
+    is_ahead: bool = False
 
 
 class PickLeases:
@@ -87,6 +89,7 @@ class PickLeases:
         is_permit: bool,
         lease_s: float,
         now_s: float,
+        is_ahead: bool = False,
     ) -> PickLease:
         """Count a call from now on. Raises Overloaded: nothing was begun."""
         if len(self._in_flight) >= self._max_leases:
@@ -97,7 +100,9 @@ class PickLeases:
         self._number += 1
         pick = f"{self._prefix}{key[0].replace('.', ',')}.{self._number}"
         ends_s = now_s + lease_s
-        lease = PickLease(pick, key, service_id, epoch, is_permit, now_s, ends_s)
+        lease = PickLease(
+            pick, key, service_id, epoch, is_permit, now_s, ends_s, is_ahead
+        )
         self._in_flight[pick] = lease
         loads, address = self._loads.setdefault(key[0], {}), _address(key)
         loads[address] = loads.get(address, 0) + 1

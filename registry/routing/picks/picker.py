@@ -8,7 +8,7 @@ policy    picks one; again if that one is not allowed                 (balancing
 failover  the same for each service that the policy names
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 
 import msgspec
@@ -34,7 +34,7 @@ from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from registry.selection.choosing import NEED_KEYS, Choice, Chooser
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
-from registry.selection.routes import WHOLE, Parts, subset_of
+from registry.selection.routes import WHOLE, Part, Parts, subset_of, trial_parts
 from registry.selection.steps import is_in
 from registry.services.discovery import EVERY
 
@@ -126,6 +126,25 @@ class Picker:
         retry = self._catalog.policy_in_force(name).retry
         return Picked(name, index, ROUND_ROBIN, instance, weight, retry)
 
+    def permit_ahead(self, name: str, instances: Collection[str]) -> PickLease | None:
+        """Lease a trial call to one of these instances, for a client that picks itself.
+
+        Returns None if this replica has no permit now. Raises Overloaded.
+        """
+        if name not in self._permits:
+            return None
+        now_s, wanted = self._clock.now_s(), self._addresses(name, instances)
+        found = self._permits.find(
+            name, now_s, lambda one: address_of(key_of(one.registration)) in wanted
+        )
+        if found is None:
+            return None
+        deal, instance = found
+        lease_s = deal.lease_s(now_s)
+        lease = self._lease(instance, lease_s, now_s, is_permit=True, is_ahead=True)
+        self._permits.use(deal, is_ahead=True)
+        return lease
+
     def _choose(
         self, name: str, wanted: PickRequest, *, is_failover: bool = False
     ) -> Choice | None:
@@ -143,7 +162,7 @@ class Picker:
         if service.policy.routes:
             parts = _parts(service, wanted)
         if wanted.exclude:
-            excluded = self._excluded(name, wanted)
+            excluded = self._addresses(name, wanted.exclude)
         if name in self._permits and not wanted.is_explained:
             trial = self._trial(service, parts, wanted, policy, excluded, now_s)
             if trial is not None:
@@ -166,16 +185,23 @@ class Picker:
         now_s: float,
     ) -> Choice | None:
         """Use a trial call for this request, if one is left for a suitable instance."""
-        part = parts[0]
-        subset = subset_of(service.policy.routes, part)
+        routes = service.policy.routes
+        subsets = {
+            part: subset_of(routes, part)
+            for part in trial_parts(routes, parts, wanted.key)
+        }
         zone = wanted.zone
         if service.policy.balancing.zone is not ZoneUse.REQUIRE:
             zone = ""
 
+        def parts_of(instance: Instance) -> list[Part]:
+            one = instance.registration
+            return [p for p, s in subsets.items() if s is None or is_in(one, s)]
+
         def is_suitable(instance: Instance) -> bool:
             registration = instance.registration
             return (
-                (subset is None or is_in(registration, subset))
+                bool(parts_of(instance))
                 and wanted.filters.matches(instance)
                 and (not zone or registration.zone == zone)
                 and address_of(key_of(registration)) not in excluded
@@ -186,10 +212,11 @@ class Picker:
             return None
         deal, instance = found
         try:
-            lease = self._lease(instance, deal.lease_s, now_s, is_permit=True)
+            lease = self._lease(instance, deal.lease_s(now_s), now_s, is_permit=True)
         except Overloaded:
             return None  # A trial call must be counted as in flight.
         self._permits.use(deal)
+        part = parts_of(instance)[0]
         pool = service.pool(part, wanted.filters, wanted.zone, now_s)
         weight = float(instance.registration.weight or 1)
         return _Trial(
@@ -208,7 +235,8 @@ class Picker:
             raise UnknownService(f"no instance of {wanted.name} is registered")
         self._observer.observe_no_instance(NoAvailableInstance.code)
         parts = _parts(service, wanted)
-        counts = reasons(service, parts, wanted, self._excluded(service.name, wanted))
+        excluded = self._addresses(service.name, wanted.exclude)
+        counts = reasons(service, parts, wanted, excluded)
         listed = ", ".join(
             f"{count} {IN_WORDS.get(reason, reason)}"
             for reason, count in counts.items()
@@ -222,10 +250,10 @@ class Picker:
         policy = service.policy.balancing.policy or self._strategy
         return policy if policy in POLICIES else ROUND_ROBIN
 
-    def _excluded(self, name: str, wanted: PickRequest) -> frozenset[str]:
-        """Return the excluded addresses, as ``address_of`` writes them."""
+    def _addresses(self, name: str, instances: Collection[str]) -> frozenset[str]:
+        """Turn ids and addresses into addresses as ``address_of`` writes them."""
         addresses: set[str] = set()
-        for text in wanted.exclude:
+        for text in instances:
             registration = self._catalog.registration(text)
             place = split_host_port(text)
             if registration is not None and registration.name == name:
@@ -259,7 +287,7 @@ class Picker:
         return picked
 
     def _detailed(self, picked: Picked, choice: Choice, wanted: PickRequest) -> Picked:
-        excluded = self._excluded(picked.service, wanted)
+        excluded = self._addresses(picked.service, wanted.exclude)
         if wanted.count > 1:
             others = self._chooser.alternates(
                 choice, wanted.key, wanted.count - 1, excluded
@@ -277,6 +305,7 @@ class Picker:
         now_s: float,
         *,
         is_permit: bool = False,
+        is_ahead: bool = False,
     ) -> PickLease:
         return self._leases.begin(
             key_of(instance.registration),
@@ -285,6 +314,7 @@ class Picker:
             is_permit=is_permit,
             lease_s=lease_s,
             now_s=now_s,
+            is_ahead=is_ahead,
         )
 
 

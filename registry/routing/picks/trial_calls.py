@@ -1,37 +1,71 @@
 """The trial calls to half-open instances that this replica may make.
 
-The transition to half open deals permits to the replicas. A permit is used for the next
-pick that could go to the instance, but only in the first half of
-``half_open_timeout_ms`` after this replica applied the transition; the call has the
-second half. Unused permits then expire, and the leader deals new ones.
+The transition to half open deals permits to the replicas. A permit stands for one call
+in flight, and is never copied, so R3 holds wherever it goes:
+
+    dealt --> idle --a pick--> in flight --failed, or no report--> gone
+              ^ | ^               |
+              | | '----passed-----'
+              | v
+        another replica (`permit_exchange.py`)
+
+1. **An idle permit is used for the next pick that could go to the instance,** but only
+   in the first half of ``half_open_timeout_ms`` after this replica applied the
+   transition; the call has the second half. Then the leader deals new permits.
+2. **A call that passed frees its permit,** so a single permit can close the breaker.
+   The instance answers, so the next call may also begin in the third quarter of the
+   round. Its lease ends with the round.
+3. **A replica with callers and no idle permit asks the others.** Those that have had no
+   caller for a quarter of the round give it theirs.
 
 A replica that was stopped, cut off or has just started may apply a transition late. Its
 permits would then overlap with the next round, or were already used before its restart,
-so it uses none. A replica that has kept up with the log for ``LATE_S`` without a break
-cannot be later than ``LATE_S``, and the leader waits that long.
+so it takes no part in that round. A replica that has kept up with the log for
+``LATE_S`` without a break cannot be later than ``LATE_S``, and the leader waits that
+long.
 """
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import Counts, Key, Outcomes
 from registry.catalog.machine import Listener
 from registry.catalog.records import POSITION_BITS
 from registry.model import BreakerState, Instance, ServiceName, Status
 from registry.replication.context import ReplicaContext
 from registry.routing.breakers.circuit_breaker import LATE_S
+from registry.routing.picks.leases import PickLease
+from registry.routing.picks.permit_exchange import PermitExchange, Transfer, transfers
+
+# How often a replica asks the others for permits.
+ASK_EACH_S = 1.0
 
 
 @dataclass(slots=True)
 class Deal:
-    """The permits of this replica for one instance."""
+    """The part of this replica in one round of trial calls to one instance."""
 
     key: Key
     epoch: int
+    # The idle permits.
     left: int
+    # Until when a trial call may begin, and when all must have ended.
     until_s: float
-    # How long a trial call may take.
-    lease_s: float
+    ends_s: float
+    round_s: float
+    passed: int = 0
+    # When a pick could last have gone to the instance.
+    wanted_s: float = -math.inf
+    asks_from_s: float = -math.inf
+
+    def lease_s(self, now_s: float) -> float:
+        """Return how long a trial call that begins now may take."""
+        return min(self.round_s / 2, self.ends_s - now_s)
+
+    @property
+    def quarter_s(self) -> float:
+        return self.round_s / 4
 
 
 class TrialPermits(Listener):
@@ -44,6 +78,7 @@ class TrialPermits(Listener):
         self._clock = context.clock
         self._steady_s = steady_s
         self._deals: dict[str, dict[Key, Deal]] = {}
+        self.exchange = PermitExchange(context)
         context.listen(self)
 
     def restored(self) -> None:
@@ -51,7 +86,7 @@ class TrialPermits(Listener):
         self._deals.clear()
 
     def __contains__(self, name: str) -> bool:
-        """Return whether a service may have a permit left."""
+        """Return whether a pick of a service may be a trial call, or ask for one."""
         return name in self._deals
 
     def find(
@@ -59,23 +94,66 @@ class TrialPermits(Listener):
     ) -> tuple[Deal, Instance] | None:
         """Return an instance with a permit, without using the permit up.
 
-        ``is_suitable``: whether the pick could go to an instance.
+        ``is_suitable``: whether the pick could go to an instance. If a suitable one has
+        no permit here, the other replicas are asked for theirs.
         """
         for deal in list(self._deals.get(name, {}).values()):
-            instance = self._instance(deal)
-            if instance is None or now_s >= deal.until_s:
-                self._drop(deal.key)
+            if now_s >= deal.until_s:
+                if now_s >= deal.ends_s - deal.quarter_s:
+                    self._drop(deal.key)
                 continue
-            for each in (instance, *self._catalog.instances_at(deal.key)):
-                if each.status is Status.HEALTHY and is_suitable(each):
-                    return deal, each
+            if not deal.left and now_s < deal.asks_from_s:
+                continue
+            instance = next(filter(is_suitable, self._healthy(deal)), None)
+            if instance is None:
+                continue
+            deal.wanted_s = now_s
+            if deal.left:
+                return deal, instance
+            deal.asks_from_s = now_s + ASK_EACH_S
+            self.exchange.send(Transfer(deal.key, deal.epoch))
         return None
 
-    def use(self, deal: Deal) -> None:
-        """Use up one permit that ``find`` returned."""
+    def use(self, deal: Deal, *, is_ahead: bool = False) -> None:
+        """Use one permit that ``find`` returned. ``is_ahead``: see ``PickLease``."""
         deal.left -= 1
-        if deal.left <= 0:
-            self._drop(deal.key)
+        # Until the report comes, this may be a caller that would waste all permits.
+        deal.asks_from_s = self._clock.now_s() + ASK_EACH_S if is_ahead else math.inf
+
+    def ended(self, lease: PickLease, counts: Counts) -> None:
+        """Take note of the report on a trial call."""
+        deal = self._deal(lease.key, lease.epoch)
+        if deal is None or counts.expired:
+            return
+        deal.passed += counts.ok
+        needed = self._catalog.policy_in_force(deal.key[0]).breaker.half_open_successes
+        if not counts.ok or deal.passed >= needed:
+            self._drop(deal.key)  # The leader can decide now.
+            return
+        deal.left, deal.asks_from_s = deal.left + 1, -math.inf
+        took_s = self._clock.now_s() - lease.began_s
+        deal.until_s = max(deal.until_s, deal.ends_s - max(deal.quarter_s, took_s))
+
+    def heard(self, position: int, command: Outcomes) -> None:
+        """Take the permits that are given to this replica, and give idle ones away."""
+        if not self._deals or command.replica == self._node_id:
+            return
+        now_s = self._clock.now_s()
+        for transfer in transfers(command):
+            deal = self._deal(transfer.key, transfer.epoch)
+            if deal is None:
+                continue
+            if transfer.to == self._node_id:
+                deal.left += transfer.permits
+            elif (
+                not transfer.to
+                and deal.left
+                and now_s >= deal.wanted_s + deal.quarter_s
+            ):
+                left, deal.left = deal.left, 0
+                self.exchange.send(
+                    Transfer(deal.key, deal.epoch, command.replica, left)
+                )
 
     def changed(self, keys: list[Key]) -> None:
         """Take the permits that a transition deals, and drop those that are void."""
@@ -84,31 +162,35 @@ class TrialPermits(Listener):
         for key in keys:
             instance = self._catalog.shown(key)
             breaker = None if instance is None else instance.breaker
-            known = self._deals.get(key[0], {}).get(key)
             if breaker is None or breaker.state is not BreakerState.HALF_OPEN:
-                if known is not None:
-                    self._drop(key)
+                self._drop(key)
                 continue
+            if self._deal(key, breaker.epoch) is not None:
+                continue
+            self._drop(key)
             # Later changes of the instance must not bring used permits back, so only
             # the entry that is being applied can deal.
             is_dealt_now = breaker.epoch >> POSITION_BITS == self._catalog.index
-            if not is_dealt_now or (known is not None and known.epoch == breaker.epoch):
-                continue
-            left = sum(n for node_id, n in breaker.permits if node_id == self._node_id)
-            self._drop(key)
-            if left > 0 and self._steady_s() >= LATE_S:
-                self._note(key, breaker.epoch, left, breaker.limit_ms)
+            if is_dealt_now and self._steady_s() >= LATE_S:
+                own = (n for node_id, n in breaker.permits if node_id == self._node_id)
+                self._note(key, breaker.epoch, sum(own), breaker.limit_ms)
 
     def _note(self, key: Key, epoch: int, left: int, limit_ms: int) -> None:
-        half_s = limit_ms / 2_000
-        until_s = self._clock.now_s() + half_s
+        now_s, round_s = self._clock.now_s(), limit_ms / 1_000
         self._deals.setdefault(key[0], {})[key] = Deal(
-            key, epoch, left, until_s, half_s
+            key, epoch, left, now_s + round_s / 2, now_s + round_s, round_s
         )
 
-    def _instance(self, deal: Deal) -> Instance | None:
-        instance = self._catalog.shown(deal.key)
-        return instance if instance and instance.epoch == deal.epoch else None
+    def _deal(self, key: Key, epoch: int) -> Deal | None:
+        deal = self._deals.get(key[0], {}).get(key)
+        return deal if deal is not None and deal.epoch == epoch else None
+
+    def _healthy(self, deal: Deal) -> list[Instance]:
+        shown = self._catalog.shown(deal.key)
+        if shown is None or shown.epoch != deal.epoch:
+            return []
+        at_address = (shown, *self._catalog.instances_at(deal.key))
+        return [each for each in at_address if each.status is Status.HEALTHY]
 
     def _drop(self, key: Key) -> None:
         deals = self._deals.get(ServiceName(key[0]))

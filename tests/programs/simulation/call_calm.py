@@ -2,7 +2,8 @@
 
 Some instances fail at every call, the rest are fine: the bad ones must be cut off, as
 many as the policy allows, and stay so. Then all are fine: all must come back, and soon
-nothing more is written. In the end there are no calls, and nothing is in flight.
+nothing more is written. Then a single caller of one replica must close a breaker early
+in its first round. In the end there are no calls, and nothing is in flight.
 """
 
 import asyncio
@@ -17,6 +18,7 @@ from registry.catalog.commands import AnyCommand, SetPolicy, Undrain
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import BreakerSettings, Policy
 from registry.model import CUT_OFF, BreakerState, Status
+from registry.routing.outcomes.reports import Report
 from tests.programs.simulation.call_judge import BY_HAND
 from tests.programs.simulation.call_replica import CallReplica
 from tests.programs.simulation.call_targets import TRIPS, Mood, Target, draw_calm_policy
@@ -41,6 +43,8 @@ UNDER_WAY_S = 0.5
 LATE_S = 1.0
 STAYS_S, QUIET_S = 1.0, 2.0
 LONGEST_LEASE_S = 3.0
+# The round of the single caller is long, so that only the first one can be in time.
+LONG_ROUND_MS = 60_000
 
 
 class CallCalm:
@@ -66,6 +70,8 @@ class CallCalm:
                 await step()
         self._workload.calls = False
         await asyncio.sleep(LONGEST_LEASE_S + self._told_s)
+        if self._judge.violation is None:
+            await self._one_caller_closes()
         self._demand_nothing_in_flight()
 
     async def _begin(self) -> None:
@@ -175,6 +181,34 @@ class CallCalm:
             if at_s > since_s:
                 self._judge.violated(f"NOT QUIET: no call fails, but {what}")
                 return
+
+    async def _one_caller_closes(self) -> None:
+        """The caller's replica may have got no permit, or fewer than must pass."""
+        random, ways = self._random, self._workload.ways
+        target, permits = random.choice(self._workload.targets), random.randint(1, 3)
+        name, home = target.key[0], random.choice(self._nodes)
+        settings = BreakerSettings(
+            half_open_permits=permits,
+            half_open_successes=permits,
+            half_open_timeout_ms=LONG_ROUND_MS,
+        )
+        command = SetPolicy(name=name, policy=Policy(breaker=settings), at_ms=0)
+        await self._surely(partial(self._write, command))
+        await self._surely(partial(self._open, target))
+        await asyncio.sleep(self._told_s)
+        now_s = self._workload.caller.now_s
+        due_s = now_s() + 3 * self._told_s
+        while (what := self._still_out()) and now_s() < due_s:
+            if pick := await ways.pick(home, name, 0):
+                passed = Report(pick=pick.pick, outcome="success")
+                await ways.report(home, passed, "the only caller", pick)
+            await asyncio.sleep(POLL_S)
+        if what:
+            self._judge.violated(f"SLOW RETURN: {home.node_id} has a caller; {what}")
+
+    async def _open(self, target: Target, node: SimNode) -> Code | None:
+        opened, cause = BreakerState.OPEN, f"{BY_HAND}: for one caller"
+        return await self._workload.ways.set_breaker(node, target.key, opened, cause, 0)
 
     def _demand_nothing_in_flight(self) -> None:
         for node in self._nodes:

@@ -36,6 +36,8 @@ RETRY_S = 0.2
 CHECKS_EACH_S = 0.5
 # Of the calls: by clients that read lists.
 BY_SUM = 0.15
+# Of the picks: by clients that fetch the permit for a trial call ahead.
+AHEAD = 0.15
 # Of the reports.
 ELSEWHERE, NEVER, TWICE = 0.3, 0.1, 0.05
 
@@ -86,7 +88,7 @@ class CallWorkload:
         for watcher in self._watchers.all:
             self.ways.go_on(watcher.run())
         while self.caller.now_s() < ends_s:
-            # An instance without calls keeps the trial calls that were dealt to it.
+            # The permits of a replica without callers must go to the others.
             count = self._random.randint(1, len(self.caller.nodes))
             self._homes = self._random.sample(self.caller.nodes, count)
             await asyncio.sleep(self._random.uniform(0.3, 4.0))
@@ -156,7 +158,11 @@ class CallWorkload:
         self, node: SimNode, name: ServiceName, reporter: str
     ) -> None:
         random = self._random
-        pick = await self.ways.pick(node, name, random.choice(LEASES_MS))
+        if random.random() < AHEAD:
+            wanted = random.choice([t for t in self.targets if t.key[0] == name])
+            pick = await self.ways.permit_ahead(node, name, wanted.address)
+        else:
+            pick = await self.ways.pick(node, name, random.choice(LEASES_MS))
         if pick is None:
             return
         target = self._by_key[canonical(pick.key)]

@@ -46,8 +46,10 @@ class Flights:
         self._trials: dict[Key, dict[str, tuple[float, float, Pick]]] = {}
         # By epoch.
         self._deals: dict[int, int] = {}
-        # Until when a deal may be handed out, by epoch.
-        self._until_s: dict[int, float] = {}
+        # When a round began and how long it lasts, by epoch.
+        self._rounds: dict[int, tuple[float, float]] = {}
+        # The replicas and epochs with a trial call that has passed.
+        self._passed: set[tuple[str, int]] = set()
         # Failures that were reported and not told of yet, by the epoch of the pick.
         self._failed: Counter[tuple[Key, int]] = Counter()
         self._reported: set[str] = set()
@@ -63,7 +65,7 @@ class Flights:
     def dealt(self, key: Key, epoch: int, permits: int, timeout_ms: int) -> None:
         """So many trial calls were dealt to all replicas."""
         self._deals[epoch] = permits
-        self._until_s[epoch] = self._now_s() + timeout_ms / 2_000 + LATE_S
+        self._rounds[epoch] = self._now_s(), timeout_ms / 1_000
         self._first.setdefault(canonical(key), epoch)
 
     def reported(self, pick: Pick, report: Report, epoch: int) -> None:
@@ -75,6 +77,8 @@ class Flights:
         if pick.pick:
             self._reported.add(pick.pick)
             epoch = pick.epoch
+        if pick.is_trial and report.outcome == "success":
+            self._passed.add((pick.node_id, pick.epoch))
         failed = report.error + report.timeout + report.connect_error
         if report.outcome not in ("", "success"):
             failed += 1
@@ -119,7 +123,10 @@ class Flights:
             # By a deal that operators have overruled, which this one does not know yet.
             self._judge.counts["trial calls of the past"] += 1
             return
-        late_s = now_s - self._until_s[pick.epoch]
+        dealt_s, round_s = self._rounds[pick.epoch]
+        usable = 0.75 if (pick.node_id, pick.epoch) in self._passed else 0.5
+        age_s = now_s - dealt_s - LATE_S
+        late_s = max(age_s - usable * round_s, age_s + pick.lease_s - round_s)
         if late_s > ROUNDING_S:
             self._judge.violated(
                 f"LATE TRIAL: {pick.node_id} tries {key[1]} {late_s:.3f} s after the "

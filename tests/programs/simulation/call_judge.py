@@ -23,6 +23,7 @@ from registry.catalog.merging import canonical
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policy import BreakerMode, BreakerSettings
 from registry.model import BreakerState, ServiceName, Status
+from registry.routing.picks.permit_exchange import is_transfer
 from tests.programs.simulation.call_flights import Flights
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import Decision, LeaseJudge
@@ -131,6 +132,9 @@ class CallJudge(LeaseJudge):
 
     def _heard(self, command: Outcomes) -> None:
         for item in command.items:
+            self._judge.counts["permits passed on"] += (
+                item.counts.expired if is_transfer(item) else 0
+            )
             self.flights.heard(item)
             mirror = self._mirror(item.key)
             if mirror.state is HALF_OPEN and item.epoch == mirror.epoch:
@@ -172,9 +176,7 @@ class CallJudge(LeaseJudge):
         else:
             mirror.deals.append(epoch)
             dealt = sum(count for _, count in command.permits)
-            settings = _settings_of(machine, command.key[0])
-            timeout_ms = settings.half_open_timeout_ms
-            self.flights.dealt(command.key, epoch, dealt, timeout_ms)
+            self.flights.dealt(command.key, epoch, dealt, command.limit_ms)
             self.on_deal(command)
         if state not in EJECTED or was not in EJECTED:
             self.flights.restart(command.key)
@@ -281,6 +283,8 @@ class CallJudge(LeaseJudge):
 
     def _demand_deal(self, command: SetBreaker, decision: Decision) -> None:
         known = self._settings(command.key[0], decision.at_s - LATELY_S)
+        if command.limit_ms not in {s.half_open_timeout_ms for s in known}:
+            self._wrong(command, decision, f"the round lasts {command.limit_ms} ms")
         dealt = sum(count for _, count in command.permits)
         if dealt not in {s.half_open_permits for s in known}:
             self._wrong(

@@ -82,6 +82,22 @@ class CallWays:
 
         return await self.ask(node, ask)
 
+    async def permit_ahead(self, node: SimNode, name: str, address: str) -> Pick | None:
+        """Ask for a trial call as the library does; None if there is no permit."""
+
+        async def ask(replica: CallReplica, deadline_s: float) -> Pick | None:
+            lease = replica.routing.picker.permit_ahead(name, (address,))
+            if lease is None:
+                return None
+            lease_s = lease.ends_s - lease.began_s
+            pick = Pick(
+                node.node_id, lease.pick, lease.key, lease.epoch, True, False, lease_s
+            )
+            self.call_judge.flights.picked(pick, replica.catalog)
+            return pick
+
+        return await self.ask(node, ask)
+
     async def report(
         self, node: SimNode, report: Report, reporter: str, pick: Pick
     ) -> None:

@@ -30,7 +30,7 @@ from registry.catalog import (
     sync_handlers,
     views,
 )
-from registry.catalog.commands import EndSync, Key
+from registry.catalog.commands import EndSync, Key, Outcomes
 from registry.catalog.history import History as CatalogHistory
 from registry.catalog.name_claims import NameClaims
 from registry.catalog.policy import BreakerSettings
@@ -165,6 +165,24 @@ def _hands_out_late() -> None:
         deal.until_s += LONG_AGO_S
 
     _replace(TrialPermits, "_note", note_long)
+
+
+def _keeps_permits() -> None:
+    """Replicas that give no permit away."""
+    _replace(TrialPermits, "heard", lambda *_: None)
+
+
+def _copies_permits() -> None:
+    """Replicas that keep the permits that they give away."""
+    heard = TrialPermits.heard
+
+    def give_copies(self: TrialPermits, position: int, command: Outcomes) -> None:
+        deals = [(d, d.left) for of in self._deals.values() for d in of.values()]
+        heard(self, position, command)
+        for deal, left in deals:
+            deal.left = max(deal.left, left)
+
+    _replace(TrialPermits, "heard", give_copies)
 
 
 def _opens_without_limit() -> None:
@@ -433,6 +451,8 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "takes-nothing-over": (_takes_nothing_over, "leases"),
     "takes-time-for-over": (_takes_time_for_over, "calls"),
     "hands-out-late": (_hands_out_late, "calls"),
+    "keeps-permits": (_keeps_permits, "calls"),
+    "copies-permits": (_copies_permits, "calls"),
     "opens-without-limit": (_opens_without_limit, "calls"),
     "tells-again": (_tells_again, "calls"),
     "resumes-blindly": (_resumes_blindly, "leases"),

@@ -115,6 +115,21 @@ class RouteApi(Endpoints):
         headers = NO_STORE | age_headers(provenance)
         return json_response(orjson.dumps({"picks": answers}), headers)
 
+    @handles("POST /route/{service_name}/trial")
+    async def trial(self, request: Request) -> web.Response:
+        """For clients that pick from a list. Without a permit the answer is empty."""
+        name = parameters.NAME.read(request)
+        instances = route_options.ON_TRIAL.read(request.query) or ()
+        await self._context.reach()
+        lease = self._context.picker.permit_ahead(name, instances)
+        document: dict[str, object] = {}
+        if lease is not None:
+            _, host, port = lease.key
+            lease_ms = round((lease.ends_s - lease.began_s) * 1000)
+            document = {"pick": lease.pick, "lease_ms": lease_ms}
+            document |= {"host": host, "port": port}
+        return json_response(orjson.dumps(document), NO_STORE)
+
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:
         """After a failover, the caller is noted for both services, and misses none."""
         name = wanted.name

@@ -49,6 +49,8 @@ DEFAULT_LEASE_MS = 30_000
 MIN_LEASE_MS, MAX_LEASE_MS = 100, 600_000
 # The picks in one request.
 MAX_PICKS = 100
+# The instances in one request for a trial call.
+MAX_ON_TRIAL = 10
 
 # Likely mistakes in a query, and the right options. Other unknown options are ignored,
 # but a mistyped filter must not widen the choice.
@@ -182,6 +184,11 @@ OPTIONS: tuple[Option[Any], ...] = (
         "How long the call counts as in flight at most",
     ),
     Option("explain", FLAG, "List all instances, and why they were left out"),
+)
+ON_TRIAL: Option[Any] = Option(
+    "instance",
+    _texts(MAX_ON_TRIAL, MAX_EXCLUDED_LENGTH),
+    "Ids or addresses of the half-open instances that the client could call",
 )
 # The order in which repeated options are refused.
 _IN_QUERY = reordered(

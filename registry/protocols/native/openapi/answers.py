@@ -571,6 +571,15 @@ class Picks(Struct):
     picks: list[Annotated[object, Meta(extra_json_schema=_PICK)]]
 
 
+class TrialPermit(Struct):
+    """The permit for one trial call. It is empty if this replica has none now."""
+
+    pick: str | UnsetType = UNSET
+    lease_ms: int | UnsetType = UNSET
+    host: str | UnsetType = UNSET
+    port: int | UnsetType = UNSET
+
+
 class Health(Struct, kw_only=True):
     """The state of the replica, and the numbers of instances.
 

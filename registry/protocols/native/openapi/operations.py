@@ -184,6 +184,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             route_options.SCHEMA,
             example={"picks": [{"service": "my-service"}]},
         ),
+        "POST /route/{service_name}/trial": Operation(
+            "Get the permit for a trial call to a half-open instance",
+            answers.TrialPermit,
+            problems.READ,
+            (route_options.ON_TRIAL,),
+        ),
         "POST /report": Operation(
             "Report the outcome of calls: one report, a list, or one per line (NDJSON)",
             ReportAnswer,

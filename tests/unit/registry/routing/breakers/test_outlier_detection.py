@@ -500,6 +500,32 @@ async def test_a_new_leader_starts_from_the_records() -> None:
 
 
 @virtually
+async def test_a_new_leader_deals_only_when_replicas_can_take_permits() -> None:
+    world = World()
+    world.register(*PORTS)
+    world.set_breaker(OPEN, 1, open_ms=100)
+    async with world.leading():
+        await asyncio.sleep(1.1)
+        assert world.state() is OPEN
+        await asyncio.sleep(0.5)
+
+        assert world.state() is HALF_OPEN
+
+
+@virtually
+async def test_trial_calls_from_before_the_leadership_count() -> None:
+    world = World()
+    world.register(*PORTS)
+    world.set_breaker(HALF_OPEN, 1)
+    await world.tell(Counts(ok=2))
+    await asyncio.sleep(3.0)
+    async with world.leading():
+        await world.tell(Counts(ok=1))
+
+        assert world.state() is CLOSED
+
+
+@virtually
 async def test_changes_of_the_leader_close_no_breaker() -> None:
     world = World()
     world.register(*PORTS)

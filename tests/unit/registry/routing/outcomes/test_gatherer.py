@@ -237,6 +237,20 @@ async def test_a_trial_call_without_a_report_is_sent_as_expired() -> None:
     assert world.gatherer.counters()["registry_picks_expired_total"] == 2.0
 
 
+@virtually
+async def test_a_permit_that_was_fetched_ahead_and_not_used_counts_as_nothing() -> None:
+    """Otherwise its round would count as used, and the breaker might never close."""
+    world = World(LoopClock())
+    epoch, now_s = world.move(BreakerState.HALF_OPEN), world.clock.now_s()
+    async with world.running():
+        world.leases.begin(
+            KEY, "id-80", epoch, is_permit=True, lease_s=5.0, now_s=now_s, is_ahead=True
+        )
+        await asyncio.sleep(5.1)
+
+    assert (world.leases.in_flight, world.items) == (0, [])
+
+
 def _errors(world: World) -> int:
     return sum(item.counts.errors for item in world.items)
 

@@ -412,6 +412,7 @@ def test_plain_picks_are_recognized() -> None:
     assert world.picker.plain("web") is not None, "it is out, and that is all"
     world.breaker(1, BreakerState.HALF_OPEN, permits=(("a", 1),))
     assert world.picker.plain("web") is None, "an instance gets trial calls"
+    world.clock.advance(7.5)  # No trial call may begin in the rest of the round.
     world.pick()
     assert world.picker.plain("web") is not None
     world.breaker(2, OPEN)

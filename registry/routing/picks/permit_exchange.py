@@ -1,0 +1,86 @@
+"""Carries requests for trial permits, and the permits, from replica to replica.
+
+They travel through the log as items of ``Outcomes``, which changes no state and so
+needs no schema. The item has the negative of the round's epoch. No breaker has such an
+epoch, so a version that does not know these items ignores them as stale.
+
+A transfer is sent at most once: a lost permit only delays the breaker until the next
+round, but one that arrives twice would break R3.
+"""
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import NamedTuple
+
+from registry.catalog.commands import Counts, Heard, Key, Outcomes
+from registry.errors import RegistryError
+from registry.replication.context import DEADLINE_S, ReplicaContext
+from registry.replication.work_queue import wait_for_event
+
+# Beyond it, the oldest transfer is dropped.
+MAX_WAITING = 1_000
+# In one command, which then has less than 64 KiB.
+AT_ONCE = 50
+SEND_EACH_S = 0.05
+
+
+class Transfer(NamedTuple):
+    """Permits of one round for another replica; without ``to``, a request for some."""
+
+    key: Key
+    epoch: int
+    to: str = ""
+    permits: int = 0
+
+
+def is_transfer(item: Heard) -> bool:
+    """Return whether an item of ``Outcomes`` is about permits, and not about calls."""
+    return item.epoch < 0
+
+
+def transfers(command: Outcomes) -> Iterator[Transfer]:
+    """Yield the transfers in a command."""
+    for item in filter(is_transfer, command.items):
+        yield Transfer(item.key, -item.epoch, item.reporter, item.counts.expired)
+
+
+class PermitExchange:
+    """Sends the transfers of one replica."""
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._waiting: deque[Transfer] = deque(maxlen=MAX_WAITING)
+        self._wake = asyncio.Event()
+
+    def send(self, transfer: Transfer) -> None:
+        """Put a transfer into the log soon."""
+        self._waiting.append(transfer)
+        self._wake.set()
+
+    def take(self) -> Outcomes | None:
+        """Remove the next transfers, and return their command; None if none wait."""
+        count = min(AT_ONCE, len(self._waiting))
+        taken = [self._waiting.popleft() for _ in range(count)]
+        if not taken:
+            return None
+        items = [Heard(t.key, -t.epoch, t.to, Counts(expired=t.permits)) for t in taken]
+        return Outcomes(
+            replica=self._context.view().node_id,
+            items=tuple(items),
+            at_ms=self._context.clock.wall_ms(),
+        )
+
+    async def run(self) -> None:
+        """Send until cancelled."""
+        while True:
+            command = self.take()
+            if command is None:
+                await wait_for_event(self._wake, math.inf)
+                continue
+            with suppress(RegistryError, TimeoutError):
+                async with asyncio.timeout(DEADLINE_S):
+                    await self._context.propose(command)
+            await asyncio.sleep(SEND_EACH_S)
