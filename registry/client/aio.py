@@ -23,6 +23,7 @@ from registry.client.authorities import tls_context
 from registry.client.calling.calls import Calls, Choice
 from registry.client.calling.picking import key_of
 from registry.client.calling.reporter import Reporter
+from registry.client.calling.trials import Trials
 from registry.client.credentials import Authorization
 from registry.client.errors import ClientClosed, UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
@@ -116,7 +117,8 @@ class AsyncRegistry:
             on_new_cluster=self.registrations.renew_all,
         )
         self._reporter = Reporter(self._asker)
-        self.calls = Calls(self._views, self._reporter)
+        trials = Trials(self._asker, self._reporter)
+        self.calls = Calls(self._views, self._reporter, trials)
         self._closer: AsyncGenerator[None, None] | None = None
 
     async def __aenter__(self) -> Self:

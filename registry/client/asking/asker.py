@@ -154,7 +154,7 @@ class Asker:
 
     async def report(
         self, path: str, body: object, *, to: str = "", is_once: bool = False
-    ) -> None:
+    ) -> ReplicaResponse:
         """POST something that must not arrive twice, to ``to`` or the present replica.
 
         Another replica is tried only if the request cannot have been received. With
@@ -184,6 +184,7 @@ class Asker:
             )
         if answer.status >= 300:
             raise refusal(answer.status, answer.body, url)
+        return answer
 
     async def _ask(
         self,

@@ -20,6 +20,7 @@ from registry.client.calling.outcomes import (
 )
 from registry.client.calling.picking import BY_POLICY, Headers, key_of
 from registry.client.calling.reporter import NO_INSTANCE, Reporter
+from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
@@ -57,12 +58,14 @@ class Choice(TypedDict, total=False):
 class Call:
     """One call in progress."""
 
-    __slots__ = ("answered_s", "began_s", "instance", "outcome", "service")
+    __slots__ = ("answered_s", "began_s", "instance", "is_trial", "outcome", "service")
 
     def __init__(self, instance: Instance, service: str = "") -> None:
         # After a failover, not the service that was asked for.
         self.service = service
         self.instance = instance
+        # True if the instance is cut off, and so is not among the listed ones.
+        self.is_trial = False
         self.outcome = ""
         self.began_s = time.monotonic()
         self.answered_s = 0.0
@@ -81,9 +84,10 @@ class Call:
 class Calls:
     """Keeps a view of each called service."""
 
-    def __init__(self, source: ViewSource, reporter: Reporter) -> None:
+    def __init__(self, source: ViewSource, reporter: Reporter, trials: Trials) -> None:
         self._source = source
         self._reporter = reporter
+        self._trials = trials
         self._views: dict[str, View] = {}
         # For names in URLs: the registered name, and when to look again if it has no
         # instance.
@@ -126,6 +130,7 @@ class Calls:
         for task in beginning:
             task.cancel()
         await asyncio.gather(*beginning, return_exceptions=True)
+        await self._trials.close()
 
     async def _once(
         self, begin: Callable[[T], Coroutine[Any, Any, View]], key: T
@@ -141,6 +146,7 @@ class Calls:
     async def _begin(self, name: str) -> View:
         view = self._views[name] = await self._source.cache(name)
         self._reporter.start()
+        self._trials.start()
         if len(self._views) > MAX_VIEWS:
             self._views.pop(next(iter(self._views))).close()
         return view
@@ -211,8 +217,37 @@ class Calls:
         for option in choice:
             if option not in Choice.__optional_keys__:
                 warn_of_unknown("call", option)
+        permit = self._permit(view, choice) if view.half_open else None
+        view.called_s = time.monotonic()
+        view, instance = (view, permit.instance) if permit else self._pick(view, choice)
+        slow_s = choice.get("slow_s")
+        call = Call(instance, view.name)
+        call.is_trial = permit is not None
+        view.began(instance)
         try:
-            view, instance = view.choose(
+            yield call
+        except BaseException as error:
+            call.outcome = call.outcome or outcome_of(error)
+            raise
+        finally:
+            outcome = call.outcome or outcome_of(None)
+            is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
+            view.ended(instance, is_reached=is_reached)
+            took_s = call.took_s
+            if permit:
+                self._trials.ended(view, permit, outcome, took_s)
+            else:
+                self._reporter.count(
+                    view.name,
+                    key_of(instance),
+                    outcome,
+                    took_s=took_s,
+                    is_slow=took_s > (SLOW_S if slow_s is None else slow_s),
+                )
+
+    def _pick(self, view: View, choice: Choice) -> tuple[View, Instance]:
+        try:
+            return view.choose(
                 choice.get("policy") or BY_POLICY,
                 choice.get("key", ""),
                 choice.get("zone", ""),
@@ -226,26 +261,19 @@ class Calls:
                 view.name, NO_INSTANCE, "error", took_s=0.0, is_slow=False
             )
             raise
-        slow_s = choice.get("slow_s")
-        call = Call(instance, view.name)
-        view.began(instance)
-        try:
-            yield call
-        except BaseException as error:
-            call.outcome = call.outcome or outcome_of(error)
-            raise
-        finally:
-            outcome = call.outcome or outcome_of(None)
-            is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
-            view.ended(instance, is_reached=is_reached)
-            took_s = call.took_s
-            self._reporter.count(
-                view.name,
-                key_of(instance),
-                outcome,
-                took_s=took_s,
-                is_slow=took_s > (SLOW_S if slow_s is None else slow_s),
-            )
+
+    def _permit(self, view: View, choice: Choice) -> Permit | None:
+        """Return a permit if this call is to be a trial call. A retry never is."""
+        if choice.get("exclude"):
+            return None
+        is_suitable = view.suitable_for_trial(
+            choice.get("policy") or BY_POLICY,
+            choice.get("key", ""),
+            choice.get("zone", ""),
+            choice.get("headers"),
+            choice.get("attributes"),
+        )
+        return self._trials.take(view, is_suitable)
 
 
 def _remember(found: dict[UrlName, tuple[T, float]], name: UrlName, what: T) -> None:

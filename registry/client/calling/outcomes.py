@@ -6,6 +6,7 @@ exception classes.
 
 SUCCESS = "success"
 CANCELLED = "cancelled"
+REJECTED = "rejected"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.
@@ -85,7 +86,7 @@ def _of_last_try(error: BaseException) -> BaseException:
 def outcome_of_status(status: int) -> str:
     """Return the outcome for an HTTP status."""
     if status == TOO_MANY_REQUESTS:
-        return "rejected"
+        return REJECTED
     if status == NOT_IMPLEMENTED:  # The registry ignores it by default as well.
         return CANCELLED
     return "error" if status >= 500 else SUCCESS

@@ -9,14 +9,14 @@ that way until the service changes, so most picks do not need the chooser.
 
 import math
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 import msgspec
 
 from registry import model
 from registry.balancing import POLICIES
 from registry.balancing.policy import BalancingPolicy, Pool
-from registry.catalog.policy import DEFAULT, Policy, attribute_name
+from registry.catalog.policy import DEFAULT, Policy, ZoneUse, attribute_name
 from registry.catalog.records import ServiceView, view_of
 from registry.client.calling.picking import (
     BY_POLICY,
@@ -39,7 +39,8 @@ from registry.selection.pools import (
     ServicePools,
     address_of,
 )
-from registry.selection.routes import Parts
+from registry.selection.routes import Parts, subset_of, trial_parts
+from registry.selection.steps import is_in
 
 # A policy has at most 512 parts.
 MAX_LANES = 1_024
@@ -192,6 +193,39 @@ class Router:
             self._allowed[parts[0].route, zone] = keys
         return len(keys) - len(keys & self._excluded(exclude, False))
 
+    def suitable_for_trial(
+        self,
+        policy: str,
+        key: str,
+        zone: str,
+        headers: Headers | None,
+        attributes: Mapping[str, object] | None,
+    ) -> Callable[[Instance], bool]:
+        """Return a test: whether such a call may go to a half-open instance.
+
+        A trial call keeps to the routes and the caller's zone, and takes no key away
+        from its instance.
+        """
+        if not self._is_current:
+            self._adopt()
+        if policy is BY_POLICY:
+            policy = self._with_key if key else self._without_key
+        if policy in NEED_KEYS or policy not in POLICIES:
+            return lambda _: False
+        key, in_force = str(key or ""), self._routing.policy
+        parts = self._pools.routes.parts(self._attributes(headers, attributes), key)
+        routes = in_force.routes
+        subsets = [subset_of(routes, part) for part in trial_parts(routes, parts, key)]
+        is_zoned = bool(zone) and in_force.balancing.zone is not ZoneUse.IGNORE
+
+        def is_suitable(instance: Instance) -> bool:
+            if is_zoned and instance.zone != zone:
+                return False
+            registration = self._registration(instance, 0)
+            return any(s is None or is_in(registration, s) for s in subsets)
+
+        return is_suitable
+
     def released(self, instance: Instance) -> None:
         """Tell the balancers that a call has ended."""
         key = key_of(instance)
@@ -306,8 +340,8 @@ class Router:
                 crowds[self._name, first.host, first.port] = tuple(crowd)
         return view_of(self._name, 0, tuple(speakers), crowds)
 
-    def _model(self, instance: Instance, entry: Entry) -> model.Instance:
-        registration = model.Registration(
+    def _registration(self, instance: Instance, generation: int) -> model.Registration:
+        return model.Registration(
             self._name,
             instance.host,
             instance.port,
@@ -317,10 +351,13 @@ class Router:
             weight=instance.weight,
             version=instance.version,
             service_id=model.ServiceId(instance.service_id),
-            generation=len(self._instances),
+            generation=generation,
             registered_at_ms=0,
             ttl_seconds=0.0,
         )
+
+    def _model(self, instance: Instance, entry: Entry) -> model.Instance:
+        registration = self._registration(instance, len(self._instances))
         self._instances.append(instance)
         is_healthy = instance.status == model.Status.HEALTHY
         status = model.Status.HEALTHY if is_healthy else model.Status.UNHEALTHY

@@ -213,7 +213,8 @@ class Attempts:
         """Return how many instances may still be tried if each has this outcome."""
         if outcome not in self._retried:
             return 1
-        return min(self._most - len(self._tried), self._count_left(self._tried))
+        instances = self._count_left(self._tried) + self.call.is_trial
+        return min(self._most - len(self._tried), instances)
 
     def _count_left(self, exclude: list[str]) -> int:
         return self._view.count_left(

@@ -411,7 +411,10 @@ class Feed:
             if views:
                 instances = self._mirror.instances(name)
                 routing = self._mirror.routing(name)
+                half_open = self._mirror.half_open(name)
                 for view in tuple(views):
+                    if half_open != view.half_open:
+                        view.half_open = half_open
                     view.update(instances, routing)
 
     def _release(self) -> None:

@@ -7,7 +7,7 @@ import msgspec
 
 from registry.catalog.policy import DEFAULT, Policy
 from registry.client.instance import Instance
-from registry.model import CUT_OFF
+from registry.model import CUT_OFF, BreakerState, Status
 
 # Events lack the other fields, and both sources must give equal lists.
 _LASTING = [
@@ -28,6 +28,12 @@ class Entry(msgspec.Struct, frozen=True):
     def is_available(self) -> bool:
         """True if it is healthy, and not cut off."""
         return self.listed and self.breaker not in CUT_OFF
+
+    @property
+    def is_on_trial(self) -> bool:
+        """True if only its half-open breaker keeps calls away from it."""
+        is_ready = self.instance.status == Status.HEALTHY and self.instance.weight > 0
+        return is_ready and self.breaker == BreakerState.HALF_OPEN
 
 
 class InstanceEvent(Instance, frozen=True, kw_only=True):

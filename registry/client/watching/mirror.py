@@ -80,6 +80,11 @@ class Mirror:
         """Return the listed instances, sorted, so that changes keep the order."""
         return tuple([entry.instance for entry in self._entries(name) if entry.listed])
 
+    def half_open(self, name: str) -> tuple[Instance, ...]:
+        """Return the instances that wait for trial calls."""
+        entries = self._services.get(name, {}).values()
+        return tuple([e.instance for e in entries if e.breaker and e.is_on_trial])
+
     def routing(self, name: str) -> Routing | None:
         """Return what picks by the service's policy need; None if it has no policy."""
         if name not in self._policies:

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 import random
 import threading
 import time
@@ -137,6 +138,10 @@ class View:
         # The policy's retries, unless they are the defaults.
         self.retry: Retry | None = None
         self.retry_budget = RetryBudget()
+        # The healthy instances that wait for trial calls.
+        self.half_open: tuple[Instance, ...] = ()
+        # When the last call to the service began.
+        self.called_s = -math.inf
         # Only where the loop may stand still: when to read the list again before use.
         self.fresh_until_s = 0.0
         # The last arguments of ``update``, and the failover services that they name.
@@ -233,6 +238,19 @@ class View:
                         return view, found
                 views, self.has_run_out = (self, *standbys), True
         raise NoInstance(self._why_none(zone), code="no_instance")
+
+    def suitable_for_trial(
+        self,
+        policy: str,
+        key: str,
+        zone: str,
+        headers: Headers | None,
+        attributes: Mapping[str, object] | None,
+    ) -> Callable[[Instance], bool]:
+        """Return a test: whether such a call may go to a half-open instance."""
+        with self._lock:
+            router = self._router or self._new_router()
+            return router.suitable_for_trial(policy, key, zone, headers, attributes)
 
     def count_left(
         self,

@@ -10,6 +10,7 @@ import pytest
 from registry.catalog.commands import SetBreaker
 from registry.catalog.policy import for_callers
 from registry.client import AsyncRegistry, NoInstance, UnknownService
+from registry.client.calling import trials
 from registry.client.watching import failovers, feed
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
@@ -57,12 +58,13 @@ class Bed:
         wanted = for_callers(self.catalog.policy_in_force(name))
         await until(lambda: view is None or view.policy == wanted)
 
-    async def cut_off(self, name, port):
+    async def cut_off(self, name, port, state=BreakerState.OPEN):
         key = name, HOST, port
         shown = self.catalog.shown(key)
         command = SetBreaker(
             key=key, generation=shown.registration.generation, epoch=shown.epoch,
-            state=BreakerState.OPEN, cause="errors", open_ms=600_000, at_ms=1,
+            state=state, cause="errors", open_ms=600_000, at_ms=1,
+            permits=((self.api.context.node_id, 1),), limit_ms=600_000,
         )  # fmt: skip
         context = self.api.context
         await context.proposals.propose(command, deadline_s=context.deadline_s())
@@ -330,3 +332,50 @@ async def test_an_instance_in_reserve_takes_the_retry():
         assert await at.ports(4) == {1: 4}
         assert view.count_left(exclude=[f"{HOST}:1"]) == 1
         assert view.pick(exclude=[f"{HOST}:1"]).port == 2
+
+
+async def test_other_versions_take_the_share_of_a_canary_that_is_cut_off():
+    async with three_shops() as at:
+        view = await at.client.calls.view("shop")
+        await at.put(routes=[canary(50)])
+        await at.cut_off("shop", 3)
+        await until(lambda: len(view.instances) == 2)
+
+        assert set(await at.ports(50)) == {1, 2}
+        for number in range(50):
+            assert 3 not in await at.ports(key=f"user-{number}")
+
+
+@pytest.mark.parametrize("routes", [None, [canary(0.1)]])
+async def test_the_library_makes_trial_calls_and_reports_them(routes, monkeypatch):
+    monkeypatch.setattr(trials, "REQUEST_EACH_S", 0.0)
+    async with three_shops() as at:
+        view = await at.client.calls.view("shop")
+        if routes:
+            await at.put(routes=routes)
+        await at.cut_off("shop", 3, BreakerState.HALF_OPEN)
+        await until(lambda: view.half_open)
+        made = []
+
+        def has_tried_three_times():
+            with at.client.calls.made(view) as call:
+                made.append(call.instance.port)
+            return made.count(3) == 3
+
+        # The replica has one permit, and each report frees it.
+        await until(has_tried_three_times)
+
+
+async def test_a_trial_call_needs_the_right_to_report():
+    async with bed("shop") as at:
+        asked = [
+            await at.api.request("POST", f"/route/{path}", headers=by("guest"))
+            for path in (
+                "shop/trial?instance=nowhere",
+                "billing/trial?instance=nowhere",
+                "shop/trial?" + "&".join(["instance=a"] * 11),
+            )
+        ]
+
+    assert [answer.status for answer in asked] == [200, 403, 400]
+    assert asked[0].json == {}

@@ -86,7 +86,7 @@ async def test_call_avoids_an_instance_after_a_refused_connection() -> None:
     view.update(BOTH)
     reporter = Silent()
 
-    calls, hosts = Calls(Mock(), reporter), []
+    calls, hosts = Calls(Mock(), reporter, Mock()), []
     for _ in range(6):
         with calls.made(view) as call:
             hosts.append(call.instance.host)

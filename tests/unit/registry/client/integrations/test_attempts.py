@@ -29,7 +29,7 @@ def request(
     view: View, method: str = "GET", has_stream: bool = False, **options: Any
 ) -> Attempts:
     limits: Any = {"connect_s": 600, "answer_s": 600, "has_stream": has_stream}
-    return Attempts(Calls(Mock(), Mock()), view, options, method, {}, **limits)
+    return Attempts(Calls(Mock(), Mock(), Mock()), view, options, method, {}, **limits)
 
 
 def tried(attempts: Attempts, end: str | int) -> list[int]:
@@ -39,6 +39,17 @@ def tried(attempts: Attempts, end: str | int) -> list[int]:
         while attempts.answered(end) if isinstance(end, int) else attempts.failed(end):
             ports.append(attempts.call.instance.port)
     return ports
+
+
+def test_a_trial_call_leaves_time_for_the_only_listed_instance() -> None:
+    view, trials = View("shop", Freshness(), lambda _: None), Mock()
+    view.update(FIVE[:1])
+    view.half_open, trials.take.return_value.instance = FIVE[1:2], FIVE[1]
+    calls = Calls(Mock(), Mock(), trials)
+    with Attempts(calls, view, {}, "GET", {}, connect_s=1, answer_s=None) as attempts:
+        assert (attempts.call.instance.port, attempts.connect_s) == (2, 0.5)
+        assert attempts.failed("connect_error")
+        assert attempts.call.instance.port == 1
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,219 @@
+"""Makes trial calls to half-open instances, with permits from a replica.
+
+    a call that could be a trial -> ask for a permit -> a later call uses it -> report
+                                          ^----------------- it passed ----------'
+
+No call waits for the registry, so the permit is fetched ahead. The replica limits the
+trial calls of all clients together. It forgets a permit that is not reported, so a
+client that has no use for its permit does nothing.
+"""
+
+import asyncio
+import logging
+import math
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import islice
+from urllib.parse import quote, urlencode
+from weakref import WeakKeyDictionary
+
+import msgspec
+
+from registry.client.asking.asker import Asker, decoded
+from registry.client.calling.outcomes import CANCELLED, REJECTED, SUCCESS
+from registry.client.calling.picking import key_of
+from registry.client.calling.reporter import MAX_LATENCY_S, Reporter
+from registry.client.errors import Refused, RegistryError
+from registry.client.instance import Instance
+from registry.client.watching.view import View
+
+# The pause after each request (L3).
+REQUEST_EACH_S = 0.25
+# The pause after an answer without a permit doubles up to this.
+LONGEST_PAUSE_S = 2.0
+# The pause if the replica is too old for permits, or the token may not report.
+REFUSED_PAUSE_S = 60.0
+# A client that calls less often would hold permits that others could use.
+LONGEST_GAP_S = 3.0
+# The part of a permit's lease in which its call may begin.
+USABLE_PART = 2 / 3
+# In one request; the replica takes no more.
+MAX_CANDIDATES = 10
+MAX_UNREPORTED = 1_000
+
+_log = logging.getLogger("registry.client")
+
+
+class _Answer(msgspec.Struct):
+    """The answer to ``POST /route/NAME/trial``; empty if there is no permit."""
+
+    pick: str = ""
+    host: str = ""
+    port: int = 0
+    lease_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Permit:
+    """Allows one trial call, which must begin before ``until_s``."""
+
+    instance: Instance
+    pick: str
+    # The replica that gave it.
+    url: str
+    until_s: float
+
+
+@dataclass(slots=True)
+class _Service:
+    # The pauses begin again when other instances are half open.
+    half_open: tuple[Instance, ...] = ()
+    permit: Permit | None = None
+    pause_s: float = 0.0
+    asks_from_s: float = 0.0
+
+
+# A trial call with its outcome, and its latency in seconds.
+_Ended = tuple[View, Permit, str, float]
+
+
+class Trials:
+    """Any thread may take a permit and end its call; one task asks and reports."""
+
+    def __init__(
+        self,
+        asker: Asker,
+        reporter: Reporter,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._asker = asker
+        self._reporter = reporter
+        self._clock = clock
+        # Reentrant: the garbage collector may end an abandoned call at any moment.
+        self._lock = threading.RLock()
+        self._services: WeakKeyDictionary[View, _Service] = WeakKeyDictionary()
+        self._wanted: dict[View, list[Instance]] = {}
+        self._ended: deque[_Ended] = deque(maxlen=MAX_UNREPORTED)
+        self._wake = asyncio.Event()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        """Start asking and reporting, on the running loop."""
+        if self._task is None:
+            self._loop = asyncio.get_running_loop()
+            self._task = asyncio.create_task(self._run(), name="registry trial calls")
+
+    async def close(self) -> None:
+        """Stop, and leave the outcomes that were not sent to the reporter."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+        while self._ended:
+            view, permit, outcome, took_s = self._ended.popleft()
+            name, key = view.name, key_of(permit.instance)
+            self._reporter.count(name, key, outcome, took_s=took_s, is_slow=False)
+
+    def take(
+        self, view: View, is_suitable: Callable[[Instance], bool]
+    ) -> Permit | None:
+        """Return a permit for a call that begins now, or ask for one for a later call.
+
+        ``is_suitable``: whether the call could go to an instance.
+        """
+        now_s, half_open = self._clock(), view.half_open
+        with self._lock:
+            service = self._services.setdefault(view, _Service())
+            permit, service.permit = service.permit, None
+            if permit and now_s < permit.until_s and permit.instance in half_open:
+                if is_suitable(permit.instance):
+                    return permit
+                service.permit = permit
+                return None
+            if service.half_open is not half_open:
+                service.half_open = half_open
+                service.pause_s = service.asks_from_s = 0.0
+            if now_s < service.asks_from_s or now_s > view.called_s + LONGEST_GAP_S:
+                return None
+            suitable = list(islice(filter(is_suitable, half_open), MAX_CANDIDATES))
+            if suitable:
+                service.asks_from_s = math.inf
+                self._wanted[view] = suitable
+                self._wake_task()
+        return None
+
+    def ended(self, view: View, permit: Permit, outcome: str, took_s: float) -> None:
+        """Report a trial call soon, unless it says nothing about the instance."""
+        if outcome not in (CANCELLED, REJECTED):
+            self._ended.append((view, permit, outcome, took_s))
+            self._wake_task()
+
+    def _wake_task(self) -> None:
+        if self._loop is not None:
+            with suppress(RuntimeError):  # The loop is closed.
+                self._loop.call_soon_threadsafe(self._wake.set)
+
+    async def _run(self) -> None:
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            while self._ended or self._wanted:
+                try:
+                    await self.send_next()
+                except RegistryError as error:
+                    _log.debug("A request about a trial call failed: %s", error)
+                except Exception:
+                    # A defect must not end this task, or outcomes would be lost.
+                    _log.exception("A request about a trial call failed unexpectedly")
+                await asyncio.sleep(REQUEST_EACH_S)
+
+    async def send_next(self) -> None:
+        """Send the next request, if one is due. Raises Refused or Unavailable."""
+        if self._ended:
+            await self._report(*self._ended.popleft())
+        elif self._wanted:
+            with self._lock:
+                view = next(iter(self._wanted))
+                instances = self._wanted.pop(view)
+            await self._ask(view, instances)
+
+    async def _report(
+        self, view: View, permit: Permit, outcome: str, took_s: float
+    ) -> None:
+        latency_ms = round(min(took_s, MAX_LATENCY_S) * 1000, 2)
+        body = {"pick": permit.pick, "outcome": outcome, "latency_ms": latency_ms}
+        await self._asker.report("/report", body, to=permit.url, is_once=True)
+        if outcome == SUCCESS:
+            # Without this, only every second call could be a trial call.
+            with self._lock:
+                self._wanted.setdefault(view, [permit.instance])
+
+    async def _ask(self, view: View, instances: list[Instance]) -> None:
+        with self._lock:
+            service = self._services.setdefault(view, _Service())
+            known = {(i.host, i.port): i for i in instances if i in view.half_open}
+            if not known or service.permit:
+                service.asks_from_s = 0.0
+                return
+            service.asks_from_s = math.inf
+        query = urlencode([("instance", one.address) for one in known.values()])
+        path = f"/route/{quote(view.name, safe='')}/trial?{query}"
+        asked_s = self._clock()
+        pause_s = min(LONGEST_PAUSE_S, max(REQUEST_EACH_S, 2 * service.pause_s))
+        try:
+            response = await self._asker.report(path, None)
+            answer = decoded(response, _Answer)
+            if instance := known.get((answer.host, answer.port)):
+                until_s = asked_s + USABLE_PART * answer.lease_ms / 1000
+                permit = Permit(instance, answer.pick, response.url, until_s)
+                with self._lock:
+                    service.permit, pause_s = permit, 0.0
+        except Refused:
+            pause_s = REFUSED_PAUSE_S
+            raise
+        finally:
+            service.pause_s, service.asks_from_s = pause_s, self._clock() + pause_s
