@@ -78,6 +78,9 @@ RULES: dict[str, Rule] = {
     "GET /services/{service_name}/history": READ,
     "GET /services/{service_name}/registrations": READ,
     "GET /services/{service_name}/policy": READ,
+    "POST /services/{service_name}/policy/preview": Rule(
+        Right.DISCOVER, named, is_routine=True
+    ),
     "GET /services/{service_name}/routing": READ,
     "PUT /services/{service_name}/policy": SET_POLICY,
     "DELETE /services/{service_name}/policy": SET_POLICY,
@@ -136,6 +139,7 @@ PRIORITIES: dict[str, Priority] = {
     "GET /services": Priority.COSTLY,
     "GET /services/{service_name}/history": Priority.COSTLY,
     "GET /services/{service_name}/registrations": Priority.COSTLY,
+    "POST /services/{service_name}/policy/preview": Priority.COSTLY,
     "GET /machines": Priority.COSTLY,
     "GET /machines/{machine}": Priority.COSTLY,
     "GET /syncs": Priority.COSTLY,

@@ -6,6 +6,7 @@ is a condition like ``If-Match``, so no client overwrites a change that it has n
 The other fields that only answers have are ignored.
 """
 
+import msgspec
 import orjson
 from aiohttp import web
 
@@ -29,6 +30,7 @@ from registry.protocols.native.messages import options, parameters
 from registry.protocols.native.messages.render import timestamp
 from registry.routing.policies.document import full
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
+from registry.routing.policies.preview import Previewer
 from registry.texts.spelling import Names
 
 # Fields that an answer has in addition to the policy.
@@ -87,6 +89,20 @@ class PolicyApi(Endpoints):
         )
         headers = self._headers(NONE, written.index)
         return json_response(_document(name, None), headers)
+
+    @handles("POST /services/{service_name}/policy/preview")
+    async def preview(self, request: web.Request) -> web.Response:
+        """Writes nothing, so every reader of the service may ask."""
+        context, name = self._context, parameters.NAME.read(request)
+        _, consistency = options.services_options(request.rel_url)
+        policy, _ = _taken(json_object(await context.read_body(request)), name)
+        # The answer says whether these services have instances.
+        permit(request, Right.DISCOVER, *policy.failover)
+        headers = age_headers(await context.reach(consistency))
+        headers[INDEX_HEADER] = str(context.catalog.index)
+        strategy = context.config.load_balancing.strategy
+        preview = await Previewer(context, name, policy, strategy).preview()
+        return json_response(msgspec.json.encode(preview), headers)
 
     def _guard_name(self, request: web.Request, name: str) -> None:
         """A policy makes a name exist for xDS, so it could take a service's calls."""

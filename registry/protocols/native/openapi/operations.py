@@ -54,6 +54,7 @@ from registry.protocols.native.openapi import answers, problems
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
+from registry.routing.policies.preview import PolicyPreview
 from registry.services.callers import dependencies
 from registry.services.failures import Failures
 from registry.services.states.answers import HealthList, ServiceHealth
@@ -221,6 +222,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             policy_conditions.CONDITIONS,
             POLICY,
             example={"balancing": {"policy": "p2c"}},
+        ),
+        "POST /services/{service_name}/policy/preview": Operation(
+            "What a policy would change, and each version's real share; sets nothing",
+            PolicyPreview,
+            (*problems.READ, *problems.BODY, InvalidPolicy),
+            _READ,
+            POLICY,
+            example={"routes": [{"subset": {"version": "v1"}}]},
         ),
         "DELETE /services/{service_name}/policy": Operation(
             "Remove the policy of a service: the defaults apply",

@@ -1,0 +1,172 @@
+"""What a policy would do with the instances that are there. It writes nothing.
+
+The structs are the API's answer.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from registry.catalog.policy import Policy, Route, Share, Subset
+from registry.catalog.policy_texts import (
+    Conditions,
+    conditions_of,
+    routes_of,
+    subset_text,
+)
+from registry.replication.context import ReplicaContext
+from registry.routing.policies import wording
+from registry.selection.shares import RouteShares
+from registry.selection.steps import is_in
+from registry.texts.spelling import Names
+
+# Of one route; those with the largest shares are kept.
+MAX_VERSIONS = 100
+MAX_WARNINGS = 20
+
+
+class VersionShare(Struct):
+    """What a version gets of a route's calls. Empty: the instances without a version.
+
+    `present_pct` is what it gets today; null if the present policy has no such route.
+    """
+
+    version: str
+    share_pct: float
+    present_pct: float | None
+
+
+class RoutePreview(Struct):
+    """Where the calls of one route go, for callers without a zone or a filter.
+
+    If the route finds no instance, its calls go to the service `failover`, or it
+    `fails`.
+    """
+
+    match: dict[str, str]
+    versions: list[VersionShare]
+    fails: bool
+    failover: str | None
+
+
+class PolicyPreview(Struct):
+    """What a policy would do. `changes` says what differs from the present one.
+
+    The last of the `routes` takes the calls that match no condition.
+    """
+
+    service_name: str
+    changes: list[str]
+    routes: list[RoutePreview]
+    warnings: list[str]
+
+
+class Previewer:
+    """Previews one policy. A large service takes long, so this pauses in between."""
+
+    def __init__(
+        self, context: ReplicaContext, name: str, policy: Policy, strategy: str
+    ) -> None:
+        """``strategy``: where a policy does not say."""
+        self._catalog, self._lane = context.catalog, context.pacer.lane("previews")
+        self._name, self._policy, self._strategy = name, policy, strategy
+        self._present = self._catalog.policy_in_force(name)
+        self._view = view = self._catalog.service(name)
+        instances = view.every() if view else ()
+        self._known = sorted({one.registration.version for one in instances} - {""})
+        self._listed = Counter(
+            one.registration.version for one in (view.listed if view else ())
+        )
+
+    async def preview(self) -> PolicyPreview:
+        """Return the answer."""
+        routes: list[RoutePreview] = []
+        warnings: list[str] = []
+        unused, present = set(self._listed), routes_of(self._present)
+        for conditions, route in routes_of(self._policy).items():
+            shares = await self._shares(self._name, self._policy, conditions)
+            pcts, before = shares.by_version(), None
+            if conditions in present:
+                former = await self._shares(self._name, self._present, conditions)
+                before = former.by_version()
+            failover = None if pcts else await self._failover(conditions)
+            versions, fails = self._versions(pcts, before), not (pcts or failover)
+            routes.append(RoutePreview(route.match, versions, fails, failover))
+            unused -= pcts.keys()
+            for place, share in enumerate(_shares_in(route)):
+                is_said = len(warnings) >= MAX_WARNINGS or not self._listed
+                if share.pct and not is_said and not shares.serves(place):
+                    fate = _fate(shares.taking(place), failover)
+                    warnings.append(self._without_instance(route, share, fate))
+                    await self._lane.pause()
+        if not self._listed and (routes[-1].fails or routes[-1].failover):
+            fate = _fate({}, routes[-1].failover)
+            warnings.append(f"No instance of {self._name} is listed, so calls {fate}.")
+        warnings += [*self._without_calls(unused), *self._unknown_failovers()]
+        changes = wording.changes(self._present, self._policy)
+        return PolicyPreview(self._name, changes, routes, warnings[:MAX_WARNINGS])
+
+    async def _shares(self, name: str, policy: Policy, call: Conditions) -> RouteShares:
+        """Of the route that takes a call with exactly these attributes."""
+        taking = (n for n, r in enumerate(policy.routes) if conditions_of(r) <= call)
+        view = self._view if name == self._name else self._catalog.service(name)
+        shares = RouteShares(view, policy, self._strategy, next(taking, None))
+        for place in range(len(shares)):
+            shares.serves(place)  # Looks at every instance, and keeps the result.
+            await self._lane.pause()
+        return shares
+
+    async def _failover(self, call: Conditions) -> str | None:
+        for other in self._policy.failover:
+            policy = self._catalog.policy_in_force(other)
+            if (await self._shares(other, policy, call)).by_version():
+                return other
+        return None
+
+    def _versions(
+        self, pcts: dict[str, float], before: dict[str, float] | None
+    ) -> list[VersionShare]:
+        shares = [
+            VersionShare(
+                v, pcts.get(v, 0.0), None if before is None else before.get(v, 0.0)
+            )
+            for v in sorted({*self._listed, *pcts, *(before or ())})
+        ]
+        shares.sort(key=lambda one: -max(one.share_pct, one.present_pct or 0))
+        return sorted(shares[:MAX_VERSIONS], key=lambda one: one.version)
+
+    def _without_instance(self, route: Route, share: Share, fate: str) -> str:
+        assert self._view is not None
+        subset, calls = share.subset, wording.calls_of(route, self._policy)
+        if share.pct < 100:
+            calls = f"its {share.pct:g} % of the {calls}"
+        is_there = any(is_in(one.registration, subset) for one in self._view.every())
+        lacks = "with {} can take calls" if is_there else "has {}"
+        said = f"No instance {lacks.format(subset_text(subset))}, so {calls} {fate}"
+        if subset.version and subset.version not in self._known:
+            known = Names(self._known[:MAX_VERSIONS])
+            if nearest := known.nearest(subset.version):
+                return f"{said}; did you mean {nearest}?"
+        return f"{said}."
+
+    def _without_calls(self, versions: set[str]) -> Iterator[str]:
+        for version in sorted(versions):
+            count = self._listed[version]
+            some = f"{count} listed instance{'s' if count > 1 else ''}"
+            yield f"No calls go to {wording.version_text(version)} ({some})."
+
+    def _unknown_failovers(self) -> Iterator[str]:
+        for other in self._policy.failover:
+            if self._catalog.service_record(other) is None:
+                yield f"No instance of the failover service {other} is registered."
+
+
+def _shares_in(route: Route) -> tuple[Share, ...]:
+    return route.split or (Share(route.subset or Subset(), 100.0),)
+
+
+def _fate(taking: dict[str, float], failover: str | None) -> str:
+    if taking:
+        return f"go to {wording.receivers(taking)}"
+    return f"go to the service {failover}" if failover else "fail"

@@ -1,0 +1,92 @@
+"""A policy, and a change of it, in sentences. Pure."""
+
+from collections.abc import Iterator, Mapping
+
+from registry.catalog import policy_texts as texts
+from registry.catalog.policy import DEFAULT, Policy, Route, Subset
+from registry.texts.enumerations import in_words, listed
+
+# The versions that one sentence names.
+MAX_NAMED = 10
+
+
+def changes(before: Policy, after: Policy) -> list[str]:
+    """Say what differs, in the present tense. The list is empty if nothing does."""
+    said = [_route_change(*pair, after) for pair in texts.changed_routes(before, after)]
+    if texts.is_reordered(before, after):
+        said.append("The routes have another order.")
+    if before.failover != after.failover:
+        was = _failover(before, "went") if before.failover else "failed"
+        now = _failover(after, "go") if after.failover else "fail"
+        said.append(f"Calls that find no instance {now}; before, they {was}.")
+    for path, was, now in texts.changed_fields(before, after):
+        said.append(f"The field {path} is {now}; before, it was {was}.")
+    return said
+
+
+def described(policy: Policy) -> list[str]:
+    """Say all that differs from the defaults."""
+    routes = texts.routes_of(policy).values() if policy.routes else ()
+    return [*(route_sentence(route, policy) for route in routes), *settings(policy)]
+
+
+def route_sentence(route: Route, policy: Policy) -> str:
+    """Say where a route of a policy is meant to send its calls."""
+    return f"{calls_of(route, policy, is_first=True)} go {_with_reserve(route)}."
+
+
+def settings(policy: Policy) -> Iterator[str]:
+    """Say what differs from the defaults, besides the routes."""
+    if policy.failover:
+        yield f"Calls that find no instance {_failover(policy, 'go')}."
+    for path, usual, value in texts.changed_fields(DEFAULT, policy):
+        yield f"The field {path} is {value}; the default is {usual}."
+
+
+def calls_of(route: Route, policy: Policy, *, is_first: bool = False) -> str:
+    """Name the calls of a route. ``is_first``: at the beginning of a sentence."""
+    calls = texts.calls_text(route)
+    if not route.match and any(one.match for one in policy.routes):
+        calls = "other calls"
+    return calls[0].upper() + calls[1:] if is_first else calls
+
+
+def version_text(version: str) -> str:
+    """Name a version; the empty one stands for the instances without any."""
+    return f"version {version}" if version else "instances without a version"
+
+
+def receivers(shares: Mapping[str, float]) -> str:
+    """Name the versions that get calls."""
+    names = [version_text(version) for version in sorted(shares)]
+    return in_words(names) if len(names) <= MAX_NAMED else listed(names, MAX_NAMED)
+
+
+def _route_change(was: Route | None, now: Route | None, policy: Policy) -> str:
+    if now is None:
+        assert was is not None
+        calls, target = texts.calls_text(was), texts.target_text(was)
+        return f"The route for {calls} is removed; they went {target}."
+    calls = calls_of(now, policy, is_first=True)
+    if was is None:
+        return f"{calls} get a route: they go {_with_reserve(now)}."
+    is_alike = texts.target_text(was) == texts.target_text(now)
+    say = _with_reserve if is_alike else texts.target_text
+    return f"{calls} go {say(now)}; before, they went {say(was)}."
+
+
+def _with_reserve(route: Route) -> str:
+    """A share of 0 % gets calls only if the others have no instance."""
+    reserve = [
+        "any other instance"
+        if one.subset == Subset()
+        else texts.subset_text(one.subset)
+        for one in route.split
+        if not one.pct
+    ]
+    target = texts.target_text(route)
+    return f"{target} (in reserve: {listed(reserve)})" if reserve else target
+
+
+def _failover(policy: Policy, go: str) -> str:
+    return f"{go} to the service {', or else '.join(policy.failover)}"
