@@ -97,9 +97,6 @@ _BY_WHOLE_TEXT = {
     texts.DISPLACED: _K.DISPLACED,
     texts.ELSEWHERE: _K.MOVED,
     texts.SPELLINGS_MERGED: _K.MERGED,
-    texts.POLICY_SET: _K.POLICY,
-    texts.POLICY_REPLACED: _K.POLICY,
-    texts.POLICY_REMOVED: _K.POLICY,
 }
 # The first row that fits counts.
 _BY_BEGINNING = (
@@ -123,6 +120,9 @@ _BY_BEGINNING = (
     (texts.LEFT_SOURCE, _K.COPY_ENDED),
     (texts.SYNC_REMOVED, _K.COPY_ENDED),
     (texts.RESPELLED, _K.MERGED),
+    (texts.POLICY_SET, _K.POLICY),
+    (texts.POLICY_REPLACED, _K.POLICY),
+    (texts.POLICY_REMOVED, _K.POLICY),
 )
 _OF_BREAKERS = re.compile(
     "|".join(
@@ -132,6 +132,8 @@ _OF_BREAKERS = re.compile(
 )
 # A long cause is cut, perhaps within the name.
 _REPLACED = re.compile(rf"{texts.REPLACED}(\S+) belongs to (\S+)( now)?")
+# The name of a token has no quotation mark.
+_AUTHOR = re.compile(r"policy \w+" + texts.by_author('([^"]*)'))
 
 
 @lru_cache(maxsize=4_096)
@@ -155,6 +157,12 @@ def successor_in(cause: str) -> tuple[str, str] | None:
     """
     found = _REPLACED.match(cause)
     return None if found is None else (found[1], found[2] if found[3] else "")
+
+
+def author_in(cause: str) -> str | None:
+    """Return who has changed a policy, if the cause says so."""
+    found = _AUTHOR.match(cause)
+    return None if found is None else found[1]
 
 
 def output_in(cause: str) -> str:

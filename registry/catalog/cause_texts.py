@@ -6,7 +6,10 @@ programs compare it. A new cause also needs its kind in ``cause_kinds``.
 
 from enum import StrEnum
 
+from registry.catalog import policy_texts
 from registry.catalog.limits import MAX_CAUSE_LENGTH
+from registry.catalog.policy import Policy
+from registry.catalog.policy_history import PolicyChange
 from registry.model import CheckResult, Drain, Status
 
 REGISTERED = "registered"
@@ -111,6 +114,22 @@ def reported(status: Status, note: str) -> str:
     return with_reason(f"{REPORTED}{status.value} by heartbeat", note)[
         :MAX_CAUSE_LENGTH
     ]
+
+
+def policy_changed(cause: str, change: PolicyChange, before: Policy | None) -> str:
+    """Add to the cause of a policy who has changed it, and what."""
+    if change.is_automatic:
+        cause += " automatically"
+    elif change.by:
+        cause += by_author(change.by)
+    cause = f"{cause}: {policy_texts.summary(before, change)}"
+    is_long = len(cause) > MAX_CAUSE_LENGTH
+    return f"{cause[: MAX_CAUSE_LENGTH - 3]}..." if is_long else cause
+
+
+def by_author(name: str) -> str:
+    """Return the part of a policy's cause that names its author."""
+    return f' by "{name}"'
 
 
 def check_failed(output: str) -> str:

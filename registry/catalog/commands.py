@@ -392,6 +392,7 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     by: str = ""
     is_automatic: bool = False
     release: Release | None = None
+    restores: int | None = None
 
 
 class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):

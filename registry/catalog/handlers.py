@@ -57,7 +57,7 @@ from registry.catalog.interning import shared_description, shared_seconds
 from registry.catalog.limits import MAX_LOOKED_AT_TO_CLEAR, MAX_OUTPUT_LENGTH
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policy import DEFAULT, max_ejected
-from registry.catalog.policy_history import PolicyChange
+from registry.catalog.policy_history import NEVER_SET, PolicyChange
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -714,14 +714,15 @@ def _cause_of_expiry(lease: Lease, after_s: float) -> str:
 
 def forget(state: State, position: int, command: Forget) -> Outcome:
     """Remove ended registrations, and drains without an instance, that are older than
-    ``before``: oldest first, a bounded number. Callers, outages and claims on names
-    end likewise.
+    ``before``: oldest first, a bounded number. Callers, outages, claims on names and
+    the histories of removed policies end likewise.
     """
     # Not counted: after an upgrade, replicas may remember different ended ones.
     state.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
     state.outages.lapse_before(command.before, FORGOTTEN_AT_ONCE)
     state.callers.forget_before(command.before, FORGOTTEN_AT_ONCE, position)
     state.claims.forget_before(command.before, FORGOTTEN_AT_ONCE)
+    state.policy_history.forget_before(command.before, FORGOTTEN_AT_ONCE)
     left = FORGOTTEN_AT_ONCE
     left -= state.gone.forget_before(command.before, left)
     absent = [
@@ -958,8 +959,11 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
     when = When(position, command.at_ms)
     state.changed_policies.append(name)
     if state.rules.policy_history:
-        known = (policy, command.by, command.is_automatic, command.release)
-        state.policy_history.add(name, PolicyChange(position, command.at_ms, *known))
+        known = (command.by, command.is_automatic, command.release, command.restores)
+        change = PolicyChange(position, command.at_ms, policy, *known)
+        replaced = NEVER_SET if former is None else former.as_change()
+        state.policy_history.add(name, change, replaced)
+        cause = cause_texts.policy_changed(cause, change, replaced.policy)
     service = state.services.get(name)
     if service is not None:
         service.index = when.index

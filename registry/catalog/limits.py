@@ -131,6 +131,8 @@ MAX_UNKNOWN_DEPENDENCIES = 1_000
 
 MAX_DRAINS = 10_000
 MAX_POLICIES = 10_000
+# The former policies of all services together.
+MAX_PAST_POLICY_BYTES = 32 * 1024**2
 MAX_REASON_LENGTH = 200
 MAX_HISTORY = 100_000
 MAX_HISTORY_OF_SERVICE = 50
@@ -159,6 +161,7 @@ class Limits:
     drains: int = MAX_DRAINS
     bodies: int = MAX_BODIES
     policies: int = MAX_POLICIES
+    past_policy_bytes: int = MAX_PAST_POLICY_BYTES
     history: int = MAX_HISTORY
     history_of_service: int = MAX_HISTORY_OF_SERVICE
     events: int = MAX_EVENTS

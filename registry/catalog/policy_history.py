@@ -4,15 +4,20 @@ A release says what the split of a policy is for. It is kept beside the policy, 
 policy has only fields that every client knows.
 """
 
+from collections import OrderedDict
 from enum import StrEnum, auto
+from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
-from registry.catalog.policy import Policy, Route
+from registry.catalog.policy import Policy, Route, Subset
 from registry.model import ServiceName
 
-# The present policy, and ten before it.
-MAX_KEPT = 11
+# So many changes by people can be undone. The leader's own do not count.
+MAX_UNDONE = 10
+# What a change, and each route and subset in it, counts besides its texts.
+CHANGE_BYTES, PART_BYTES = 1_024, 128
 
 
 class ReleasePhase(StrEnum):
@@ -49,6 +54,12 @@ class PolicyChange(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # The leader has adapted the split of a release to the instances.
     is_automatic: bool = False
     release: Release | None = None
+    # For an undo: the position of the change whose policy it has brought back.
+    restores: int | None = None
+
+
+# What a service has before its first policy.
+NEVER_SET = PolicyChange(0, 0)
 
 
 def default_route(policy: Policy | None) -> Route | None:
@@ -58,37 +69,104 @@ def default_route(policy: Policy | None) -> Route | None:
     return policy.routes[-1]
 
 
-class PolicyHistory:
-    """Invariant: ``releases`` has the release of each service's last change."""
+def size_of(change: PolicyChange) -> int:
+    """Return about the bytes of a change. Its encoding may differ between versions."""
+    size = CHANGE_BYTES
+    for route in change.policy.routes if change.policy else ():
+        texts = [*route.match, *route.match.values()]
+        subsets = [one.subset for one in route.split] or [route.subset or Subset()]
+        for subset in subsets:
+            texts += [subset.version, subset.zone, *subset.tags, *subset.metadata]
+            texts += map(str, subset.metadata.values())
+        size += PART_BYTES * (1 + len(subsets)) + sum(len(t.encode()) for t in texts)
+    return size
 
-    def __init__(self) -> None:
-        # Oldest first.
+
+class PolicyHistory:
+    """The changes of each service. The first one is what there was before the others.
+
+    1. A service's last change has its present policy, and ``releases`` has the release
+       of that change. It stays for as long as that policy does.
+    2. All other changes are *past*, and have at most ``max_bytes`` together. Beyond
+       that, the service that has not changed for the longest time loses its past.
+    3. All maps but ``releases`` are in the order of the services' last changes.
+    """
+
+    def __init__(self, max_bytes: int) -> None:
+        self.max_bytes = max_bytes
+        self.bytes = 0
+        # The changes of one service are oldest first.
         self.entries: dict[ServiceName, tuple[PolicyChange, ...]] = {}
         self.releases: dict[ServiceName, Release] = {}
+        self.past_bytes: OrderedDict[ServiceName, int] = OrderedDict()
+        # The position at which a service's policy was removed.
+        self.removed: OrderedDict[ServiceName, int] = OrderedDict()
 
     def __len__(self) -> int:
-        return len(self.entries) + len(self.releases)
+        return sum(map(len, self._maps()))
 
-    def add(self, name: ServiceName, change: PolicyChange) -> None:
-        """Add the newest change. A split that was there before keeps its release."""
-        kept = self.entries.pop(name, ())
+    def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
+        """Add the newest change. A split that was there before keeps its release.
+
+        ``first``: what it replaces, for a service that has no history yet.
+        """
+        kept = self.entries.get(name, (first,))
         if change.release is None and (route := default_route(change.policy)):
             same = (c for c in reversed(kept) if default_route(c.policy) == route)
-            release = next((one.release for one in same), None)
-            change = msgspec.structs.replace(change, release=release)
-        if change.is_automatic and kept and kept[-1].is_automatic:
-            kept = kept[:-1]  # A roll-out must not push out what people have set.
-        self.put(name, (*kept, change)[-MAX_KEPT:])
+            change = replace(change, release=next((c.release for c in same), None))
+        # Neither a pipeline that sets the same policy again and again, nor a roll-out,
+        # may push out what people have set.
+        last = kept[-1]
+        if (change.policy, change.release) == (last.policy, last.release):
+            change = replace(last, position=change.position, policy=change.policy)
+            kept = kept[:-1]
+        elif change.is_automatic and last.is_automatic:
+            kept = kept[:-1]
+        kept = (*kept, change)
+        by_people = [place for place, one in enumerate(kept) if not one.is_automatic]
+        if len(by_people) > MAX_UNDONE:
+            kept = kept[by_people[-MAX_UNDONE] - 1 :]
+        self.put(name, kept)
+        while self.bytes > self.max_bytes:
+            self._drop_past(next(iter(self.past_bytes)))
 
     def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
-        """Store all changes of a service."""
-        self.entries[name] = changes
-        self.releases.pop(name, None)
-        if (release := changes[-1].release) is not None:
-            self.releases[name] = release
+        """Store all changes of the service that has changed last."""
+        self.bytes -= self.past_bytes.get(name, 0)
+        for entries in self._maps():
+            entries.pop(name, None)
+        self.entries[name], last = changes, changes[-1]
+        if last.release is not None:
+            self.releases[name] = last.release
+        if last.policy is None:
+            self.removed[name] = last.position
+        if past := (changes if last.policy is None else changes[:-1]):
+            self.past_bytes[name] = size = sum(map(size_of, past))
+            self.bytes += size
+
+    def oldest(self) -> int:
+        """Return the position that ``forget_before`` looks at first; 0: none."""
+        return next(iter(self.removed.values()), 0)
+
+    def forget_before(self, position: int, count: int) -> None:
+        """End up to ``count`` histories whose policy was removed before a position."""
+        while count and 0 < self.oldest() < position:
+            self._drop_past(next(iter(self.removed)))
+            count -= 1
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see ``indexes``."""
-        for entries in (self.entries, self.releases):
+        for entries in self._maps():
             for _ in range(min(count, len(entries))):
                 entries.popitem()
+
+    def _drop_past(self, name: ServiceName) -> None:
+        self.bytes -= self.past_bytes.pop(name)
+        if self.removed.pop(name, None) is None:
+            self.entries[name] = self.entries[name][-1:]
+        else:
+            del self.entries[name]
+            self.releases.pop(name, None)
+
+    def _maps(self) -> tuple[dict[ServiceName, Any], ...]:
+        return self.entries, self.releases, self.past_bytes, self.removed

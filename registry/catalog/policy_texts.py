@@ -9,13 +9,15 @@ from typing import NamedTuple
 
 import msgspec
 
-from registry.catalog.policy import Policy, Route, Subset, attribute_name
+from registry.catalog.policy import DEFAULT, Policy, Route, Subset, attribute_name
+from registry.catalog.policy_history import PolicyChange, ReleasePhase
 
 ALL_INSTANCES = "all instances"
 # The value of a field that a setting of the registry decides.
 SETTING = "the registry's setting"
 # Takes the calls that no route of a policy matches.
 TO_ALL = Route(subset=Subset())
+_ENDS = {ReleasePhase.PROMOTED: "promoted", ReleasePhase.ROLLED_BACK: "rolled back"}
 
 Conditions = frozenset[tuple[str, str]]
 
@@ -26,6 +28,28 @@ class ChangedField(NamedTuple):
     path: str
     before: str
     after: str
+
+
+def summary(before: Policy | None, change: PolicyChange) -> str:
+    """Say in few words what a change does. It names no other service."""
+    before, after, release = before or DEFAULT, change.policy or DEFAULT, change.release
+    parts = []
+    if change.restores is not None:
+        parts.append("undo")
+    elif release and release.phase in _ENDS and not change.is_automatic:
+        parts.append(f"{release.version} {_ENDS[release.phase]}")
+    for was, now in changed_routes(before, after):
+        if now is not None:
+            parts.append(f"{calls_text(now)} go {target_text(now)}")
+        elif was is not None:
+            parts.append(f"no route for {calls_text(was)}")
+    if is_reordered(before, after):
+        parts.append("routes reordered")
+    if before.failover != after.failover:
+        parts.append("failover changed" if after.failover else "no failover")
+    fields = changed_fields(before, after)
+    parts += (f"{one.path} from {one.before} to {one.after}" for one in fields)
+    return "; ".join(parts) or "no difference"
 
 
 def conditions_of(route: Route) -> Conditions:

@@ -7,6 +7,7 @@ import msgspec
 
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.policy import Policy
+from registry.catalog.policy_history import PolicyChange
 from registry.model import (
     CUT_OFF,
     BreakerState,
@@ -294,3 +295,7 @@ class PolicyRecord(
     position: int
     # Wall time of the command, for people.
     at_ms: int
+
+    def as_change(self) -> PolicyChange:
+        """Return it for the history, if it was set before histories were kept."""
+        return PolicyChange(self.position, self.at_ms, self.policy)

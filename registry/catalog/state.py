@@ -15,6 +15,7 @@ These maps decide everything, and a snapshot holds exactly them:
     maintenance  service_id      -> Drain    a drain that ends with the registration
     breakers  (name, host, port) -> Breaker  of instances that were cut off once
     policies  name               -> Policy   also of services without instances
+    policy_history  name         -> its last policies, who set them, their releases
     syncs     name               -> SyncRecord, and the copies that wait
     reservations  sync, service  -> its owner, such as a namespace
     outages   name               -> Outage   of services that list no instance
@@ -164,7 +165,7 @@ class State:
         self.maintenance: dict[ServiceId, Drain] = {}
         self.breakers = BreakerRecords()
         self.policies: dict[ServiceName, PolicyRecord] = {}
-        self.policy_history = PolicyHistory()
+        self.policy_history = PolicyHistory(limits.past_policy_bytes)
         self.history = History(
             max_in_all=limits.history, max_of_service=limits.history_of_service
         )

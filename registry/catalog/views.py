@@ -42,7 +42,7 @@ from registry.catalog.name_claims import (
 from registry.catalog.outages import Outage, Outages, ServiceState
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import DEFAULT, Policy
-from registry.catalog.policy_history import PolicyHistory, Release
+from registry.catalog.policy_history import PolicyChange, PolicyHistory, Release
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -515,6 +515,13 @@ class Catalog:
         """The last policies of each service. Read-only."""
         return self._state.policy_history
 
+    def policy_changes(self, name: str) -> tuple[PolicyChange, ...]:
+        """Return the last changes of a service's policy, oldest first."""
+        if kept := self._state.policy_history.entries.get(ServiceName(name)):
+            return kept
+        record = self.policy(name)
+        return () if record is None else (record.as_change(),)
+
     def release(self, name: str) -> Release | None:
         """Return the release that the split of a service's policy is for."""
         return self._state.policy_history.releases.get(ServiceName(name))
@@ -574,7 +581,7 @@ class Catalog:
         idle = (d.idle_since for k, d in state.drains.items() if k not in state.slots)
         oldest = [state.gone.oldest(), state.ended.oldest(), min(idle, default=0)]
         oldest += [state.outages.oldest(), state.callers.oldest()]
-        oldest.append(state.claims.oldest())
+        oldest += [state.claims.oldest(), state.policy_history.oldest()]
         return min(filter(None, oldest), default=0)
 
     def history(self, name: str) -> tuple[Transition, ...]:

@@ -1,27 +1,48 @@
-"""`registry policy NAME`: show, edit, set and reset how a service is routed to."""
+"""`registry policy NAME`: show, change and undo how a service is routed to."""
 
 import json
 from contextlib import suppress
+from http.client import HTTPResponse
 from tempfile import mkstemp
-from typing import IO, TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, TypeVar
 
 import click
+import msgspec
 
-from registry.catalog.policy import DEFAULT
+from registry.catalog.policy import DEFAULT, Policy
+from registry.catalog.policy_history import MAX_UNDONE
+from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
+from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.answer import JsonAnswer
-from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import service_names
-from registry.commands.output import plain, print_json, print_result, print_table, say
+from registry.commands.output import (
+    is_terminal,
+    note,
+    plain,
+    print_json,
+    print_result,
+    print_table,
+    say,
+)
+from registry.commands.policy_lines import author, policy_lines, share_lines, undoable
 from registry.commands.replicas import ask, parse_urls, target_options
-from registry.commands.services import NOTHING_REGISTERED, is_known
+from registry.commands.services import NOTHING_REGISTERED, is_known, similar_names
+from registry.errors import NotFound
 from registry.routing.policies.document import Document, difference, full
+from registry.routing.policies.history import ChangeOfPolicy, PolicyChanges
+from registry.routing.policies.preview import PolicyPreview
 from registry.texts.text_files import decode, parse_json
+from registry.texts.wording import ago
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
+T = TypeVar("T")
+
 COLUMNS = ("field", "value", "")
+HISTORY_COLUMNS = ("undo", "at", "by", "change")
 # Fields of an answer that are not part of the policy.
 ANSWER_FIELDS = ("service_name", "default", "position", "updated_at")
 # Begins each line of explanation in the editor.
@@ -32,15 +53,24 @@ MAX_CHARS = 64 * 1024
 # UTF-16 and letters beyond ASCII take more bytes than characters.
 MAX_FILE_BYTES = 4 * MAX_CHARS
 SETTING = "(the registry's setting)"
+# Scripts may say `reset history`, and mean a service with that name.
+ALSO_NAMES = ("history", "undo")
+NOT_RECORDED = "former policies are kept only after `registry upgrade finalize`"
 
 
 class _PolicyGroup(click.Group):
     def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
         """Allow `NAME --url URL` without `show`, and `edit NAME` for `NAME edit`."""
         verbs = [word in self.commands for word in args[:2]]
+        if (
+            verbs == [True, True]
+            and args[0] not in ALSO_NAMES
+            and args[1] in ALSO_NAMES
+        ):
+            verbs[1] = False
         if verbs == [True, False] and not args[1].startswith("-"):
             args = [args[1], args[0], *args[2:]]
-        if len(args) > 1 and args[1].startswith(("--url", "--output")):
+        if len(args) > 1 and args[1].startswith(("--url", "--output", "--all")):
             args = [args[0], "show", *args[1:]]
         return super().parse_args(context, args)
 
@@ -68,26 +98,42 @@ def policy(context: click.Context, name: str) -> None:
 
 
 @policy.command()
+@click.option(
+    "--all", "every", is_flag=True, help="Show all fields, also the defaults."
+)
 @target_options
-def show(url: str, output: str) -> None:
-    """Show the whole policy; defaults are marked."""
+def show(url: str, output: str, *, every: bool) -> None:
+    """Show what is set. A pipe gets all fields, with the defaults marked."""
     urls = parse_urls(url)
     answer = _ask(urls, "GET")
     if output == "json":
         print_json(answer.body)
         return
-    is_default = answer.field("default") is True
-    at = "" if is_default else f", set at {answer.field('updated_at')}"
-    say(f"{_name()}: {'all defaults' if is_default else f'its own policy{at}'}")
-    print_table(COLUMNS, rows(policy_of(answer)))
-    if is_default:
+    is_default, at = answer.field("default") is True, answer.field("updated_at")
+    document = policy_of(answer)
+    own = None if every or not is_terminal() else _understood(document)
+    what = f"its own policy, set {f'at {at}' if own is None else ago(at)}"
+    say(f"{_name()}: {'all defaults' if is_default else what}")
+    if own is None:
+        print_table(COLUMNS, rows(document))
+    else:
+        preview = _preview_if_possible(urls, document)
+        say(*policy_lines(own, preview))
+        say(f"All fields, with their defaults: registry policy {_name()} --all")
+        _warn(preview)
+    if is_default or own is not None:
         _warn_if_unknown(urls)
 
 
 @policy.command(name="set")
 @click.argument("file", type=click.File("rb"))
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Change nothing. Show what would change, and each version's real share.",
+)
 @target_options
-def set_(file: IO[bytes], url: str, output: str) -> None:
+def set_(file: IO[bytes], url: str, output: str, *, dry_run: bool) -> None:
     """Set the whole policy to a JSON FILE, or - (standard input)."""
     try:
         # Replaces any present policy; the file may come from another service.
@@ -96,18 +142,107 @@ def set_(file: IO[bytes], url: str, output: str) -> None:
         name = getattr(file, "name", "<stdin>")
         raise WrongSetting(f"{name}: {error}") from None
     urls = parse_urls(url)
-    answer = _ask(urls, "PUT", document)
+    if dry_run:
+        answer = _ask(urls, "POST", document, "preview")
+    else:
+        answer = _ask(urls, "PUT", document)
     if answer.status == 400:
         detail = "\n  ".join(["the policy is not valid", *mistakes_of(answer)])
         raise CommandFailed(detail, answer.document())
-    _report_set(urls, answer, output)
+    if not dry_run:
+        _report_set(urls, answer, output)
+        return
+    preview = _typed(answer, PolicyPreview)
+    changes = preview.changes or ["No field differs from the present policy."]
+    shares = share_lines(preview, is_compared=True)
+    head = f"{_name()}: nothing was changed (dry run). With this policy:"
+    print_result(output, answer.body, head, *changes, *shares)
+    _warn(preview)
+    _warn_if_unknown(urls)
 
 
 @policy.command()
 @target_options
 def reset(url: str, output: str) -> None:
     """Remove the service's own policy: all defaults apply."""
-    _done(_ask(parse_urls(url), "DELETE"), output, "all defaults")
+    urls = parse_urls(url)
+    changed = ""
+
+    def read(response: HTTPResponse) -> bytes:
+        nonlocal changed
+        changed = response.headers.get("X-Registry-Changed", "")
+        return plain_http.read_answer(response)
+
+    path = path_of("services", _name(), "policy")
+    answer = ask(urls, "DELETE", path, has="service_name", read=read)
+    # After a lost answer, the first try may have removed it.
+    is_in_vain = changed == "false" and not answer.repeated
+    in_vain = f"nothing changed: {_name()} has no policy of its own"
+    if is_in_vain and is_terminal() and output != "json":
+        say(in_vain)
+    else:
+        _done(answer, output, "all defaults")
+        if is_in_vain:
+            note(f"registry: {in_vain}")
+    _warn_if_unknown(urls)
+
+
+@policy.command()
+@target_options
+def history(url: str, output: str) -> None:
+    """Show the last ten changes: who made them, and what changed."""
+    urls = parse_urls(url)
+    answer = _ask(urls, "GET", None, "history")
+    known = _typed(answer, PolicyChanges)
+    changes = known.changes
+    numbers = {place: str(n) for n, place in enumerate(undoable(changes), 1)}
+    if output == "json":
+        print_json(answer.body)
+    elif not changes:
+        say(f"{_name()}: all defaults, and no change is known")
+    elif is_terminal():
+        for place, one in enumerate(changes):
+            say(f"{numbers.get(place, ''):>2}  {_origin(one)}")
+            say(*(f"      {sentence}" for sentence in one.summary))
+        if numbers:
+            say(f"To take back the changes 1 to N: registry policy {_name()} undo N")
+    else:
+        times = [one.get("at") for one in answer.items("changes")]
+        lines = [
+            (numbers.get(place), times[place], author(one), " ".join(one.summary))
+            for place, one in enumerate(changes)
+        ]
+        print_table(HISTORY_COLUMNS, lines)
+    if not known.is_recorded:
+        note(f"registry: {NOT_RECORDED}")
+    _warn_if_unknown(urls)
+
+
+@policy.command()
+@click.argument(
+    "count", metavar="[N]", type=click.IntRange(1, MAX_UNDONE), required=False
+)
+@target_options
+def undo(count: int | None, url: str, output: str) -> None:
+    """Take back the last change, or the last N, as `history` numbers them."""
+    urls = parse_urls(url)
+    answer = _ask(urls, "GET", None, "history", consistent="true")
+    known = _typed(answer, PolicyChanges)
+    if (wanted := _before(urls, known, count)).policy == known.changes[0].policy:
+        _done(answer, output, "nothing changed: that policy is in force already")
+        return
+    order: Document = {"to": wanted.position, "position": known.changes[0].position}
+    try:
+        answer = _ask(urls, "POST", order, "undo")
+    except CommandFailed as error:
+        hint = f"see what is in force now: registry policy {_name()} history"
+        raise error.with_hint(hint) from None
+    changes = _typed(answer, PolicyChanges).changes
+    done = next((one for one in changes if one.restores == wanted.position), None)
+    what = f"the policy of {_origin(wanted)}" if wanted.at else "the defaults"
+    said = done.summary[1:] if done else []  # The first one only says "undo".
+    print_result(output, answer.body, f"{_name()}: back to {what}", *said)
+    _report_shares(urls, wanted.policy or {})
 
 
 @policy.command()
@@ -117,7 +252,7 @@ def edit(url: str, output: str) -> None:
     urls = parse_urls(url)
     answer = _ask(urls, "GET")
     position, text = answer.field("position"), text_of(policy_of(answer))
-    comments = [HEAD]
+    comments = first = [HEAD, *_unknown(urls)]
     while True:
         offered = commented(comments) + text
         edited = click.edit(offered, extension=".json", require_save=False) or ""
@@ -146,10 +281,11 @@ def edit(url: str, output: str) -> None:
         if answer.status != 400:
             return _report_set(urls, answer, output)
         comments = mistakes_of(answer)
-    if comments != [HEAD]:
+    if comments != first:
         _keep(text)
         raise CommandFailed("\n  ".join(["nothing was changed", *comments]))
     _done(answer, output, "unchanged")
+    _warn_if_unknown(urls)
 
 
 def rows(document: Document) -> list[tuple[object, ...]]:
@@ -235,22 +371,111 @@ def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:
     """Say that the policy is set, and warn of a mistyped name or version."""
     _done(answer, output, "policy set")
     _warn_if_unknown(urls)
+    _report_shares(urls, policy_of(answer))
     with suppress(CommandFailed):  # The token may lack the right to look up.
         for found in ask(urls, "GET", path_of("why", q=_name())).items("findings"):
             if found.get("code") == "unrouted":
                 say(f"registry: {plain(found.get('text'))}", err=True)
 
 
+def _report_shares(urls: list[str], document: Document) -> None:
+    """Say where the calls go now. Scripts read stdout, so this is a note."""
+    if (preview := _preview_if_possible(urls, document)) is not None:
+        note(*share_lines(preview, is_compared=False))
+        _warn(preview)
+
+
+def _preview_if_possible(urls: list[str], document: Document) -> PolicyPreview | None:
+    """Return None for a policy that leaves all calls to all instances."""
+    if document.get("routes") or document.get("failover"):
+        # The replica may be older, or the token may lack the right to look up.
+        with suppress(CommandFailed):
+            return _typed(_ask(urls, "POST", document, "preview"), PolicyPreview)
+    return None
+
+
+def _warn(preview: PolicyPreview | None) -> None:
+    note(*(f"registry: {text}" for text in (preview.warnings if preview else ())))
+
+
 def _warn_if_unknown(urls: list[str]) -> None:
-    if not is_known(urls, _name()):
-        say(f"registry: so far, {NOTHING_REGISTERED}", err=True)
+    note(*(f"registry: {text}" for text in _unknown(urls)))
+
+
+def _unknown(urls: list[str]) -> list[str]:
+    """Return a sentence if the name may be mistyped."""
+    if is_known(urls, _name()):
+        return []
+    similar = similar_names(urls, _name())
+    hint = f"; did you mean {similar}?" if similar else ""
+    return [f"so far, {NOTHING_REGISTERED}{hint}"]
+
+
+def _before(urls: list[str], known: PolicyChanges, count: int | None) -> ChangeOfPolicy:
+    """Return what was in force before the last changes. Raises CommandFailed."""
+    changes, name = known.changes, _name()
+    places = undoable(changes)
+    if not places:
+        why = f"no change of the policy of {name} is known"
+        why = why if known.is_recorded else NOT_RECORDED
+        raise CommandFailed("\n  ".join([f"nothing to undo: {why}", *_unknown(urls)]))
+    restored = changes[places[0]].restores
+    if count is None and restored is not None:
+        # A repeated command must not bring back the policy that it has just removed.
+        lines = ["nothing changed: the last change was an undo already"]
+        lines.append(f"to take that undo back: registry policy {name} undo 1")
+        for number, place in enumerate(places, 1):
+            if changes[place].position <= restored:
+                lines.append(
+                    f"to go further back: registry policy {name} undo {number}"
+                )
+                break
+        raise CommandFailed("\n  ".join(lines))
+    if (count or 1) > len(places):
+        raise CommandFailed(
+            f"nothing changed: N may be at most {len(places)} for {name}"
+        )
+    return changes[places[(count or 1) - 1] + 1]
+
+
+def _origin(change: ChangeOfPolicy) -> str:
+    by = author(change)
+    return f"{ago(change.at) or 'before'}{f', by {by}' if by else ''}"
+
+
+def _understood(document: Document) -> Policy | None:
+    """Return None if a newer version has set fields that sentences would leave out."""
+    with suppress(msgspec.ValidationError):
+        known = msgspec.convert(document, Policy)
+        return known if full(known) == document else None
+    return None
+
+
+def _typed(answer: JsonAnswer, wanted: type[T]) -> T:
+    try:
+        return msgspec.convert(answer.body, wanted)
+    except msgspec.ValidationError:
+        raise Unavailable(NOT_A_REGISTRY) from None
 
 
 def _name() -> str:
     return click.get_current_context().find_object(str) or ""
 
 
-def _ask(urls: list[str], method: str, body: Document | None = None) -> JsonAnswer:
-    """Read or write the policy. A PUT with mistakes returns their answer, with 400."""
-    path, absent = path_of("services", _name(), "policy"), 400 if method == "PUT" else 0
-    return ask(urls, method, path, body, absent=absent, has="service_name")
+def _ask(
+    urls: list[str],
+    method: str,
+    body: Document | None = None,
+    *below: str,
+    **query: str,
+) -> JsonAnswer:
+    """Ask about the policy. A policy with mistakes returns their answer, with 400."""
+    path = path_of("services", _name(), "policy", *below, **query)
+    absent = 400 if method == "PUT" or below == ("preview",) else 0
+    try:
+        return ask(urls, method, path, body, absent=absent, has="service_name")
+    except CommandFailed as error:
+        if below and error.problem.get("code") == NotFound.code:
+            detail = f"this replica is too old for a policy's {below[0]}; upgrade it"
+            raise CommandFailed(detail, error.problem) from None
+        raise

@@ -11,6 +11,7 @@ from registry.catalog.records import ServiceView, view_of
 from registry.model import Instance, Registration, ServiceName
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools
 from registry.selection.routes import Part, Parts, draws_of
+from registry.selection.steps import is_in
 
 # Least connections uses weights only while every instance has a call in flight.
 _IN_TURN = (ROUND_ROBIN, "least_connections")
@@ -104,6 +105,21 @@ def shares_of(
 ) -> dict[str, float]:
     """Return the percentages of a route by version; see ``RouteShares``."""
     return RouteShares(view, policy, strategy, route).by_version()
+
+
+def held_back(view: ServiceView, policy: Policy) -> list[str]:
+    """Return the listed versions that get no calls, as their shares have 0 %."""
+    routes = policy.routes
+    idle = [share.subset for route in routes for share in route.split if not share.pct]
+    versions = {
+        one.registration.version
+        for one in (view.listed if idle else ())
+        if any(is_in(one.registration, subset) for subset in idle)
+    }
+    for route in (None, *(n for n, one in enumerate(routes) if one.match)):
+        if versions:
+            versions -= shares_of(view, policy, ROUND_ROBIN, route).keys()
+    return sorted(versions)
 
 
 def weight_of(registration: Registration, strategy: str) -> float:

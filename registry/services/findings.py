@@ -143,6 +143,8 @@ class Explanation(msgspec.Struct):
     lost: Mapping[str, Finding] = {}
     # The healthy ones among ``instances`` that their policy gives no calls.
     unrouted: tuple[Instance, ...] = ()
+    # By service: the versions of ``instances`` that get no calls on purpose.
+    held_back: Mapping[str, list[str]] = {}
     # The names that do not reach instances, as another token's service had them first.
     barred: tuple[Finding, ...] = ()
 
@@ -166,6 +168,10 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"
         yield finding("panic", text)
     yield from _unrouted(known.unrouted)
+    for name, versions in known.held_back.items():
+        some = listed([version or "(none)" for version in versions], MAX_UNROUTED)
+        text = f"{name}: its policy gives version {some} a share of 0 %, so no calls"
+        yield Finding("held_back", f"{text} go there")
     yield from known.barred
     for machine in known.machines:
         yield from _of_machine(machine, known, settings)

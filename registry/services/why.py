@@ -31,6 +31,7 @@ from registry.model import (
     Transition,
 )
 from registry.replication.context import ReplicaContext
+from registry.selection.shares import held_back
 from registry.selection.steps import is_routed
 from registry.services.advice import Finding, finding
 from registry.services.barred_names import barred_findings
@@ -81,7 +82,12 @@ class Why:
         self._settings = settings
 
     async def explain(
-        self, query: str, sees: Sees = sees_all, *, is_exact: bool = False
+        self,
+        query: str,
+        sees: Sees = sees_all,
+        *,
+        is_exact: bool = False,
+        may_set_policy: bool = False,
     ) -> Explanation:
         """Explain a service name, an id, ``host:port``, a host or a machine.
 
@@ -95,7 +101,7 @@ class Why:
         known = Explanation(query, match.kind, names, self._view(), match.nearest)
         self._add_instances(known, match, sees)
         self._add_routing(known, match, sees)
-        self._add_past(known, match, sees)
+        self._add_past(known, match, sees, may_set_policy=may_set_policy)
         self._add_origins(known, match, sees)
         self._add_requests(known, match, sees)
         known.findings = tuple(findings_of(known, self._settings))
@@ -125,17 +131,23 @@ class Why:
     def _add_routing(self, known: Explanation, match: Match, sees: Sees) -> None:
         """Add why calls go elsewhere than the statuses suggest."""
         known.unrouted = tuple(filter(self._is_unrouted, known.instances))
+        known.held_back = dict(self._held_back(known.instances))
         known.barred = barred_findings(self.catalog, match.found, sees)
         known.panicking = tuple(filter(self._is_panic, known.names))
         known.unresolved = tuple(islice(self._unresolved(match.found), MAX_UNRESOLVED))
 
-    def _add_past(self, known: Explanation, match: Match, sees: Sees) -> None:
+    def _add_past(
+        self, known: Explanation, match: Match, sees: Sees, *, may_set_policy: bool
+    ) -> None:
         """Add the history, and the registrations that have ended."""
         lines = self._lines(known.query, match.kind, known.names, match.registrations())
         if match.is_former_service and match.kind != "service":
             lines += self.catalog.history(known.query)
             lines.sort(key=lambda line: line.position, reverse=True)
-        known.history = tuple(line_for(line, sees) for line in lines[:MAX_HISTORY])
+        known.history = tuple(
+            line_for(line, sees, may_set_policy=may_set_policy)
+            for line in lines[:MAX_HISTORY]
+        )
         ends = tuple(map(_end_of, match.left[:MAX_INSTANCES])) or self._gone(lines)
         known.gone = tuple(line_for(end, sees) for end in ends)
         known.revivable = {
@@ -292,6 +304,17 @@ class Why:
         registration = instance.registration
         routes = self.catalog.policy_in_force(registration.name).routes
         return instance.status is Status.HEALTHY and not is_routed(registration, routes)
+
+    def _held_back(self, shown: Sequence[Instance]) -> Iterator[tuple[str, list[str]]]:
+        pairs = {(one.registration.name, one.registration.version) for one in shown}
+        for name in sorted({name for name, _ in pairs}):
+            view, policy = (
+                self.catalog.service(name),
+                self.catalog.policy_in_force(name),
+            )
+            versions = held_back(view, policy) if view else ()
+            if own := [version for version in versions if (name, version) in pairs]:
+                yield name, own
 
     def _is_panic(self, name: str) -> bool:
         view = self.catalog.service(name)

@@ -62,11 +62,14 @@ class Matcher:
             return match
         nearest: tuple[str, ...] = ()
         namesakes = [] if is_exact else await self._namesakes(query, sees)
-        if match.kind == "nothing" and not namesakes:
+        # A mistyped name has a history once a policy was set for it.
+        is_unknown = match.kind == "nothing" or (
+            is_former_service and not any(t.host for t in self._catalog.history(query))
+        )
+        if is_unknown and not namesakes:
             known = chain(self._catalog.names(), self._catalog.historic_names())
-            nearest = await nearest_names(
-                query, filter(sees, known), MAX_NEAREST, self._lane
-            )
+            others = (name for name in known if name != query and sees(name))
+            nearest = await nearest_names(query, others, MAX_NEAREST, self._lane)
         # The catalog may have changed during the search.
         match = self._match(query, sees, namesakes)
         if match.kind == "service" and not match.found and not is_exact:

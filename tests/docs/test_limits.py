@@ -9,6 +9,7 @@ from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
 from registry import errors, pacer
 from registry.catalog import limits
+from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
@@ -88,7 +89,7 @@ from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
 from registry.routing.outcomes import pending
 from registry.routing.picks import leases, permit_exchange
-from registry.routing.policies import rules
+from registry.routing.policies import preview, rules
 from registry.services import (
     client_troubles,
     machine_list,
@@ -213,6 +214,10 @@ BOUNDS = {
     "policies of services": f"{limits.MAX_POLICIES:,}",
     "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
     f"{rules.MAX_FAILOVER} services to fail over to",
+    "policies that can be": f"{MAX_UNDONE} changes by people for each service;"
+    f" {_size(limits.MAX_PAST_POLICY_BYTES)} in all",
+    "a preview of a policy": f"{preview.MAX_VERSIONS} versions for each route,"
+    f" {preview.MAX_WARNINGS} warnings",
     "picks in one request": f"{route_options.MAX_PICKS}",
     "instances in one request for a trial": f"{route_options.MAX_ON_TRIAL}",
     "messages about trial permits": f"{permit_exchange.MAX_WAITING:,}",

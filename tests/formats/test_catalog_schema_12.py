@@ -12,6 +12,8 @@ from registry.catalog.declarations import Contact
 from registry.catalog.lapsing import Term
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
+from registry.catalog.policy import Policy, Route, Share, Subset
+from registry.catalog.policy_history import Release, ReleasePhase
 from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
@@ -54,6 +56,13 @@ def _copy(name):
     )
 
 
+def _set_policy(name, policy, **fields):
+    return commands.SetPolicy(name=name, policy=policy, at_ms=AT_MS, **fields)
+
+
+SHARES = (Share(Subset("v1"), 90.0), Share(Subset("v2"), 10.0))
+SPLIT = Policy(routes=(Route(split=SHARES),))
+RELEASE = Release("v2", ReleasePhase.RUNNING, AT_MS, AT_MS)
 TERM = FIRST_INDEX << 8
 LOST = commands.Unrenewed(("lost",), TERM, AT_MS, 60.0)
 BEFORE = (
@@ -71,6 +80,7 @@ BEFORE = (
     register_command("db-1", "db", rights=(), tags=("primary",), **USUAL),
     # The snapshot has a tombstone of another service under each of these ids.
     register_command("unused", "db", rights=(), **USUAL),
+    _set_policy("ruled", SPLIT, by="ignored"),
 )
 AFTER = (
     register_command("job", "db", rights=(), **USUAL),
@@ -126,6 +136,10 @@ AFTER = (
     *_crashes("nightly", metadata={"registry-expect": 0}),
     commands.NoteLooks(looks=(("gone", 1_000),), at_ms=AT_MS),
     commands.Expect(name="db", instances=3, at_ms=AT_MS),
+    _set_policy("released", SPLIT, by="ci", release=RELEASE),
+    _set_policy("released", None, is_automatic=True),
+    _set_policy("released", SPLIT, by="anna", restores=TERM),
+    _set_policy("ruled", None, by="anna"),
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)
 
@@ -222,6 +236,24 @@ def test_the_stored_setbacks_and_expectations_keep_their_meaning():
     assert (db.instances, db.is_by_operator) == (3, True)
     assert (nightly.instances, nightly.term) == (0, Term.WEEK)
     assert (catalog.state_of("nightly"), catalog.state_of("held")) == ("idle", "down")
+
+
+def test_the_stored_histories_of_policies_keep_their_meaning():
+    catalog = _restored(SNAPSHOT).catalog
+    released, ruled = map(catalog.policy_changes, ("released", "ruled"))
+
+    assert [(c.policy, c.by, c.is_automatic, c.restores) for c in released] == [
+        (None, "", False, None),
+        (SPLIT, "ci", False, None),
+        (None, "", True, None),
+        (SPLIT, "anna", False, TERM),
+    ]
+    assert catalog.release("released") == RELEASE
+    assert [(c.policy, c.by) for c in ruled] == [(SPLIT, ""), (None, "anna")]
+    assert [line.cause for line in catalog.history("ruled")] == [
+        "policy set",
+        'policy removed by "anna": calls go to all instances',
+    ]
 
 
 if __name__ == "__main__":

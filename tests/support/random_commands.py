@@ -12,7 +12,8 @@ from registry.catalog.commands import AnyCommand, Key, needing
 from registry.catalog.lapsing import Term
 from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.policy import Policy
+from registry.catalog.policy import Policy, Route, Subset
+from registry.catalog.policy_history import Release, ReleasePhase
 from registry.model import (
     REPORTED_KIND,
     BreakerState,
@@ -31,6 +32,7 @@ LIMITS = Limits(
     cleared=3,
     drains=3,
     bodies=3,
+    past_policy_bytes=8_000,
     history=30,
     history_of_service=12,
     outages=2,
@@ -337,5 +339,15 @@ class RandomCommands:
         if self._chance(0.5):
             before = self._machine.state.index * self._pick((128, 250))
             return commands.Forget(before=before, at_ms=0)
-        policy = self._pick((None, Policy()))
-        return commands.SetPolicy(name=self._pick(NAMES), policy=policy, at_ms=0)
+        routes = (Route(subset=Subset(self._pick(("v1", "v2")))),)
+        release = Release("v2", self._pick(tuple(ReleasePhase)), 1, 2)
+        policy = self._pick((None, Policy(), Policy(routes=routes)))
+        return commands.SetPolicy(
+            name=self._pick(NAMES),
+            policy=policy,
+            at_ms=0,
+            by=self._pick(("", "ci")),
+            is_automatic=self._chance(0.3),
+            release=release if policy and policy.routes and self._chance(0.5) else None,
+            restores=self._pick((None, None, 0)),
+        )

@@ -81,6 +81,8 @@ RULES: dict[str, Rule] = {
     "POST /services/{service_name}/policy/preview": Rule(
         Right.DISCOVER, named, is_routine=True
     ),
+    "GET /services/{service_name}/policy/history": READ,
+    "POST /services/{service_name}/policy/undo": SET_POLICY,
     "GET /services/{service_name}/routing": READ,
     "PUT /services/{service_name}/policy": SET_POLICY,
     "DELETE /services/{service_name}/policy": SET_POLICY,
@@ -140,6 +142,7 @@ PRIORITIES: dict[str, Priority] = {
     "GET /services/{service_name}/history": Priority.COSTLY,
     "GET /services/{service_name}/registrations": Priority.COSTLY,
     "POST /services/{service_name}/policy/preview": Priority.COSTLY,
+    "GET /services/{service_name}/policy/history": Priority.COSTLY,
     "GET /machines": Priority.COSTLY,
     "GET /machines/{machine}": Priority.COSTLY,
     "GET /syncs": Priority.COSTLY,

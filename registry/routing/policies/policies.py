@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from registry.catalog.commands import SetPolicy
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
-from registry.catalog.policy_history import Release
+from registry.catalog.policy_history import PolicyChange, Release
 from registry.catalog.records import PolicyRecord
 from registry.errors import (
     InternalRefusal,
@@ -36,6 +36,8 @@ class PolicyWritten:
     position: int
     index: int
     at_ms: int
+    # False: there was no policy to remove.
+    is_changed: bool = True
 
 
 def parsed(document: object, name: ServiceName) -> Policy:
@@ -72,6 +74,7 @@ class Policies:
         deadline_s: float,
         by: str = "",
         release: Release | None = None,
+        restores: int | None = None,
     ) -> PolicyWritten:
         """Replace the expected policy of a service; None returns to the default.
 
@@ -85,6 +88,7 @@ class Policies:
             at_ms=at_ms,
             by=by,
             release=release,
+            restores=restores,
         )
         try:
             proposed = await self._proposals.propose(command, deadline_s=deadline_s)
@@ -103,10 +107,61 @@ class Policies:
                 raise TooManyPolicies("no more services can have a policy of their own")
             case code:
                 raise InternalRefusal(f"refused: {code.name.lower()}")
-        return PolicyWritten(proposed.outcome.generation, proposed.index, at_ms)
+        outcome = proposed.outcome
+        is_changed = outcome.code is Code.OK
+        return PolicyWritten(outcome.generation, proposed.index, at_ms, is_changed)
 
     async def delete(
-        self, name: ServiceName, *, expected: int = WHATEVER, deadline_s: float
+        self,
+        name: ServiceName,
+        *,
+        expected: int = WHATEVER,
+        deadline_s: float,
+        by: str = "",
     ) -> PolicyWritten:
         """Return to the default policy. Raises PolicyChanged."""
-        return await self.put(name, None, expected=expected, deadline_s=deadline_s)
+        return await self.put(
+            name, None, expected=expected, deadline_s=deadline_s, by=by
+        )
+
+    def former(self, name: ServiceName, to: int, latest: int | None) -> PolicyChange:
+        """Return the change at a position of a service's history.
+
+        Raises PolicyChanged if that is not kept, or ``latest`` is not the last one.
+        """
+        kept = self._catalog.policy_changes(name)
+        if kept and latest not in (None, kept[-1].position):
+            raise PolicyChanged(f"the policy of {name} has changed since it was read")
+        for change in kept:
+            if change.position == to:
+                return change
+        raise PolicyChanged(f"the history of {name} has no policy at the position {to}")
+
+    async def restore(
+        self,
+        name: ServiceName,
+        former: PolicyChange,
+        *,
+        expected: int,
+        deadline_s: float,
+        by: str,
+    ) -> None:
+        """Bring a former policy back, with its release. Raises like ``put``."""
+        if expected == WHATEVER:
+            record = self.get(name)
+            expected = NONE if record is None else record.position
+        await self.put(
+            name,
+            former.policy,
+            expected=expected,
+            deadline_s=deadline_s,
+            by=by,
+            release=former.release,
+            restores=former.position,
+        )
+
+    def has_restored(self, name: ServiceName, position: int) -> bool:
+        """True if the last change by a person has brought this policy back."""
+        newest_first = reversed(self._catalog.policy_changes(name))
+        last = next((one for one in newest_first if not one.is_automatic), None)
+        return last is not None and last.restores == position

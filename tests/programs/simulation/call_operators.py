@@ -10,6 +10,7 @@ from random import Random
 
 from registry.catalog.commands import Deregister, Drain, SetPolicy, SetStatus, Undrain
 from registry.catalog.outcomes import Code
+from registry.catalog.policy_history import PolicyChange
 from registry.model import BreakerState, ServiceName, Status
 from tests.programs.simulation.call_judge import BY_HAND
 from tests.programs.simulation.call_replica import CallReplica
@@ -21,6 +22,8 @@ from tests.support.oracles import catalog_invariants
 from tests.support.simulation.node import SimNode
 
 RETRY_S = 0.2
+
+Kept = tuple[PolicyChange, ...]
 
 
 class Operators:
@@ -37,6 +40,7 @@ class Operators:
         """What they do, with its weight."""
         return {
             self._change_policy: 2.0,
+            self._undo_policy: 0.5,
             self._force: 0.5,
             self._reset: 0.7,
             self._say_status: 0.5,
@@ -58,7 +62,27 @@ class Operators:
 
     async def _change_policy(self, node: SimNode) -> None:
         name, policy = self._random.choice(self._names), draw_policy(self._random)
-        await self._ways.write(node, SetPolicy(name=name, policy=policy, at_ms=0))
+        command = SetPolicy(name=name, policy=policy, at_ms=0, by="operator")
+        await self._ways.write(node, command)
+
+    async def _undo_policy(self, node: SimNode) -> None:
+        name = self._random.choice(self._names)
+
+        async def read(replica: CallReplica, deadline_s: float) -> Kept:
+            return replica.catalog.policy_changes(name)
+
+        kept = await self._ways.ask(node, read) or ()
+        # The defaults have waits that are too long for a simulation.
+        if former := [one for one in kept[:-1] if one.policy]:
+            wanted = self._random.choice(former)
+            command = SetPolicy(
+                name=name,
+                policy=wanted.policy,
+                expected=kept[-1].position,
+                at_ms=0,
+                restores=wanted.position,
+            )
+            await self._ways.write(node, command)
 
     async def _force(self, node: SimNode) -> None:
         random = self._random

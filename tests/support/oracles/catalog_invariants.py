@@ -18,6 +18,7 @@ from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.lapsing import Lapsing, Term
 from registry.catalog.name_claims import claims_of
 from registry.catalog.named_checks import shown_status
+from registry.catalog.policy_history import MAX_UNDONE, size_of
 from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Service, Slot
 from registry.catalog.setbacks import MAX_ADDRESSES
 from registry.catalog.state import State
@@ -54,6 +55,7 @@ def check(state: State) -> None:
     _check_callers(state)
     _check_claims(state)
     _check_breakers(state)
+    _check_policy_history(state)
     _check_gone(state)
     _check_substitutes(state)
     _check_annotated(state)
@@ -463,6 +465,32 @@ def _check_counters(state: State) -> None:
         _demand(service.healthy == count, "healthy miscounted", service.name)
     size_bytes = sum(lease.size_bytes for lease in _with_waiting(state))
     _demand(state.bytes == size_bytes, "bytes miscounted", state.bytes, size_bytes)
+
+
+def _check_policy_history(state: State) -> None:
+    history = state.policy_history
+    _demand(state.rules.policy_history or not history, "a history before its schema")
+    releases, removed, past_bytes = {}, [], []
+    for name, changes in history.entries.items():
+        last, record = changes[-1], state.policies.get(name)
+        if record is None:
+            _demand(last.policy is None, "the history has a policy that is gone", name)
+            removed.append((name, last.position))
+        else:
+            is_same = (last.policy, last.position) == (record.policy, record.position)
+            _demand(is_same, "the last change is not the present policy", name)
+        positions = [one.position for one in changes]
+        _demand(positions == sorted({*positions}), "changes out of order", name)
+        _demand(len(changes) <= 2 * MAX_UNDONE + 1, "too many changes", name)
+        if last.release:
+            releases[name] = last.release
+        if past := changes[: -1 if record else None]:
+            past_bytes.append((name, sum(map(size_of, past))))
+    _demand(history.releases == releases, "wrong releases")
+    _demand(list(history.removed.items()) == removed, "wrong removed policies")
+    _demand(list(history.past_bytes.items()) == past_bytes, "wrong past policies")
+    total, limit = sum(size for _, size in past_bytes), state.limits.past_policy_bytes
+    _demand(history.bytes == total <= limit, "past policies miscounted", total)
 
 
 def _check_breakers(state: State) -> None:

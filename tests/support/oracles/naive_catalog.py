@@ -623,6 +623,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         """Forget what is old; the ended do not count, as replicas may differ there."""
         self._ended.forget(before, FORGOTTEN_AT_ONCE)
         self._claims.forget(before)
+        self._forget_policies(before)
         count = self._gone.forget(before, FORGOTTEN_AT_ONCE)
         for key, drain in self.drains():
             idle_since = max(drain.position, drain.left_at)

@@ -6,11 +6,13 @@ part of.
 
 from msgspec.structs import replace
 
+from registry.catalog.cause_texts import policy_changed
 from registry.catalog.commands import SetBreaker, SetPolicy
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy
+from registry.catalog.policy_history import PolicyChange, default_route, size_of
 from registry.catalog.records import PolicyRecord
-from registry.model import Breaker, Instance, ServiceId, ServiceName, Status
+from registry.model import Breaker, Instance, ServiceId, Status
 from tests.support.oracles.naive_memory import Address
 from tests.support.oracles.naive_state import NaiveState
 
@@ -108,14 +110,61 @@ class NaiveRouting(NaiveState):
             self._policies = [(n, new if n == name else p) for n, p in self._policies]
             if known is None:
                 self._policies.append((name, new))
-        self._tell(name, known is not None, command.policy is not None)
+        self._tell(command, known)
         return Code.OK
 
-    def _tell(self, name: ServiceName, had: bool, has: bool) -> None:
+    def _tell(self, command: SetPolicy, known: PolicyRecord | None) -> None:
+        name, had, has = command.name, known is not None, command.policy is not None
         if name in self.names():
             self._touched[name] = self._now.position // 256
         states = {True: "policy:set", False: "policy:default"}
-        did = "removed" if not has else "replaced" if had else "set"
-        change = (states[had], states[has])
-        no_service = ServiceId("")
-        self._record((name, "", 0), no_service, change, f"policy {did}")
+        cause = "policy " + ("removed" if not has else "replaced" if had else "set")
+        if self.schema >= 12:
+            fields = ("policy", "by", "is_automatic", "release", "restores")
+            new = PolicyChange(
+                self._now.position,
+                self._now.at_ms,
+                **{field: getattr(command, field) for field in fields},
+            )
+            # Its words have a test of their own.
+            cause = policy_changed(cause, new, known and known.policy)
+            self._keep(name, new, known)
+        self._record((name, "", 0), ServiceId(""), (states[had], states[has]), cause)
+
+    def _keep(self, name: str, new: PolicyChange, known: PolicyRecord | None) -> None:
+        own = [one for of, one in self.policy_changes if of == name]
+        if not own and known:
+            own = [PolicyChange(known.position, known.at_ms, known.policy)]
+        own = own or [PolicyChange(0, 0)]
+        route = default_route(new.policy)
+        alike = [one for one in own if route and default_route(one.policy) == route]
+        if alike and not new.release:
+            new = replace(new, release=alike[-1].release)
+        if own[-1].policy == new.policy and own[-1].release == new.release:
+            new = replace(own.pop(), position=new.position)
+        elif own[-1].is_automatic and new.is_automatic:
+            own.pop()
+        own.append(new)
+        while sum(not one.is_automatic for one in own[1:]) > 10 or (
+            sum(not one.is_automatic for one in own[1:]) == 10 and own[1].is_automatic
+        ):
+            del own[0]
+        others = [pair for pair in self.policy_changes if pair[0] != name]
+        self.policy_changes = others + [(name, one) for one in own]
+        while past := self._past_changes():
+            if sum(size_of(one) for _, one in past) <= self._limits.past_policy_bytes:
+                break
+            lost = [pair for pair in past if pair[0] == past[0][0]]
+            self.policy_changes = [p for p in self.policy_changes if p not in lost]
+
+    def _past_changes(self) -> list[tuple[str, PolicyChange]]:
+        present = {(name, record.position) for name, record in self._policies}
+        return [p for p in self.policy_changes if (p[0], p[1].position) not in present]
+
+    def _forget_policies(self, before: int) -> None:
+        last = dict(self.policy_changes)
+        self.policy_changes = [
+            (name, one)
+            for name, one in self.policy_changes
+            if last[name].policy is not None or last[name].position >= before
+        ]

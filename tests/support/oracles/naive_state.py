@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from registry.catalog.commands import SCHEMA
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.outcomes import Code
+from registry.catalog.policy_history import PolicyChange
 from registry.catalog.records import PolicyRecord
 from registry.catalog.syncs import SyncRecord
 from registry.catalog.tombstones import Gone
@@ -63,6 +64,8 @@ class NaiveState(ABC):
         self._drains: dict[Address, Drain] = {}
         self._breakers: dict[Address, Breaker] = {}
         self._policies: list[tuple[str, PolicyRecord]] = []
+        # Of all services, oldest first.
+        self.policy_changes: list[tuple[str, PolicyChange]] = []
         self._diary = Diary(
             most=limits.history, max_of_service=limits.history_of_service
         )

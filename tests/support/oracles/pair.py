@@ -138,6 +138,8 @@ class Pair:
         _same(state.gone.entries.values(), naive.gone())
         _same(state.ended.entries.values(), naive.ended())
         _same(state.policies.items(), naive.policies())
+        histories = state.policy_history.entries.items()
+        _same([(n, one) for n, kept in histories for one in kept], naive.policy_changes)
         events = self.machine.events.entries
         _same([(e.what, e.name, e.transition) for e in events], naive.unshipped())
 

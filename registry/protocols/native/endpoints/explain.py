@@ -61,9 +61,8 @@ class ExplainApi(Endpoints):
         names = options.WATCHED.read(request.query)
         headers = await self._reach(request)
         lines = self._context.catalog.latest(limit, names)
-        sees = _sees(request)
         shown = [
-            {"service_name": name, **_line(line_for(line, sees))}
+            {"service_name": name, **_line(_line_for(request, name, line))}
             for name, line in lines
         ]
         return json_response(orjson.dumps({"history": shown}), headers)
@@ -74,7 +73,7 @@ class ExplainApi(Endpoints):
         name = parameters.NAME.read(request)
         headers = await self._reach(request)
         lines = self._context.catalog.history(name)[::-1][:MAX_HISTORY]
-        shown = [_line(line_for(line, _sees(request))) for line in lines]
+        shown = [_line(_line_for(request, name, line)) for line in lines]
         document = {"service_name": name, "history": shown}
         return json_response(orjson.dumps(document), headers)
 
@@ -155,7 +154,12 @@ class ExplainApi(Endpoints):
         asked = options.QUESTION.read(request.query) or ""
         headers = await self._reach(request)
         why, is_exact = self._context.why, bool(options.EXACT.read(request.query))
-        explanation = await why.explain(asked, _sees(request), is_exact=is_exact)
+        explanation = await why.explain(
+            asked,
+            _sees(request),
+            is_exact=is_exact,
+            may_set_policy=may(request, Right.POLICY, asked),
+        )
         if explanation.matched == "nothing":
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
@@ -193,6 +197,11 @@ class ExplainApi(Endpoints):
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         return read_headers(self._context.discovery.index, provenance)
+
+
+def _line_for(request: web.Request, name: str, line: Transition) -> Transition:
+    may_set_policy = may(request, Right.POLICY, name)
+    return line_for(line, _sees(request), may_set_policy=may_set_policy)
 
 
 def _sees(request: web.Request) -> Sees:

@@ -1,10 +1,13 @@
-"""`/services/{service_name}/policy`: reads, sets and removes policies.
+"""`/services/{service_name}/policy`: reads, sets, previews and undoes policies.
 
 A client can send back what it has read. In addition to the policy, an answer has the
 service's name and the ``position`` at which the policy was set. Sent back, ``position``
 is a condition like ``If-Match``, so no client overwrites a change that it has not seen.
 The other fields that only answers have are ignored.
 """
+
+from collections.abc import Mapping
+from functools import partial
 
 import msgspec
 import orjson
@@ -13,7 +16,7 @@ from aiohttp import web
 from registry.catalog.name_claims import WITH_PORT
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
-from registry.errors import InvalidPolicy, NotPermitted, PolicyChanged
+from registry.errors import InvalidPolicy, NotPermitted, PolicyChanged, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -23,14 +26,22 @@ from registry.http.answers import (
 )
 from registry.http.guard import may, permit
 from registry.http.reading.json_body import Fields, json_object
+from registry.http.warnings import warn
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.endpoints.policy_conditions import etag, expected_of
-from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.endpoints.policy_conditions import (
+    author_of,
+    etag,
+    expected_of,
+)
+from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.render import timestamp
 from registry.routing.policies.document import full
+from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
 from registry.routing.policies.preview import Previewer
+from registry.services.discovery import CONSISTENT
+from registry.services.hidden_names import author_for
 from registry.texts.spelling import Names
 
 # Fields that an answer has in addition to the policy.
@@ -72,7 +83,11 @@ class PolicyApi(Endpoints):
                 raise PolicyChanged("If-Match and position name different policies")
             expected = position
         written = await self._context.policies.put(
-            name, policy, expected=expected, deadline_s=deadline_s
+            name,
+            policy,
+            expected=expected,
+            deadline_s=deadline_s,
+            by=author_of(request),
         )
         record = PolicyRecord(policy, written.position, written.at_ms)
         headers = self._headers(written.position, written.index)
@@ -85,9 +100,10 @@ class PolicyApi(Endpoints):
         deadline_s = self._context.deadline_s()
         expected = await expected_of(self._context, request, name, deadline_s)
         written = await self._context.policies.delete(
-            name, expected=expected, deadline_s=deadline_s
+            name, expected=expected, deadline_s=deadline_s, by=author_of(request)
         )
         headers = self._headers(NONE, written.index)
+        headers["X-Registry-Changed"] = "true" if written.is_changed else "false"
         return json_response(_document(name, None), headers)
 
     @handles("POST /services/{service_name}/policy/preview")
@@ -103,6 +119,55 @@ class PolicyApi(Endpoints):
         strategy = context.config.load_balancing.strategy
         preview = await Previewer(context, name, policy, strategy).preview()
         return json_response(msgspec.json.encode(preview), headers)
+
+    @handles("GET /services/{service_name}/policy/history")
+    async def history(self, request: web.Request) -> web.Response:
+        name = parameters.NAME.read(request)
+        _, consistency = options.services_options(request.rel_url)
+        provenance = await self._context.reach(consistency)
+        return self._history(request, name, age_headers(provenance))
+
+    @handles("POST /services/{service_name}/policy/undo")
+    async def undo(self, request: web.Request) -> web.Response:
+        """May be repeated: it names the policy to bring back, not a number of steps."""
+        context, name = self._context, parameters.NAME.read(request)
+        permit(request, Right.DISCOVER, name)  # The answer is the history.
+        body = await context.read_body(request)
+        to, latest = orders.policy_undo(body, partial(warn, request))
+        deadline_s = context.deadline_s()
+        expected = await expected_of(context, request, name, deadline_s)
+        await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+        if not context.catalog.rules.policy_history:
+            raise UpgradePending("undo works after `registry upgrade finalize`")
+        try:
+            wanted = context.policies.former(name, to, latest)
+            if wanted.policy is not None:
+                permit(request, Right.DISCOVER, *wanted.policy.failover)
+                self._guard_name(request, name)
+            await context.policies.restore(
+                name,
+                wanted,
+                expected=expected,
+                deadline_s=deadline_s,
+                by=author_of(request),
+            )
+        except PolicyChanged:
+            # The change may be an earlier try of this request, whose answer was lost.
+            if not context.policies.has_restored(name, to):
+                raise
+        return self._history(request, name, {})
+
+    def _history(
+        self, request: web.Request, name: ServiceName, headers: Mapping[str, str]
+    ) -> web.Response:
+        author = partial(
+            author_for,
+            sees=partial(may, request, Right.DISCOVER),
+            may_set_policy=may(request, Right.POLICY, name),
+        )
+        catalog = self._context.catalog
+        body = msgspec.json.encode(history_of(catalog, name, author))
+        return json_response(body, {**headers, INDEX_HEADER: str(catalog.index)})
 
     def _guard_name(self, request: web.Request, name: str) -> None:
         """A policy makes a name exist for xDS, so it could take a service's calls."""

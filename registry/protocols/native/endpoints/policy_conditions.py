@@ -6,6 +6,7 @@ from aiohttp import web
 
 from registry.errors import InvalidField, PolicyChanged
 from registry.fields import STRING, Kind, one_of, pattern_schema
+from registry.http.access.gate import LOCAL
 from registry.http.answers import without_encoding
 from registry.http.guard import judged_grant
 from registry.model import ServiceName
@@ -14,6 +15,8 @@ from registry.protocols.native.messages.parameters import Header
 from registry.routing.policies.policies import NONE, WHATEVER
 from registry.services.discovery import CONSISTENT
 
+# The name of a service account comes from its issuer, and may be longer.
+MAX_AUTHOR_LENGTH = 100
 ETAG = re.compile(r'(?:W/)?"([0-9A-Za-z]{1,8})-([0-9]{1,19})"')
 # ``expected_of`` checks these headers together.
 CONDITIONS = (
@@ -93,4 +96,6 @@ def present_etag(context: Context, name: ServiceName) -> str:
 def author_of(request: web.Request) -> str:
     """Return the name of the client's token, or else its address."""
     grant = judged_grant(request)
-    return grant.name if grant else request.remote or ""
+    if grant is None or grant is LOCAL:
+        return request.remote or "admin socket"
+    return grant.name[:MAX_AUTHOR_LENGTH].replace('"', "'")

@@ -1,4 +1,4 @@
-"""The bodies of operators' orders: drains, breakers, expectations and canaries.
+"""The bodies of operators' orders: drains, breakers, expectations, canaries, undo.
 
 Drains call the time limit ``seconds``, breakers ``limit_seconds``. Each also takes the
 other name.
@@ -94,6 +94,21 @@ CANARY_SHARE_SCHEMA = described(
 CANARY_END_SCHEMA = described("CanaryEnd", "The version that is meant.", _CANARY_END)
 _KNOWN_OF_SHARE, _KNOWN_OF_END = KnownFields(_CANARY_SHARE), KnownFields(_CANARY_END)
 
+_POSITION = whole(0, 2**63 - 1)
+_POLICY_UNDO: Table = (
+    Field(
+        "to",
+        _POSITION,
+        "The `position` of the change whose policy comes back",
+        is_required=True,
+    ),
+    Field(
+        "position", _POSITION, "That of the newest change. 412 if there is a newer one"
+    ),
+)
+POLICY_UNDO_SCHEMA = described("PolicyUndo", "A policy of the history.", _POLICY_UNDO)
+_KNOWN_OF_UNDO = KnownFields(_POLICY_UNDO)
+
 
 def drain(body: bytes, warn: Warn = ignore) -> DrainRequest:
     """Parse the optional body of a drain."""
@@ -139,6 +154,13 @@ def canary_version(body: bytes, warn: Warn = ignore) -> str | None:
     sent, _ = _KNOWN_OF_END.renamed(optional_object(body), warn)
     version: str | None = Reading(sent).values(_CANARY_END).get("version")
     return version
+
+
+def policy_undo(body: bytes, warn: Warn = ignore) -> tuple[int, int | None]:
+    """Parse the body of an undo; return the wanted position, and the newest one."""
+    sent, _ = _KNOWN_OF_UNDO.renamed(optional_object(body), warn)
+    found = Reading(sent).values(_POLICY_UNDO)
+    return found["to"], found.get("position")
 
 
 def _reading(body: bytes, known: KnownFields, warn: Warn) -> Explained:

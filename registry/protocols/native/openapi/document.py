@@ -66,6 +66,7 @@ SECURITY = {
 _HEADERS = {
     "X-Registry-Index": "The index of this write, or of the last change to the list",
     "X-Registry-Policy": "The position of the policy, if callers have one to follow",
+    "X-Registry-Changed": "`false`: there was no policy to remove",
     "ETag": "For `If-None-Match`",
 }
 _WARNINGS = {
@@ -185,6 +186,8 @@ def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Sch
         headers.append("X-Registry-Index")
     if operation.answer is Service:
         headers.append("X-Registry-Policy")
+    if route == "DELETE /services/{service_name}/policy":
+        headers.append("X-Registry-Changed")
     if options.UNCHANGED in operation.takes:
         headers.append("ETag")
         yield "304", {"description": "Not changed since the `ETag` in `If-None-Match`"}

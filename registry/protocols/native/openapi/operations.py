@@ -54,6 +54,7 @@ from registry.protocols.native.openapi import answers, problems
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
+from registry.routing.policies.history import PolicyChanges
 from registry.routing.policies.preview import PolicyPreview
 from registry.services.callers import dependencies
 from registry.services.failures import Failures
@@ -230,6 +231,20 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             _READ,
             POLICY,
             example={"routes": [{"subset": {"version": "v1"}}]},
+        ),
+        "GET /services/{service_name}/policy/history": Operation(
+            "The last policies of a service: who set them, and what changed",
+            PolicyChanges,
+            problems.READ,
+            _READ,
+        ),
+        "POST /services/{service_name}/policy/undo": Operation(
+            "Bring a policy of the history back; may be repeated",
+            PolicyChanges,
+            (*_SET_POLICY, *problems.BODY, TooManyPolicies),
+            policy_conditions.CONDITIONS,
+            orders.POLICY_UNDO_SCHEMA,
+            example={"to": 0},
         ),
         "DELETE /services/{service_name}/policy": Operation(
             "Remove the policy of a service: the defaults apply",

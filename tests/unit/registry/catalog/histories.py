@@ -40,6 +40,7 @@ LIMITS = Limits(
     cleared=2,
     drains=2,
     policies=2,
+    past_policy_bytes=6_000,
     history=20,
     history_of_service=8,
 )

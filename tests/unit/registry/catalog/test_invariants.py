@@ -143,6 +143,16 @@ def too_many_policies(state: State) -> None:
 
 
 @damage
+def history_of_a_policy_that_is_gone(state: State) -> None:
+    state.policies.clear()
+
+
+@damage
+def wrong_size_of_past_policies(state: State) -> None:
+    state.policy_history.bytes += 1
+
+
+@damage
 def missing_name(state: State) -> None:
     state.services[ServiceName("zzz")] = state.services.pop(ServiceName("web"))
 

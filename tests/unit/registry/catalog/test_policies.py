@@ -85,7 +85,7 @@ def test_a_policy_changes_the_index_of_its_service_only() -> None:
 
 
 def test_changes_of_policy_are_in_the_history() -> None:
-    log = CatalogDriver()
+    log = CatalogDriver(schema=11)
     log.set_policy("web", P2C)
     log.register("a")
     log.set_policy("web", WEIGHTED)
