@@ -181,13 +181,11 @@ def _parameter(row: Field[Any]) -> Schema:
 
 
 def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Schema]]:
-    headers = []
+    headers = list(operation.headers)
     if NotCaughtUp in operation.refused:
         headers.append("X-Registry-Index")
     if operation.answer is Service:
         headers.append("X-Registry-Policy")
-    if route == "DELETE /services/{service_name}/policy":
-        headers.append("X-Registry-Changed")
     if options.UNCHANGED in operation.takes:
         headers.append("ETag")
         yield "304", {"description": "Not changed since the `ETag` in `If-None-Match`"}

@@ -86,6 +86,8 @@ class Operation:
     status: int = 200
     # Answers with an error status that are not problem documents.
     others: Mapping[int, type] = field(default_factory=dict)
+    # Headers that only this answer has.
+    headers: tuple[str, ...] = ()
 
 
 _UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, *problems.WRITE)
@@ -251,6 +253,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             POLICY,
             _SET_POLICY,
             policy_conditions.CONDITIONS,
+            headers=("X-Registry-Changed",),
         ),
         "GET /services/{service_name}/traffic": Operation(
             "Calls, errors and latency of each version and instance, with verdicts",

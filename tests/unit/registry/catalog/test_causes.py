@@ -8,6 +8,8 @@ import pytest
 from registry.catalog import cause_texts as texts
 from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.cause_wording import cause_text, without_codes
+from registry.catalog.policy import Policy
+from registry.catalog.policy_history import PolicyChange
 from registry.model import CheckResult, CheckState, Drain, Status
 
 # As releases have stored them. A row that changes would make replicas differ.
@@ -53,6 +55,7 @@ STORED = {
     "displaced: too many registrations behind the address": "displaced",
     "the same address as fd00::a": "merged",
     "policy replaced": "policy",
+    'policy set by "ci": calls go to version v1': "policy",
     "5 errors in a row": "breaker",
     "forced open: by hand": "breaker",
     "slow 60 % >= 50 % of 3 trial calls": "breaker",
@@ -78,6 +81,8 @@ def causes_with(words):
         Drain: Drain(words, 0, 1),
         CheckResult: CheckResult(words, CheckState.FAILING, words, 1, 0),
         tuple[str, ...]: (words,),
+        PolicyChange: PolicyChange(1, 0, Policy(), by=words),
+        Policy | None: None,
     }
     given = {"beginning": texts.WARNING, "cause": texts.check_failed(words)}
     return {
@@ -88,7 +93,7 @@ def causes_with(words):
             }
         )
         for name, function in inspect.getmembers(texts, inspect.isfunction)
-        if function is not texts.with_check_id
+        if function not in (texts.with_check_id, texts.by_author)
     }
 
 

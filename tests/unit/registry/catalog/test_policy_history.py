@@ -1,5 +1,7 @@
 """The last policies of a service: what is kept, for how long, and what causes say."""
 
+from random import Random
+
 import pytest
 
 from registry.catalog.cause_kinds import CauseKind, author_in, kind_of
@@ -8,6 +10,9 @@ from registry.catalog.limits import MAX_CAUSE_LENGTH, Limits
 from registry.catalog.policy import BreakerSettings, Policy, Retry, Route, Share, Subset
 from registry.catalog.policy_history import CHANGE_BYTES, Release, ReleasePhase
 from tests.support.catalog_driver import T0_MS, CatalogDriver
+from tests.support.fakes.catalog import AgreedMachine
+from tests.support.oracles import catalog_invariants
+from tests.support.oracles.pair import Pair
 
 RUNNING = Release("v2", ReleasePhase.RUNNING, 1, 1)
 
@@ -142,3 +147,28 @@ def test_a_long_cause_is_cut_behind_its_author() -> None:
 
     cause = log.catalog.history("web")[-1].cause
     assert (len(cause), author_in(cause)) == (MAX_CAUSE_LENGTH, "x" * 100)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_long_histories_agree_with_the_naive_catalog_across_snapshots(
+    seed: int,
+) -> None:
+    random, limits = Random(seed), Limits(past_policy_bytes=40 * CHANGE_BYTES)
+    pair = Pair(limits=limits)
+    for step in range(150):
+        policy = random.choice((None, numbered(1), split(10), split(20)))
+        command = SetPolicy(
+            name=random.choice(("web", "web", "web", "api", "db")),
+            policy=policy,
+            at_ms=step,
+            is_automatic=random.random() < 0.3,
+            release=random.choice((None, RUNNING))
+            if policy and policy.routes
+            else None,
+        )
+        pair.apply(command if step % 20 else Forget(before=pair.position, at_ms=0))
+        if step % 50 == 49:
+            chunks, pair.machine = list(pair.machine.snapshot()), AgreedMachine(limits)
+            list(pair.machine.restore(iter(chunks)))
+        catalog_invariants.check(pair.machine.state)
+        pair.compare()

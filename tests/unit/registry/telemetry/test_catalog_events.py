@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 from registry.catalog import event_log
 from registry.catalog.commands import Register
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
-from registry.catalog.policy import Policy
+from registry.catalog.policy import Policy, Retry
 from registry.errors import UpgradePending
 from registry.model import BreakerState
 from registry.telemetry import catalog_events, logs
@@ -227,7 +227,7 @@ def test_line_of_a_change_has_before_after_and_cause(stream: io.StringIO) -> Non
     driver = _writing("")
     driver.register("x")
     driver.set_breaker(KEY, BreakerState.FORCED_OPEN, "new disk")
-    driver.set_policy("web", Policy())
+    driver.set_policy("web", Policy(retry=Retry(attempts=3)))
     driver.expire("x")
     _, breaker, policy, expired = _lines(stream)
 
@@ -236,7 +236,7 @@ def test_line_of_a_change_has_before_after_and_cause(stream: io.StringIO) -> Non
         "breaker:forced_open",
     )
     assert breaker["cause"] == "new disk"
-    assert policy["cause"] == "policy set"
+    assert policy["cause"] == "policy set: retry.attempts from 2 to 3"
     assert "service_id" not in policy
     assert (expired["message"], expired["level"]) == ("Lease expired", "warning")
 
