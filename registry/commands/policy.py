@@ -224,7 +224,7 @@ def history(url: str, output: str) -> None:
 )
 @target_options
 def undo(count: int | None, url: str, output: str) -> None:
-    """Take back the last change, or the last N, as `history` numbers them."""
+    """Take back the last change, or the last N of `history`."""
     urls = parse_urls(url)
     answer = _ask(urls, "GET", None, "history", consistent="true")
     known = _typed(answer, PolicyChanges)

@@ -5,13 +5,15 @@ calls go that a split means for a version without instances.
 """
 
 from collections import defaultdict
+from collections.abc import Sequence
 
-from registry.catalog.policy import Policy
+from registry.catalog.policy import Policy, Subset
+from registry.catalog.policy_history import default_route
 from registry.catalog.records import ServiceView, view_of
 from registry.model import Instance, Registration, ServiceName
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools
 from registry.selection.routes import Part, Parts, draws_of
-from registry.selection.steps import is_in
+from registry.selection.steps import is_in, subsets_of
 
 # Least connections uses weights only while every instance has a call in flight.
 _IN_TURN = (ROUND_ROBIN, "least_connections")
@@ -107,18 +109,23 @@ def shares_of(
     return RouteShares(view, policy, strategy, route).by_version()
 
 
-def held_back(view: ServiceView, policy: Policy) -> list[str]:
-    """Return the listed versions that get no calls, as their shares have 0 %."""
-    routes = policy.routes
-    idle = [share.subset for route in routes for share in route.split if not share.pct]
-    versions = {
-        one.registration.version
-        for one in (view.listed if idle else ())
-        if any(is_in(one.registration, subset) for subset in idle)
-    }
-    for route in (None, *(n for n, one in enumerate(routes) if one.match)):
-        if versions:
-            versions -= shares_of(view, policy, ROUND_ROBIN, route).keys()
+def held_back(
+    view: ServiceView, policy: Policy, healthy: Sequence[Registration]
+) -> list[str]:
+    """Return those of their versions that the default route's split leaves at 0 %.
+
+    A version that a route with conditions may reach is not among them.
+    """
+    if (default := default_route(policy)) is None:
+        return []
+    idle = [share.subset for share in default.split if not share.pct]
+    others = [subset for route in policy.routes[:-1] for subset in subsets_of(route)]
+
+    def versions_in(subsets: list[Subset]) -> set[str]:
+        return {r.version for r in healthy if any(is_in(r, one) for one in subsets)}
+
+    if versions := versions_in(idle) - versions_in(others):
+        versions -= shares_of(view, policy, ROUND_ROBIN).keys()
     return sorted(versions)
 
 

@@ -306,15 +306,13 @@ class Why:
         return instance.status is Status.HEALTHY and not is_routed(registration, routes)
 
     def _held_back(self, shown: Sequence[Instance]) -> Iterator[tuple[str, list[str]]]:
-        pairs = {(one.registration.name, one.registration.version) for one in shown}
-        for name in sorted({name for name, _ in pairs}):
-            view, policy = (
-                self.catalog.service(name),
-                self.catalog.policy_in_force(name),
-            )
-            versions = held_back(view, policy) if view else ()
-            if own := [version for version in versions if (name, version) in pairs]:
-                yield name, own
+        healthy = [one.registration for one in shown if one.status is Status.HEALTHY]
+        for name in _names(healthy):
+            own, catalog = [r for r in healthy if r.name == name], self.catalog
+            if (view := catalog.service(name)) and (
+                versions := held_back(view, catalog.policy_in_force(name), own)
+            ):
+                yield name, versions
 
     def _is_panic(self, name: str) -> bool:
         view = self.catalog.service(name)

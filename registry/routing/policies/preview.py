@@ -5,6 +5,7 @@ The structs are the API's answer.
 
 from collections import Counter
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -15,11 +16,13 @@ from registry.catalog.policy_texts import (
     routes_of,
     subset_text,
 )
-from registry.replication.context import ReplicaContext
 from registry.routing.policies import wording
 from registry.selection.shares import RouteShares
 from registry.selection.steps import is_in
 from registry.texts.spelling import Names
+
+if TYPE_CHECKING:  # The command line reads the structs, and starts without the server.
+    from registry.replication.context import ReplicaContext
 
 # Of one route; those with the largest shares are kept.
 MAX_VERSIONS = 100
@@ -66,7 +69,7 @@ class Previewer:
     """Previews one policy. A large service takes long, so this pauses in between."""
 
     def __init__(
-        self, context: ReplicaContext, name: str, policy: Policy, strategy: str
+        self, context: "ReplicaContext", name: str, policy: Policy, strategy: str
     ) -> None:
         """``strategy``: where a policy does not say."""
         self._catalog, self._lane = context.catalog, context.pacer.lane("previews")
