@@ -225,11 +225,16 @@ class Planner:
             retired = {version for version, pct in pcts.items() if not pct}
             if self._is_in(ReleasePhase.PROMOTED, canary):
                 retired -= set(release.former)
-        elif pcts.get(ANY):
+        elif pcts.get(ANY) or not self._has_others_in_use(canary):
             retired = set()
         else:
             retired = {v for v in (*pcts, *self._weights) if not pcts.get(v)}
         return retired - {canary, ANY}
+
+    def _has_others_in_use(self, canary: str) -> bool:
+        """False after a mistake such as `V1` for `v1`, which retires no version."""
+        in_use = {version for version, pct in self._pcts.items() if pct} - {canary}
+        return not in_use or not in_use.isdisjoint(self._weights)
 
     def _others(self, canary: str, retired: set[str]) -> tuple[dict[str, float], bool]:
         """Return the weights of the other versions, and if they were set by hand."""
@@ -254,7 +259,9 @@ class Planner:
             )
         # A version that keeps crashing has no instance now and then.
         gone = sorted(retired - {*present}, key=lambda v: (v != release.version, v))
-        pcts = pcts | dict.fromkeys([*(present + gone)[:room], ANY], 0.0)
+        # A version that was just rolled back is the last to stand in for the others.
+        named = sorted((present + gone)[:room], key=lambda v: v == release.version)
+        pcts = pcts | dict.fromkeys([*named, ANY], 0.0)
         shares = [
             Share(replace(self._conditions, version=v), p) for v, p in pcts.items()
         ]

@@ -120,6 +120,17 @@ async def test_the_smallest_share_of_a_written_split_is_its_canary():
     assert shop.shares == {"v2": 100}
 
 
+async def test_a_rollback_mends_a_split_with_a_mistyped_version():
+    shop = await shop_with("v1", "canary")
+    await shop.write(split(V1=95, canary=5))
+
+    await shop.roll_back()
+
+    assert [
+        share.subset.version for share in shop.policy.routes[0].split if share.pct
+    ] == ["v1"]
+
+
 async def test_an_edit_that_keeps_the_split_keeps_the_release():
     shop = await shop_with("v1", "v2")
     await shop.share("v2", 75)
