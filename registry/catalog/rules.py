@@ -78,6 +78,9 @@ class SchemaRules:
         self.policy_history: Final = schema >= 12
         # Replicas write the calls of each version and instance.
         self.version_traffic: Final = schema >= 12
+        # Routes of xDS can name a cluster by its subsets. An older replica would not
+        # know such a name.
+        self.stable_cluster_names: Final = schema >= 12
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -14,6 +14,7 @@ import orjson
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from registry.protocols.xds.subsets import by_position
 from tests.clients.xds_callers import (
     FAILED,
     OWN_ZONE,
@@ -152,7 +153,8 @@ def no_failed_call(callers: Sequence[Caller]) -> Iterator[None]:
 def expect_subsets(site: XdsSite, envoys: Sequence[Envoy], *names: str) -> None:
     def has_them(envoy: Envoy) -> bool:
         found = {line.partition("::")[0] for line in envoy.admin("/clusters").split()}
-        return {name for name in found if name.startswith("web/")} == set(names)
+        subsets = [by_position(name) for name in found if name.startswith("web/")]
+        return sorted(subsets) == sorted(names)
 
     site.until(has_them, f"have just the subsets {names}", envoys)
 
@@ -174,6 +176,8 @@ def test_routes_match_and_split_without_a_failed_call(site: XdsSite) -> None:
     change([by_header, split], "web/0", "web/1.0", "web/1.1")
     expect_share(site, "one", 0.8)
     site.expect("canary", headers={"x-canary": "1"})
+    for envoy in site.envoys:
+        assert envoy.count("^cluster.web/0.upstream_rq_200$") >= CALLS
 
     # This both ends clusters and adds new ones.
     change([{"split": [V1 | {"pct": 20}, V2 | {"pct": 80}]}], "web/0.0", "web/0.1")
@@ -181,7 +185,7 @@ def test_routes_match_and_split_without_a_failed_call(site: XdsSite) -> None:
 
     for _ in range(examples(8)):
         change([V2], "web/0")
-        # This canary has no instance yet, and takes over the name of the first subset.
+        # This canary has no instance yet, and takes the position of the first subset.
         change([by_header | {"subset": {"version": "v3"}}, V2], "web/0", "web/1")
         change([])
         change([split], "web/0.0", "web/0.1")

@@ -28,6 +28,8 @@ LANGUAGES = ("python", "go")
 OWN_ZONE = "eu-1"
 # Stands for the instance of a call that has failed.
 FAILED = "failed"
+# In the calls of a gRPC program: its name.
+CALLER_HEADER = "x-caller"
 
 Document = dict[str, Any]
 
@@ -135,7 +137,7 @@ class GrpcProgram(Caller):
         folder: Path,
         language: str,
         registry: Registry,
-        answered: Sequence[str],
+        answered: Mapping[str, str],
     ) -> None:
         self._answered = answered
         config = _bootstrap(registry)
@@ -153,7 +155,8 @@ class GrpcProgram(Caller):
         lines, answers = self._process.stdin, self._process.stdout
         assert lines is not None
         assert answers is not None
-        lines.write(" ".join(map("=".join, headers.items())).encode() + b"\n")
+        pairs = {CALLER_HEADER: self.name, **headers}.items()
+        lines.write(" ".join(map("=".join, pairs)).encode() + b"\n")
         answer = b""
         while not answer.endswith(b"\n"):
             assert select.select([answers], [], [], END_S)[0], f"{self.name} hangs"
@@ -163,7 +166,7 @@ class GrpcProgram(Caller):
         if answer != b"SERVING\n":
             self.last_failure = answer.decode()
             return FAILED
-        return self._answered[-1]
+        return self._answered[self.name]
 
 
 def envoy_config(

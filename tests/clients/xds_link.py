@@ -1,4 +1,4 @@
-"""A slow link between Envoy and a replica, which a test can interrupt."""
+"""A slow link between a client and a replica, which a test can interrupt."""
 
 import select
 import socket
@@ -32,11 +32,14 @@ class Link:
         self._server.close()
 
     @contextmanager
-    def interrupted(self) -> Iterator[None]:
-        """End the connection. The next one waits for the end of the block."""
+    def interrupted(self, then: tuple[str, int] | None = None) -> Iterator[None]:
+        """End the connection. The next one waits for the end of the block.
+
+        It goes to the replica ``then``, if there is one.
+        """
         self._is_up = False
         with self._in_use:
-            self._is_up = True
+            self._is_up, self._replica = True, then or self._replica
             yield
 
     def _run(self) -> None:

@@ -3,7 +3,6 @@
 import ssl
 import threading
 import time
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -18,6 +17,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from tests.clients.running import SHOWN_CHARACTERS
 from tests.clients.xds_callers import (
+    CALLER_HEADER,
     LANGUAGES,
     TRANSPORTS,
     Caller,
@@ -53,7 +53,7 @@ class Instance(health_pb2_grpc.HealthServicer):
     It answers calls even while its check fails, so only the registry can tell callers.
     """
 
-    def __init__(self, name: str, answered: deque[str], stack: ExitStack) -> None:
+    def __init__(self, name: str, answered: dict[str, str], stack: ExitStack) -> None:
         self.name = name
         self.is_healthy = True
         # Of its answers; gRPC's is UNAVAILABLE for all but 200.
@@ -77,7 +77,8 @@ class Instance(health_pb2_grpc.HealthServicer):
         if request.service == "check":
             status = "SERVING" if self.is_healthy else "NOT_SERVING"
             return health_pb2.HealthCheckResponse(status=status)
-        self._answered.append(self.name)
+        caller = dict(context.invocation_metadata()).get(CALLER_HEADER, "")
+        self._answered[str(caller)] = self.name
         if self.status != 200:
             context.abort(grpc.StatusCode.UNAVAILABLE, "the instance is broken")
         return health_pb2.HealthCheckResponse(status="SERVING")
@@ -122,7 +123,8 @@ class XdsSite:
         self.callers: list[Caller] = []
         self._stack = ExitStack()
         self._ports = ReservedPorts()
-        self._answered: deque[str] = deque(maxlen=1)
+        # By gRPC program: the instance that got its last call.
+        self._answered: dict[str, str] = {}
         self._registered: set[str] = set()
 
     def __enter__(self) -> Self:
@@ -280,13 +282,28 @@ class XdsSite:
         return self.callers[first:]
 
     @contextmanager
+    def _link(self) -> Iterator[tuple[Registry, Link]]:
+        with closing(Link((XDS_HOSTS["a"], self.registry.xds_port))) as link:
+            hosts = [LOOPBACK] * len(XDS_HOSTS)
+            yield replace(self.registry, xds_hosts=hosts, xds_port=link.port), link
+
+    @contextmanager
+    def distant_program(self, language: str) -> Iterator[tuple[GrpcProgram, Link]]:
+        """Run a program that reaches the first replica over a slow link."""
+        with self._link() as (far, link):
+            name, far = f"distant-{language}", replace(far, name=LOOPBACK)
+            program = GrpcProgram(name, self.folder, language, far, self._answered)
+            try:
+                yield program, link
+            finally:
+                program.kill()
+
+    @contextmanager
     def distant_envoy(
         self, transport: str, token: str = ""
     ) -> Iterator[tuple[Envoy, Link]]:
         """Run an Envoy that reaches the first replica over a slow link."""
-        with closing(Link((XDS_HOSTS["a"], self.registry.xds_port))) as link:
-            hosts = [LOOPBACK] * len(XDS_HOSTS)
-            far = replace(self.registry, xds_hosts=hosts, xds_port=link.port)
+        with self._link() as (far, link):
             config = envoy_config(transport, replace(far, token=token))
             envoy = Envoy(f"distant-{transport}", self.folder, self._ports, config)
             try:

@@ -79,11 +79,13 @@ from registry.protocols.native.messages import (
 from registry.protocols.native.openapi.problems import leaves
 from registry.protocols.native.stream import catch_up, event_source
 from registry.protocols.xds import (
+    former_policies,
     rejections,
     resource_cache,
     rest,
     rest_answers,
     rest_requests,
+    subsets,
 )
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
@@ -280,8 +282,10 @@ BOUNDS = {
     # xDS
     "body of a REST": _size(rest.MAX_BODY_BYTES),
     "names in a REST": f"{rest_requests.MAX_NAMES:,}",
-    "characters of a name": f"{rest_requests.MAX_NAME_CHARS}",
-    "former policies": f"{rest_answers.MAX_FORMER_POLICIES}",
+    "characters of a name": f"{subsets.MAX_CLUSTER_CHARS:,}",
+    "characters of a stable": f"{subsets.MAX_CLUSTER_CHARS:,}",
+    "former policies of one": f"{former_policies.MAX_RECENT}",
+    "former policies that": f"{former_policies.MAX_FORMER_POLICIES:,}",
     "gRPC connections": f"{open_files.MAX_FOR_XDS:,}, at most a third of those of HTTP",
     "gRPC streams": f"{STREAMS.streams:,}",
     "names of one type": f"{STREAMS.names:,}",

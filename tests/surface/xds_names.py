@@ -63,6 +63,10 @@ def _rest_names(url: str) -> Names:
         known = {**body, "version_info": document.get("version_info")}
         with requested(url, route, known) as answer:
             names |= head_names(f"{route} unchanged", answer)
+    node = _node("envoy") | {"metadata": {"registry_stable_names": True}}
+    route = "POST /v3/discovery:routes"
+    with requested(url, route, {"node": node, "resource_names": ["shop"]}) as answer:
+        names |= field_names(f"{route} stable names", [document_of(answer)], CHOICES)
     return names
 
 

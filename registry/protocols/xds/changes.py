@@ -5,18 +5,18 @@ services of its failover.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.name_claims import PORT
-from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
 from registry.http.access.grants import EVERY
 from registry.model import ServiceName
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import Spellings
+from registry.protocols.xds.former_policies import FormerPolicies
 
 OnChange = Callable[[set[str] | None], None]
 
@@ -42,10 +42,10 @@ class Changes(Listener):
         # The services to announce in the next turn of the loop; None: all.
         self._pending: set[str] | None = set()
         self._is_due = False
-        # Rises when a service comes or goes, or a policy changes.
+        # Rises when a service comes or goes, or the clusters of its policy change.
         self.outline = 0
-        # Each gets a service with its former and new policy, before ``notify``.
-        self.on_policy: list[Callable[[str, Policy, Policy], None]] = []
+        self._has_other_clusters = False
+        self.former = FormerPolicies(context, self._clusters_changed)
         self._hosts.on_change.append(self._hosts_moved)
 
     async def use(self) -> None:
@@ -57,7 +57,7 @@ class Changes(Listener):
         while not self._scan.is_done:
             await asyncio.sleep(0)
 
-    def stamp(self, service: str) -> tuple[int, int, int]:
+    def stamp(self, service: str) -> Hashable:
         """Return a value that differs after each change of the service itself."""
         catalog = self._catalog
         record = catalog.policy(service)
@@ -65,6 +65,7 @@ class Changes(Listener):
             catalog.service_index(service) if catalog.counts(service)[0] else 0,
             0 if record is None else record.position,
             self._moved.get(service, 0),
+            *[each.end_index for each in self.former.recent(service)],
         )
 
     def service_at(self, target: str) -> str:
@@ -122,6 +123,11 @@ class Changes(Listener):
             self._moved.update(dict.fromkeys(services, self._hosts.version))
             self._note(services)
 
+    def _clusters_changed(self, service: str) -> None:
+        if self._is_used:
+            self._has_other_clusters = True
+            self._note({service})
+
     def _note(self, services: set[str]) -> None:
         for name in services:
             self._spellings.follow(name)
@@ -135,6 +141,7 @@ class Changes(Listener):
 
     def _flush(self) -> None:
         services, self._pending, self._is_due = self._pending, set(), False
+        has_other_clusters, self._has_other_clusters = self._has_other_clusters, False
         if services is None:
             self._read_catalog()
             self._notify(None)
@@ -143,7 +150,7 @@ class Changes(Listener):
         names, former = self._catalog.names(), self._names
         concerned = services.union(*[self._dependents.get(s, ()) for s in services])
         holders = {self._follow_holder(name) for name in services} - {""}
-        if any(has_new_policy) or names is not former or holders:
+        if any(has_new_policy) or has_other_clusters or names is not former or holders:
             self._names = names
             self.outline += 1
             concerned |= {EVERY, *holders}
@@ -175,7 +182,4 @@ class Changes(Listener):
             self._policies[name] = record
             for other in record.policy.failover:
                 self._dependents.setdefault(other, set()).add(name)
-        before, after = (each.policy if each else DEFAULT for each in (former, record))
-        for notify in self.on_policy:
-            notify(name, before, after)
         return True

@@ -25,6 +25,7 @@ from registry.protocols.xds.resources import (
     extension,
     typed,
 )
+from registry.protocols.xds.subsets import by_position
 
 # As a tag, or as the value of ``protocol`` in the metadata.
 HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
@@ -77,6 +78,8 @@ def cluster(
         if is_enforced:
             document["outlier_detection"] = _grpc_outliers(breaker)
         return document
+    if (position := by_position(name)) != name:
+        document["alt_stat_name"] = position
     document |= _envoy_balancing(algorithm, policy.balancing)
     if mode is not BreakerMode.DISABLED:
         document["outlier_detection"] = _envoy_outliers(

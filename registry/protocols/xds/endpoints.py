@@ -12,14 +12,19 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from registry.catalog.policy import Balancing, Subset, ZoneUse
+from registry.catalog.policy import Balancing, Policy, Subset, ZoneUse
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Instance, Registration, Status
 from registry.pacer import Lane
 from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.xds.former_policies import FormerPolicies
 from registry.protocols.xds.resources import Client, Document, Resource, ResourceType
-from registry.protocols.xds.subsets import service_in, subsets_of
+from registry.protocols.xds.subsets import (
+    service_in,
+    subsets_in_name,
+    subsets_in_policy,
+)
 from registry.selection.steps import is_in
 
 # The largest sum of the weights of one priority.
@@ -51,19 +56,35 @@ def without_endpoints(cluster: str) -> Resource:
 class Endpoints:
     """Builds endpoints in two steps. Between them, a caller may wait for addresses."""
 
-    def __init__(self, catalog: Catalog, hosts: HostAddresses, lane: Lane) -> None:
+    def __init__(
+        self, catalog: Catalog, hosts: HostAddresses, former: FormerPolicies, lane: Lane
+    ) -> None:
         self._catalog = catalog
+        self._former = former
         self._hosts = hosts
         self._lane = lane
 
     async def groups(self, cluster: str, zone: str) -> list[Group]:
-        """Return the instances for a caller in a zone, the preferred ones first."""
+        """Return the instances for a caller in a zone, the preferred ones first.
+
+        The caller may still have former routes. So if the policy has no instance for
+        this cluster, the recent policies that had the cluster decide.
+        """
         service = service_in(cluster)
-        policy = self._catalog.policy_in_force(service)
-        groups = await self._of_service(service, subsets_of(cluster, policy), zone)
-        for other in policy.failover:
-            groups += await self._of_service(other, [None], zone)
-        return groups
+        present = self._catalog.policy_in_force(service)
+        meanings = [
+            (policy, subsets)
+            for policy in (present, *[f.policy for f in self._former.recent(service)])
+            if (subsets := subsets_in_policy(cluster, policy))
+        ]
+        for policy, subsets in meanings or [(present, subsets_in_name(cluster))]:
+            groups = await self._of_service(service, policy, subsets, zone)
+            for other in policy.failover:
+                its_policy = self._catalog.policy_in_force(other)
+                groups += await self._of_service(other, its_policy, [Subset()], zone)
+            if groups:
+                return groups
+        return []
 
     async def document(
         self, cluster: str, groups: list[Group], client: Client, strategy: str
@@ -95,12 +116,12 @@ class Endpoints:
         return document
 
     async def _of_service(
-        self, service: str, subsets: list[Subset | None], zone: str
+        self, service: str, policy: Policy, subsets: list[Subset], zone: str
     ) -> list[Group]:
         view = self._catalog.service(service)
         if view is None:
             return []
-        balancing = self._catalog.policy_in_force(service).balancing
+        balancing = policy.balancing
         for subset in subsets:
             if sides := await self._sides(view, subset, balancing, zone):
                 is_weighted = balancing.policy != "round_robin"
@@ -108,7 +129,7 @@ class Endpoints:
         return []
 
     async def _sides(
-        self, view: ServiceView, subset: Subset | None, balancing: Balancing, zone: str
+        self, view: ServiceView, subset: Subset, balancing: Balancing, zone: str
     ) -> list[list[Registration]]:
         """Return the instances to call, in one list or by zone; no list is empty."""
         is_required = bool(zone) and balancing.zone is ZoneUse.REQUIRE
@@ -120,7 +141,7 @@ class Endpoints:
             each = instance.registration
             if not each.port or (is_required and each.zone != zone):
                 return False
-            return subset is None or is_in(each, subset)
+            return is_in(each, subset)
 
         async for part in self._lane.slices(view.preferring(is_wanted).instances):
             for instance in filter(is_wanted, part):

@@ -15,6 +15,7 @@ from itertools import count
 
 from registry.cache import Cache
 from registry.catalog.callers import EVERYTHING
+from registry.catalog.policy import Policy
 from registry.http.access.grants import EVERY
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
@@ -28,7 +29,6 @@ from registry.protocols.xds.resources import (
     VERSION_CHARS,
     Caller,
     Client,
-    Document,
     Resource,
     ResourceType,
     encoded,
@@ -37,7 +37,7 @@ from registry.protocols.xds.subsets import (
     is_cluster_name,
     is_subset,
     service_in,
-    usable_routes,
+    subset_clusters,
 )
 
 # Beyond this size, the resources that were not read for longest are dropped, and built
@@ -46,8 +46,9 @@ MAX_CACHED_BYTES = 64 * 1024**2
 _ENTRY_BYTES = 600
 _PIECE_VIRTUAL_HOSTS = 20
 
-# The last part is the caller's zone for endpoints, and its cluster for clusters.
-_Key = tuple[ResourceType, str, Client, str]
+# The last part is the caller's zone for endpoints, its cluster for clusters, and
+# whether the names are stable for routes.
+_Key = tuple[ResourceType, str, Client, str | bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,14 +72,18 @@ class ResourceCache:
         # or the routes for all services may have changed.
         self.on_change: list[OnChange] = []
         self._changes = Changes(context, self._notify)
-        self.on_policy = self._changes.on_policy
-        self._endpoints = Endpoints(context.catalog, context.hosts, self.lane)
+        self.former = self._changes.former
+        self._endpoints = Endpoints(
+            context.catalog, context.hosts, self.former, self.lane
+        )
         self._entries: Cache[_Key, _CachedResource] = Cache(
             max_bytes, overhead=_ENTRY_BYTES, keeps_newest=True
         )
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
-        self._clusters: tuple[int, Sequence[str]] = (-1, ())
+        # By whether the names are stable: an outline, and its clusters.
+        self._clusters: dict[bool, tuple[int, Sequence[str]]] = {}
+        context.listen(self.former)
         context.listen(self._changes)
 
     async def run(self) -> None:
@@ -109,21 +114,45 @@ class ResourceCache:
             elif is_cluster_name(service if kind is ResourceType.LISTENER else name):
                 yield service
 
-    async def names(self, kind: ResourceType, client: Client) -> Sequence[str]:
+    def has_stable_names(self, client: Client, caller: Caller) -> bool:
+        """Return True if this client's routes and wildcards have stable names."""
+        return self.former.allows_stable_names and _takes_stable_names(client, caller)
+
+    async def names(
+        self, kind: ResourceType, client: Client, caller: Caller = ANY_CALLER
+    ) -> Sequence[str]:
         """Return what a wildcard means: the services with an instance or a policy."""
         await self._changes.use()
         if kind in (ResourceType.LISTENER, ResourceType.ROUTE):
             return ()
-        outline = self._changes.outline
-        if self._clusters[0] == outline:
-            return self._clusters[1]
-        names: list[str] = self._services()
-        async for service in self.lane.paced(self._catalog.policies()):
-            policy = self._catalog.policy_in_force(service)
-            for _, some in usable_routes(service, policy):
-                names += some
-        self._clusters = (outline, tuple(names))
-        return self._clusters[1]
+        outline, is_stable = (
+            self._changes.outline,
+            self.has_stable_names(client, caller),
+        )
+        known = self._clusters.get(is_stable)
+        if known is None or known[0] != outline:
+            names: list[str] = self._services()
+            async for service in self.lane.paced(self._catalog.policies()):
+                policy = self._catalog.policy_in_force(service)
+                names += subset_clusters(service, policy, is_stable=is_stable)
+            known = self._clusters[is_stable] = (outline, tuple(names))
+        return known[1]
+
+    async def former_clusters(self, client: Client, caller: Caller) -> list[str]:
+        """Return the clusters that this client's routes had until a moment ago."""
+        names: list[str] = []
+        async for each in self.lane.paced(self.former.all_recent()):
+            is_stable = each.had_stable_names and _takes_stable_names(client, caller)
+            names += subset_clusters(each.service, each.policy, is_stable=is_stable)
+        return names
+
+    def former_grpc_routes(self, service: str, index: int) -> Resource | None:
+        """Return the routes that gRPC got at ``index``, if they were replaced since."""
+        if (former := self.former.in_force_at(service, index)) is None:
+            return None
+        return self._routes(
+            service, former.policy, Client.GRPC, is_stable=former.had_stable_names
+        )
 
     async def get(
         self, kind: ResourceType, name: str, client: Client, caller: Caller = ANY_CALLER
@@ -135,7 +164,8 @@ class ResourceCache:
         """
         await self._changes.use()
         await self.lane.pause()
-        detail = {
+        detail: dict[ResourceType, str | bool] = {
+            ResourceType.ROUTE: self.has_stable_names(client, caller),
             ResourceType.ENDPOINTS: caller.zone,
             ResourceType.CLUSTER: caller.rest_cluster,
         }
@@ -180,7 +210,7 @@ class ResourceCache:
         former = None if entry is None else entry.resource
         self._building[key] = asyncio.Event()
         try:
-            resource = await self._build(*key[:3], caller, is_first=former is None)
+            resource = await self._build(key, caller, is_first=former is None)
         finally:
             self._building.pop(key).set()
         if resource == former:
@@ -190,30 +220,22 @@ class ResourceCache:
         return resource
 
     async def _build(
-        self,
-        kind: ResourceType,
-        name: str,
-        client: Client,
-        caller: Caller,
-        *,
-        is_first: bool,
+        self, key: _Key, caller: Caller, *, is_first: bool
     ) -> Resource | None:
+        kind, name, client, detail = key
         service = self.service_of(kind, name)
         if kind is ResourceType.ENDPOINTS:
             return await self._build_endpoints(name, client, caller, is_first=is_first)
         if kind is ResourceType.LISTENER:
             return Resource.of(name, routes.listener(name, service))
+        is_stable = detail is True
         if service == EVERY:
-            return await self._build_all_routes(client)
+            return await self._build_all_routes(client, is_stable=is_stable)
+        policy = self._catalog.policy_in_force(service)
         if kind is ResourceType.ROUTE:
-            host = self._virtual_host(service, ["*"], client)
-            resource = Resource.of(name, routes.route_configuration(name, [host]))
-            # The service itself may not exist.
-            subsets = frozenset(filter(is_subset, routes.clusters_in([host])))
-            return replace(resource, clusters=subsets)
+            return self._routes(service, policy, client, is_stable=is_stable)
         view = self._catalog.service(service) if client is Client.ENVOY else None
         is_http2 = view is not None and clusters.speaks_http2(tuple(view.every()))
-        policy = self._catalog.policy_in_force(service)
         document = clusters.cluster(
             name, policy, self._defaults, client, caller, is_http2=is_http2
         )
@@ -234,15 +256,16 @@ class ResourceCache:
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
             return None  # The client keeps what it has from another replica.
         await self.lane.pause()
-        return replace(Resource.of(name, document), is_empty=is_empty)
+        return Resource.of(name, document)
 
-    async def _build_all_routes(self, client: Client) -> Resource:
+    async def _build_all_routes(self, client: Client, *, is_stable: bool) -> Resource:
         """This resource may have many megabytes, so it is encoded in slices, too."""
         first = routes.route_configuration(ALL_ROUTES, [routes.UNKNOWN_HOST])
         pieces = [encoded(first).removesuffix(END)]
         digest = sha256(pieces[0])
         taken: set[str] = set()
         routed: set[str] = set()
+        strategy = self._defaults.strategy
         # Envoy ignores the case of a Host. In this order, a name in lower case wins.
         services = self._services()[::-1]
         async for part in self.lane.slices(services, _PIECE_VIRTUAL_HOSTS):
@@ -252,7 +275,11 @@ class ResourceCache:
                     taken.add(domain)
                     domains = [domain, f"{domain}:*"]
                     holder = self._changes.holder_of(service)
-                    some.append(self._virtual_host(holder, domains, client))
+                    policy = self._catalog.policy_in_force(holder)
+                    host = routes.virtual_host(
+                        holder, domains, policy, strategy, client, is_stable=is_stable
+                    )
+                    some.append(host)
             if some:
                 routed |= routes.clusters_in(some)
                 pieces.append(b"," + encoded(some)[1:-1])
@@ -260,12 +287,21 @@ class ResourceCache:
         version = digest.hexdigest()[:VERSION_CHARS]
         return Resource(ALL_ROUTES, version, (*pieces, END), frozenset(routed))
 
-    def _virtual_host(
-        self, service: str, domains: list[str], client: Client
-    ) -> Document:
-        policy = self._catalog.policy_in_force(service)
-        strategy = self._defaults.strategy
-        return routes.virtual_host(service, domains, policy, strategy, client)
+    def _routes(
+        self, service: str, policy: Policy, client: Client, *, is_stable: bool
+    ) -> Resource:
+        host = routes.virtual_host(
+            service, ["*"], policy, self._defaults.strategy, client, is_stable=is_stable
+        )
+        resource = Resource.of(service, routes.route_configuration(service, [host]))
+        # The service itself may not exist.
+        subsets = frozenset(filter(is_subset, routes.clusters_in([host])))
+        return replace(resource, clusters=subsets)
+
+
+def _takes_stable_names(client: Client, caller: Caller) -> bool:
+    """gRPC has no clusters of its own."""
+    return client is Client.GRPC or caller.wants_stable_names
 
 
 def _can_exist(kind: ResourceType, name: str, client: Client) -> bool:

@@ -17,6 +17,9 @@ Document = dict[str, Any]
 TYPE_PREFIX = "type.googleapis.com/"
 # The route configuration for all services. No service has a slash in its name.
 ALL_ROUTES = "registry/all"
+# In ``node.metadata``. An Envoy must ask for stable names, as its own configuration may
+# define clusters such as ``shop/0``, which the routes would then no longer use.
+STABLE_NAMES_KEY = "registry_stable_names"
 VERSION_CHARS = 16
 # The end of a document whose last field is a list.
 END = b"]}"
@@ -56,6 +59,8 @@ class Caller:
     zone: str = ""
     # Over REST: its own cluster for the registry. Empty: ADS. It matters for clusters.
     rest_cluster: str = ""
+    # Whether an Envoy has set STABLE_NAMES_KEY. It matters for routes and wildcards.
+    wants_stable_names: bool = False
 
 
 ANY_CALLER = Caller()
@@ -73,8 +78,6 @@ class Resource:
     pieces: tuple[bytes, ...] = field(compare=False, repr=False)
     # For routes: the clusters that a wildcard must include while a client has them.
     clusters: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
-    # For endpoints: there are none.
-    is_empty: bool = field(default=False, compare=False)
 
     @classmethod
     def of(cls, name: str, document: Document) -> "Resource":

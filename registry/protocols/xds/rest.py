@@ -1,6 +1,12 @@
 """`POST /v3/discovery:…`: Envoy's REST discovery, held until something changes.
 
 Envoy reads 304 as "nothing new".
+
+Envoy asks for clusters and for routes in separate requests, even at different replicas,
+and answers 503 while a route names a cluster that it does not have. No replica knows
+what an Envoy has, so time gives the order:
+
+    new clusters at once -> routes after ROUTES_DELAY_S -> end of the former clusters
 """
 
 import asyncio
@@ -47,6 +53,8 @@ MAX_HELD_S = 300.0
 # A version that an Envoy seems to reject is sent again only after this pause.
 REJECTED_PAUSE_S = 5.0
 LEADER_CHECK_S = 1.0
+# Enough time for Envoy to get a cluster and then its endpoints.
+ROUTES_DELAY_S = 0.8
 
 _PATHS = {
     f"{PREFIX}discovery:clusters": ResourceType.CLUSTER,
@@ -115,20 +123,23 @@ class RestDiscovery:
                 await self._wait(request, answer, min(until_s, pause_ends_s))
             if answer.version in (asked.version, unwanted) or self._is_behind(asked):
                 await self._wait(request, answer, until_s)
-            if kind is ResourceType.ROUTE and asked.version:
-                await self._let_clusters_go_first(request, answer, until_s)
+            # Routes that change during the delay would need a delay of their own.
+            version, pieces = answer.version, answer.pieces
+            is_new = version not in (asked.version, unwanted)
+            if is_new and kind is ResourceType.ROUTE and asked.version and held_s:
+                is_new = await self._let_clusters_go_first(request, answer, until_s)
             headers = await self._reach()
             if WAS_HELD in request:
                 admit_again(request, gate, request.headers.get("Authorization"))
-            if answer.version in (asked.version, unwanted):
+            if not is_new:
                 return web.Response(status=304, headers=headers)
             if self._is_behind(asked):
                 raise NoLeader(
                     "this replica has lost its leader, so the version that the client"
                     " has may be newer: ask another replica"
                 )
-            self._repeats.sent(request, asked, answer)
-            return pieces_response(answer.pieces, headers)
+            self._repeats.sent(request, asked, answer, version)
+            return pieces_response(pieces, headers)
 
     def _note(
         self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
@@ -151,14 +162,17 @@ class RestDiscovery:
 
     async def _let_clusters_go_first(
         self, request: web.Request, answer: RestResponse, until_s: float
-    ) -> None:
-        loop, due_s = asyncio.get_running_loop(), self._answers.order.routes_due_s
+    ) -> bool:
+        """Wait until the answer's routes are due. Return False if time runs out."""
+        loop = asyncio.get_running_loop()
+        due_s = self._cache.former.changed_s + ROUTES_DELAY_S
         # Another change ends a wait early.
         while (left_s := due_s - loop.time()) > 0:
             now_s = self._context.clock.now_s()
             if now_s >= until_s:
-                return
+                return False
             await self._wait(request, answer, min(until_s, now_s + left_s))
+        return True
 
     def _is_behind(self, asked: DiscoveryRequest) -> bool:
         """Envoy asks the replicas in turn, and must not go back and forth in time."""
@@ -258,20 +272,25 @@ class Repeats:
         subscription = hash((asked.node_id, answer.question))
         if asked.version == answer.version:
             self._sent.pop(subscription, None)
-        times = self._sent.get(subscription, ()).count(_send(request, asked, answer))
+        send = _send(request, asked, answer.version)
+        times = self._sent.get(subscription, ()).count(send)
         return times >= SENT_UNTIL_REJECTED
 
     def sent(
-        self, request: web.Request, asked: DiscoveryRequest, answer: RestResponse
+        self,
+        request: web.Request,
+        asked: DiscoveryRequest,
+        answer: RestResponse,
+        version: str,
     ) -> None:
-        """Note that an answer is sent. Only Envoy counts: tools repeat freely."""
+        """Note that a version is sent. Only Envoy counts: tools repeat freely."""
         if asked.is_envoy:
             subscription = hash((asked.node_id, answer.question))
-            sends = (*self._sent.pop(subscription, ()), _send(request, asked, answer))
+            sends = (*self._sent.pop(subscription, ()), _send(request, asked, version))
             self._sent[subscription] = sends[-_SENDS_REMEMBERED:]
             if len(self._sent) > MAX_REMEMBERED:
                 self._sent.popitem(last=False)
 
 
-def _send(request: web.Request, asked: DiscoveryRequest, answer: RestResponse) -> int:
-    return hash((request.get_extra_info("peername"), asked.version, answer.version))
+def _send(request: web.Request, asked: DiscoveryRequest, version: str) -> int:
+    return hash((request.get_extra_info("peername"), asked.version, version))

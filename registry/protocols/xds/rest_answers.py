@@ -5,14 +5,11 @@ So a change that alters none of its resources wakes no request.
 """
 
 import asyncio
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import chain
 
 from registry.cache import Cache
-from registry.catalog.policy import Policy
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
@@ -24,13 +21,6 @@ from registry.protocols.xds.resources import (
     encoded,
     version_of,
 )
-from registry.protocols.xds.subsets import usable_routes
-
-# Enough time for Envoy to get a cluster and then its endpoints.
-ROUTES_DELAY_S = 0.8
-FORMER_CLUSTERS_KEPT_S = 5.0
-# With more former policies, the clusters of further ones end at once.
-MAX_FORMER_POLICIES = 100
 
 # The resources and names in all answers that no request uses. Beyond it, those that
 # were not used for longest are dropped.
@@ -39,45 +29,6 @@ MAX_IDLE_RESOURCES = 50_000
 IDLE_S = 60.0
 _PIECE_RESOURCES = 50
 _JOINED_BYTES = 256 * 1024
-
-
-class Order:
-    """Orders a change of a policy's routes, so that no call fails meanwhile.
-
-    Envoy asks for clusters and for routes in separate requests, even at different
-    replicas, and answers 503 while a route names a cluster that it does not have. No
-    replica knows what an Envoy has, so time gives the order:
-
-        new clusters at once -> routes after ROUTES_DELAY_S -> end of former clusters
-
-    ``expired`` is called when former clusters end.
-    """
-
-    def __init__(self, expired: Callable[[], None]) -> None:
-        self._expired = expired
-        self._former: deque[list[str]] = deque()
-        # By the loop's clock. Changed routes should not be sent before.
-        self.routes_due_s = 0.0
-
-    def policy_changed(self, service: str, former: Policy, policy: Policy) -> None:
-        """A service without a policy has the default one."""
-        if former.routes == policy.routes:
-            return
-        loop = asyncio.get_running_loop()
-        if policy.routes:
-            self.routes_due_s = loop.time() + ROUTES_DELAY_S
-        if former.routes and len(self._former) < MAX_FORMER_POLICIES:
-            routes = usable_routes(service, former)
-            self._former.append([name for _, names in routes for name in names])
-            loop.call_later(FORMER_CLUSTERS_KEPT_S, self._expire)
-
-    def former_clusters(self) -> Iterator[str]:
-        """Return the clusters that the routes of an Envoy may still name."""
-        return chain.from_iterable(self._former)
-
-    def _expire(self) -> None:
-        self._former.popleft()
-        self._expired()
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,9 +46,8 @@ class Question:
 class RestResponse:
     """``version`` and ``pieces`` are valid after ``refresh``."""
 
-    def __init__(self, question: Question, cache: ResourceCache, order: Order) -> None:
+    def __init__(self, question: Question, cache: ResourceCache) -> None:
         self.question = question
-        self._order = order
         self._cache = cache
         self._grant = Grant("", {Right.DISCOVER: question.readable})
         self.services = {cache.service_of(question.kind, n) for n in question.names}
@@ -186,9 +136,9 @@ class RestResponse:
         question, cache = self.question, self._cache
         names = list(question.names)
         if question.readable:
-            names += await cache.names(question.kind, question.client)
+            names += await cache.names(question.kind, question.client, question.caller)
             if question.kind is ResourceType.CLUSTER:
-                names += self._order.former_clusters()
+                names += await cache.former_clusters(question.client, question.caller)
         found: dict[str, list[str]] = {}
         async for name in cache.lane.paced(names):
             service = cache.service_of(question.kind, name)
@@ -229,9 +179,7 @@ class Answers:
         )
         # Under None: the answers to wildcards.
         self._by_service: dict[str | None, set[RestResponse]] = {}
-        self.order = Order(lambda: self._changed({EVERY}))
         cache.on_change.append(self._changed)
-        cache.on_policy.append(self.order.policy_changed)
 
     def __len__(self) -> int:
         return len(self._answers)
@@ -241,7 +189,7 @@ class Answers:
         """Keep the answer to a question while the block lasts."""
         answers, now_s = self._answers, asyncio.get_running_loop().time
         if (answer := answers.get(question)) is None:
-            answer = RestResponse(question, self._cache, self.order)
+            answer = RestResponse(question, self._cache)
             answers.put(question, answer, 0)
             for service in _followed(answer):
                 self._by_service.setdefault(service, set()).add(answer)

@@ -10,7 +10,13 @@ import msgspec
 
 from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
-from registry.protocols.xds.resources import Caller, Client, ResourceType
+from registry.protocols.xds.resources import (
+    STABLE_NAMES_KEY,
+    Caller,
+    Client,
+    ResourceType,
+)
+from registry.protocols.xds.subsets import MAX_CLUSTER_CHARS
 
 MAX_NAMES = 2_000
 MAX_NAME_CHARS = 256
@@ -90,9 +96,10 @@ def read(body: bytes, kind: ResourceType, host: str) -> DiscoveryRequest:
     if (snake.type_url or camel.type_url or kind) != kind:
         raise InvalidField(f"type_url must be {kind} at this path", field="type_url")
     names = snake.resource_names or camel.resource_names or ["*"]
-    if len(names) > MAX_NAMES or max(map(len, names)) > MAX_NAME_CHARS:
+    if len(names) > MAX_NAMES or max(map(len, names)) > MAX_CLUSTER_CHARS:
         raise InvalidField(
-            f"resource_names may hold {MAX_NAMES} names of {MAX_NAME_CHARS} characters",
+            f"resource_names may hold {MAX_NAMES} names of {MAX_CLUSTER_CHARS}"
+            " characters",
             field="resource_names",
         )
     node = snake.node or _Node()
@@ -118,9 +125,11 @@ def _caller(node: _Node, kind: ResourceType, host: str) -> Caller:
         zone = (node.locality or _Locality()).zone or ""
         # What is longer is the zone of no instance, also when it is cut.
         return Caller(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
+    metadata = node.metadata or {}
+    is_stable = metadata.get(STABLE_NAMES_KEY) is True
     if kind is not ResourceType.CLUSTER:
-        return Caller()
-    cluster = (node.metadata or {}).get(CLUSTER_KEY) or host or "registry"
+        return Caller(wants_stable_names=is_stable)
+    cluster = metadata.get(CLUSTER_KEY) or host or "registry"
     is_text = isinstance(cluster, str) and cluster.isprintable()
     if not is_text or len(cluster) > MAX_NAME_CHARS:
         field = f"node.metadata.{CLUSTER_KEY}"
@@ -129,4 +138,4 @@ def _caller(node: _Node, kind: ResourceType, host: str) -> Caller:
             f" registry in at most {MAX_NAME_CHARS} characters",
             field=field,
         )
-    return Caller(rest_cluster=cluster)
+    return Caller(rest_cluster=cluster, wants_stable_names=is_stable)

@@ -81,12 +81,18 @@ def route_configuration(name: str, virtual_hosts: list[Document]) -> Document:
 
 
 def virtual_host(
-    service: str, domains: list[str], policy: Policy, strategy: str, client: Client
+    service: str,
+    domains: list[str],
+    policy: Policy,
+    strategy: str,
+    client: Client,
+    *,
+    is_stable: bool,
 ) -> Document:
     """Return the routes of a service. ``strategy`` is the registry's default policy."""
     targets = [
         (_headers(route), _target(route, clusters))
-        for route, clusters in usable_routes(service, policy)
+        for route, clusters in usable_routes(service, policy, is_stable=is_stable)
     ]
     if not targets or targets[-1][0]:
         targets.append(([], {"cluster": service}))

@@ -1,27 +1,45 @@
 """The clusters of a service: one for all of it, and one for each subset of its routes.
 
-    shop            all instances
-    shop/0          the subset of the policy's first route
-    shop/1.0        the first share in the split of its second route
+    shop                all instances
+    shop/0              the subset of the policy's first route
+    shop/1.0            the first share in the split of its second route
+    shop/1.0/v2,v1,*    the same by its stable name: v2, or else v1, or else any version
 
-A name that the policy no longer has stands for all instances. So a client that still
-has the former routes goes on calling until it has the new ones. Pure.
+A client gets routes and endpoints at different moments, even from different replicas.
+A name by position can mean another subset in each, and then calls go astray. A stable
+name spells out its subsets, so it means the same to every replica under every policy.
+It keeps the position, which names the cluster in Envoy's statistics. Pure.
 """
 
 import re
+from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterator
+from contextlib import suppress
+from urllib.parse import quote, unquote
+
+import msgspec
 
 from registry.catalog import limits
 from registry.catalog.policy import Policy, Route, Subset, attribute_name
+from registry.selection.steps import subsets_of
 
-_CLUSTER = re.compile(rf"{limits.NAME_PATTERN}(?:/\d\d?(?:\.\d\d?)?)?", re.ASCII)
+# A subset whose stable name would be longer keeps its name by position.
+MAX_CLUSTER_CHARS = 1_024
+
+_ALL = Subset()
+# gRPC's C core puts names into JSON without escaping them.
+_WORD = r"(?:\*|[\w.~%-]+|=[\w=-]+)"
+_CLUSTER = re.compile(
+    rf"{limits.NAME_PATTERN}(?:/\d\d?(?:\.\d\d?)?(?:/{_WORD}(?:,{_WORD}){{0,15}})?)?",
+    re.ASCII,
+)
 # gRPC cannot match binary headers.
 _HEADER = re.compile(r"header\.[a-z0-9!#$%&'*+.^_`|~-]+(?<!-bin)")
 
 
 def is_cluster_name(name: str) -> bool:
     """Return True if a service or one of its subsets can have this name."""
-    return _CLUSTER.fullmatch(name) is not None
+    return len(name) <= MAX_CLUSTER_CHARS and _CLUSTER.fullmatch(name) is not None
 
 
 def is_subset(cluster: str) -> bool:
@@ -34,7 +52,14 @@ def service_in(cluster: str) -> str:
     return cluster.partition("/")[0]
 
 
-def usable_routes(service: str, policy: Policy) -> Iterator[tuple[Route, list[str]]]:
+def by_position(cluster: str) -> str:
+    """Return a cluster's name without the subsets that a stable name spells out."""
+    return "/".join(cluster.split("/")[:2])
+
+
+def usable_routes(
+    service: str, policy: Policy, *, is_stable: bool
+) -> Iterator[tuple[Route, list[str]]]:
     """Yield the routes that match by headers alone, each with its clusters.
 
     A proxy knows no other attributes of a call, so the other routes never match.
@@ -42,20 +67,58 @@ def usable_routes(service: str, policy: Policy) -> Iterator[tuple[Route, list[st
     for number, route in enumerate(policy.routes):
         if all(_HEADER.fullmatch(attribute_name(name)) for name in route.match):
             name = f"{service}/{number}"
-            shares = [f"{name}.{share}" for share in range(len(route.split))]
-            yield route, shares or [name]
+            names = [f"{name}.{share}" for share in range(len(route.split))] or [name]
+            yield route, _stable_names(names, route) if is_stable else names
 
 
-def subsets_of(cluster: str, policy: Policy) -> list[Subset | None]:
+def subset_clusters(service: str, policy: Policy, *, is_stable: bool) -> list[str]:
+    """Return the clusters of all usable routes."""
+    routes = usable_routes(service, policy, is_stable=is_stable)
+    return [name for _, names in routes for name in names]
+
+
+def subsets_in_policy(cluster: str, policy: Policy) -> list[Subset]:
     """Return a cluster's subset, then those that replace it while it is empty.
 
-    None stands for all instances.
+    The list is empty if no route of the policy has this cluster.
     """
-    for route, clusters in usable_routes(service_in(cluster), policy):
-        if cluster in clusters:
-            if not route.split:
-                return [route.subset]
-            subsets: list[Subset | None] = [share.subset for share in route.split]
-            own = subsets.pop(clusters.index(cluster))
-            return [own, *subsets]
-    return [None]
+    position = by_position(cluster)
+    for route, names in usable_routes(service_in(cluster), policy, is_stable=False):
+        if position in names and cluster in (position, *_stable_names(names, route)):
+            subsets = subsets_of(route)
+            return [subsets.pop(names.index(position)), *subsets]
+    return []
+
+
+def subsets_in_name(cluster: str) -> list[Subset]:
+    """Return the subsets of a stable name; for any other name, all instances."""
+    if cluster == by_position(cluster):
+        return [_ALL]
+    subsets = []
+    for word in cluster.rpartition("/")[2].split(","):
+        # A word that a client has made up stands for no instance.
+        with suppress(ValueError, RecursionError):
+            subsets.append(_subset(word))
+    return subsets
+
+
+def _stable_names(positions: list[str], route: Route) -> list[str]:
+    words = [_word(subset) for subset in subsets_of(route)]
+    names = []
+    for own, position in enumerate(positions):
+        name = f"{position}/" + ",".join([words[own], *words[:own], *words[own + 1 :]])
+        names.append(name if len(name) <= MAX_CLUSTER_CHARS else position)
+    return names
+
+
+def _word(subset: Subset) -> str:
+    if subset == Subset(version=subset.version):
+        return quote(subset.version, safe="") or "*"
+    document = msgspec.json.encode(subset, order="deterministic")
+    return "=" + urlsafe_b64encode(document).decode()
+
+
+def _subset(word: str) -> Subset:
+    if word.startswith("="):
+        return msgspec.json.decode(urlsafe_b64decode(word[1:]), type=Subset)
+    return _ALL if word == "*" else Subset(version=unquote(word))

@@ -13,10 +13,10 @@ from structlog.testing import capture_logs
 
 from registry.http.mounts import Mount
 from registry.protocols.frontend import Context, Frontend
-from registry.protocols.xds import rest, rest_answers
+from registry.protocols.xds import former_policies, rest, rest_answers
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
-from registry.protocols.xds.resources import ALL_ROUTES
+from registry.protocols.xds.resources import ALL_ROUTES, STABLE_NAMES_KEY
 from tests.support.api.harness import Answer, Harness
 from tests.support.api.issuer import CLUSTER, LIFE_S, trusting
 from tests.support.api.protocols import running_protocol
@@ -62,10 +62,13 @@ class Envoy:
         await self.until_held(count)
         return task
 
+    async def held(self) -> int:
+        text = (await self.api.get("/metrics")).body
+        return int(float(text.partition(b"\nregistry_watchers ")[2].split()[0]))
+
     async def until_held(self, count: int) -> None:
-        line = f"\nregistry_watchers {count}.0\n".encode()
         async with asyncio.timeout(20.0):
-            while line not in (await self.api.get("/metrics")).body:
+            while await self.held() != count:
                 await asyncio.sleep(0.002)
 
     async def add(self, name: str, port: int) -> None:
@@ -126,7 +129,7 @@ async def test_shared_answers_stay_equal_to_new_ones(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(rest_answers, "MAX_IDLE_RESOURCES", 20)
-    monkeypatch.setattr(rest_answers, "FORMER_CLUSTERS_KEPT_S", 3600.0)
+    monkeypatch.setattr(former_policies, "RECENT_S", 3600.0)
     random = Random(26)
     async with running_envoy() as envoy:
         for step in range(120):
@@ -150,8 +153,8 @@ async def test_shared_answers_stay_equal_to_new_ones(
 async def test_changed_routes_wait_for_new_clusters_while_the_former_ones_stay(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(rest_answers, "FORMER_CLUSTERS_KEPT_S", 3600.0)
-    monkeypatch.setattr(rest_answers, "ROUTES_DELAY_S", 3600.0)
+    monkeypatch.setattr(former_policies, "RECENT_S", 3600.0)
+    monkeypatch.setattr(rest, "ROUTES_DELAY_S", 3600.0)
     path, split = "/services/shop/policy", [{"subset": {}, "pct": 100}]
     async with running_envoy() as envoy:
         await envoy.add("shop", 1)
@@ -169,10 +172,60 @@ async def test_changed_routes_wait_for_new_clusters_while_the_former_ones_stay(
         routes.cancel()
 
 
+async def test_request_that_ends_before_its_routes_are_due_gets_none(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(rest, "ROUTES_DELAY_S", 3600.0)
+    async with running_envoy() as envoy:
+        had = await envoy.version("routes", "shop")
+        policy = {"routes": [{"subset": {}}]}
+        await envoy.api.request("PUT", "/services/shop/policy", body=policy)
+
+        answer = await envoy.ask("routes", "shop", ms=20, version_info=had)
+        assert answer.status == 304
+        # A tool's request is never held.
+        assert (await envoy.ask("routes", "shop", version_info=had)).status == 200
+
+
+async def test_routes_that_change_during_the_delay_wait_for_their_own_turn(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(rest, "ROUTES_DELAY_S", 0.3)
+    path, route = "/services/shop/policy", {"match": {"header.a": "1"}, "subset": {}}
+    async with running_envoy() as envoy:
+        had = await envoy.version("routes", "shop")
+        await envoy.api.request("PUT", path, body={"routes": [route]})
+        asking = envoy.ask("routes", "shop", ms=60_000, version_info=had)
+        routes = asyncio.create_task(asking)
+        while not routes.done() and await envoy.held() == 0:
+            await asyncio.sleep(0)
+        await envoy.api.request("PUT", path, body={"routes": [route, route]})
+
+        assert b"shop/0" in (await routes).body
+        assert b"shop/1" not in routes.result().body
+
+
+async def test_first_request_of_a_replica_gets_the_former_stable_clusters(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(former_policies, "RECENT_S", 3600.0)
+    node = NODE | {"metadata": {STABLE_NAMES_KEY: True}}
+    async with running_envoy() as envoy:
+        for version in ("v1", "v2"):
+            policy = {"routes": [{"subset": {"version": version}}]}
+            await envoy.api.request("PUT", "/services/shop/policy", body=policy)
+
+        clusters = await envoy.ask("clusters", node=node)
+        assert names_in(clusters) == ["shop", "shop/0/v1", "shop/0/v2"]
+        assert b'"shop/0/v2"' in (await envoy.ask("routes", "shop", node=node)).body
+        assert names_in(await envoy.ask("clusters")) == ["shop", "shop/0"]
+        assert b'"shop/0"' in (await envoy.ask("routes", "shop")).body
+
+
 async def test_the_clusters_of_former_routes_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(rest_answers, "FORMER_CLUSTERS_KEPT_S", 0.05)
+    monkeypatch.setattr(former_policies, "RECENT_S", 0.05)
     path = "/services/shop/policy"
     async with running_envoy() as envoy:
         await envoy.add("shop", 1)

@@ -130,7 +130,7 @@ class Encoder:
 def response_bytes(
     kind: ResourceType, response: Response[Encoded], version: str, *, is_delta: bool
 ) -> bytes:
-    """``version`` only tells people how new it is: clients go by the content."""
+    """``version`` is the catalog's index. Clients go by the content."""
     common = {"type_url": kind.value, "nonce": response.nonce}
     resources = response.resources.values()
     if is_delta:

@@ -1,6 +1,7 @@
 """One stream of a client: takes its requests, looks resources up, and responds."""
 
 import asyncio
+import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from collections.abc import Set as AbstractSet
@@ -39,12 +40,20 @@ from registry.protocols.xds.grpc.subscription import Subscription
 from registry.protocols.xds.grpc.transitions import Transitions
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
-from registry.protocols.xds.resources import ANY_CALLER, Client, Resource, ResourceType
+from registry.protocols.xds.resources import (
+    ALL_ROUTES,
+    ANY_CALLER,
+    STABLE_NAMES_KEY,
+    Client,
+    Resource,
+    ResourceType,
+)
 from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
 from registry.services.callers.lookups import WATCH, Seen, said_name
 
 _KINDS = {kind.value: kind for kind in ResourceType}
+_INDEX = re.compile(r"[0-9]{1,20}")
 _MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
 # A request notes so many look-ups. The reporter finds the others within seconds.
@@ -116,14 +125,19 @@ class Shared:
         self.responses: Counter[ResourceType] = Counter()
         self.names = 0
         self.unknown_types: set[str] = set()
-        self._listed: dict[ResourceType, tuple[Sequence[str], frozenset[str]]] = {}
+        self._listed: dict[
+            tuple[ResourceType, bool], tuple[Sequence[str], frozenset[str]]
+        ] = {}
 
-    async def listed(self, kind: ResourceType, client: Client) -> frozenset[str]:
+    async def listed(
+        self, kind: ResourceType, client: Client, caller: resources.Caller
+    ) -> frozenset[str]:
         """Return what a wildcard stands for. The streams share this set."""
-        names = await self.cache.names(kind, client)
-        if kind not in self._listed or self._listed[kind][0] is not names:
-            self._listed[kind] = (names, frozenset(names))
-        return self._listed[kind][1]
+        names = await self.cache.names(kind, client, caller)
+        key = (kind, self.cache.has_stable_names(client, caller))
+        if key not in self._listed or self._listed[key][0] is not names:
+            self._listed[key] = (names, frozenset(names))
+        return self._listed[key][1]
 
     def is_cut_off(self) -> bool:
         """Return True if other replicas may have known better for a long time."""
@@ -228,6 +242,8 @@ class Stream:
         self._names = 0
         # The endpoints that the client may have, from this stream or an earlier one.
         self._kept: set[str] = set()
+        # The routes that the client has from an earlier stream, each with their index.
+        self._earlier_routes: dict[str, int] = {}
 
     def touch(self, services: AbstractSet[str]) -> None:
         """Note services that may have changed; with ``EVERY``, also which exist."""
@@ -349,6 +365,8 @@ class Stream:
         self._take_names(kind, request, subscription)
         if is_first and has_state:
             self._resume(kind, has_state if is_delta else request.resource_names)
+        if kind is ResourceType.ROUTE and not is_delta:
+            self._note_earlier_routes(request, is_first=is_first)
         if kind is ResourceType.ENDPOINTS:
             self._kept = set(filter(subscription.wants, self._kept))
         others = self._services[kind].items()
@@ -362,6 +380,14 @@ class Stream:
             self._kept.update(names)
         if self._client is Client.ENVOY and self._call.kind is None:
             self._conversation.resume(kind, names)
+
+    def _note_earlier_routes(self, request: Any, *, is_first: bool) -> None:
+        names, version = request.resource_names, request.version_info
+        if is_first and _INDEX.fullmatch(version):
+            self._earlier_routes = dict.fromkeys(names, int(version))
+            self._versions[ResourceType.ROUTE] = version
+        for name in self._earlier_routes.keys() - names:
+            del self._earlier_routes[name]
 
     def _take_names(
         self, kind: ResourceType, request: Any, subscription: Subscription[Encoded]
@@ -399,7 +425,11 @@ class Stream:
         access.count(shared.context.clock.now_s())
         self._access = access
         self._client = Client.of(node.user_agent_name)
-        self._caller = resources.Caller(zone=node.locality.zone[:_SHOWN_CHARS])
+        stable_names = node.metadata.fields.get(STABLE_NAMES_KEY)
+        self._caller = resources.Caller(
+            zone=node.locality.zone[:_SHOWN_CHARS],
+            wants_stable_names=bool(stable_names and stable_names.bool_value),
+        )
         self._node_id = node.id[:_SHOWN_CHARS]
         self._said = said_name(node.cluster or node.id)
 
@@ -437,7 +467,11 @@ class Stream:
             if (found := self._conversation.respond()) is None:
                 return
             kind, response = found
-            version = self._versions[kind] = str(shared.context.catalog.index)
+            version = str(shared.context.catalog.index)
+            if kind is ResourceType.ROUTE and self._transitions:
+                # The version tells the next replica which routes the client follows.
+                version = self._versions.get(kind, version)
+            self._versions[kind] = version
             self._sent_s[kind] = shared.context.clock.now_s()
             shared.responses[kind] += 1
             await self._wire.write(
@@ -451,7 +485,9 @@ class Stream:
         assert access is not None
         if subscription.needs_listing:
             subscription.needs_listing = False
-            subscription.set_listed(await shared.listed(kind, self._client))
+            subscription.set_listed(
+                await shared.listed(kind, self._client, self._caller)
+            )
         for name in subscription.take_stale():
             await shared.lane.pause()
             service = shared.cache.service_of(kind, name)
@@ -482,13 +518,19 @@ class Stream:
     async def _step_towards(
         self, kind: ResourceType, wanted: Resource
     ) -> Encoded | None:
-        now_s, waiting = self._shared.context.clock.now_s(), len(self._transitions)
-        step = self._transitions.step(kind, wanted, self._client, now_s)
+        shared, name = self._shared, wanted.name
+        is_grpc_route = kind is ResourceType.ROUTE and self._client is Client.GRPC
+        if not is_grpc_route or name == ALL_ROUTES:
+            return await shared.encoder.encode(kind, wanted)
+        sent = self._conversation.of(kind).sent(name)
+        present = None if sent is None else sent.routes
+        if present is None and name in self._earlier_routes:
+            present = shared.cache.former_grpc_routes(name, self._earlier_routes[name])
+        waiting = len(self._transitions)
+        step = self._transitions.step(present, wanted, shared.context.clock.now_s())
         if len(self._transitions) > waiting:
             self._wake.set()  # The next look-up may end the wait already.
-        if step is None:
-            return self._conversation.of(kind).sent(wanted.name)
-        return await self._shared.encoder.encode(kind, step)
+        return await shared.encoder.encode(kind, step)
 
     def _count_names(self) -> None:
         shared, names = self._shared, len(self._conversation)

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from typing import Any
 
 import grpc
 import pytest
@@ -11,7 +12,12 @@ from structlog.testing import capture_logs
 
 from registry.protocols.frontend import CannotListen
 from registry.protocols.xds.frontend import XdsFrontend
-from registry.protocols.xds.resources import ALL_ROUTES, TYPE_PREFIX, ResourceType
+from registry.protocols.xds.resources import (
+    ALL_ROUTES,
+    STABLE_NAMES_KEY,
+    TYPE_PREFIX,
+    ResourceType,
+)
 from tests.integration.xds.grpc.serving import config_of, serving
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.surface import context_of
@@ -29,6 +35,8 @@ from tests.support.xds_client import (
 
 variants = pytest.mark.parametrize("is_delta", [False, True], ids=["state", "delta"])
 EDS = "envoy.service.endpoint.v3.EndpointDiscoveryService/{}Endpoints"
+# The stable name of a first route to the tag `beta`.
+BETA = "shop/0/=eyJ0YWdzIjpbImJldGEiXX0="
 
 
 @variants
@@ -63,8 +71,18 @@ async def test_service_for_one_type_needs_no_type_url(is_delta: bool) -> None:
         assert ports_of(await stream.read()) == {"shop": [80]}
 
 
-@pytest.mark.parametrize("agent", ["envoy", "gRPC Go"])
-async def test_policy_is_encoded_and_its_subsets_follow_instances(agent: str) -> None:
+@pytest.mark.parametrize(
+    ("node", "subset"),
+    [
+        ({"user_agent_name": "envoy"}, "shop/0"),
+        ({"user_agent_name": "envoy", "metadata": {STABLE_NAMES_KEY: True}}, BETA),
+        ({"user_agent_name": "gRPC Go"}, BETA),
+    ],
+    ids=["envoy", "envoy with stable names", "grpc"],
+)
+async def test_policy_is_encoded_and_its_subsets_follow_instances(
+    node: dict[str, Any], subset: str
+) -> None:
     policy = {
         "balancing": {"policy": "p2c"},
         "retry": {"attempts": 3},
@@ -76,72 +94,57 @@ async def test_policy_is_encoded_and_its_subsets_follow_instances(agent: str) ->
         )
         answer = await xds.api.request("PUT", "/services/shop/policy", body=policy)
         assert answer.status in (200, 201), answer.body
-        stream = xds.stream(user_agent_name=agent)
+        stream = xds.stream(**node)
         await stream.ask(ResourceType.CLUSTER)
-        assert clusters_of(await stream.take()) == ["shop", "shop/0"]
+        assert clusters_of(await stream.take()) == ["shop", subset]
         await stream.ask(ResourceType.ROUTE, "shop", ALL_ROUTES)
-        assert all(b"shop/0" in value for value in values_of(await stream.take()))
-        await stream.ask(ResourceType.ENDPOINTS, "shop/0")
+        assert all(subset.encode() in value for value in values_of(await stream.take()))
+        await stream.ask(ResourceType.ENDPOINTS, subset)
         await stream.take()
 
         await xds.cases.register("shop", 81, tags=("beta",))
         while (response := await stream.take()).type_url != ResourceType.ENDPOINTS:
             pass
-        assert ports_of(response) == {"shop/0": [81]}
+        assert ports_of(response) == {subset: [81]}
+
+
+async def next_routes(stream: XdsStream) -> tuple[list[str], str]:
+    """Return the clusters of the next response, and its version."""
+    response = await stream.take()
+    (value,) = values_of(response)
+    (host,) = RouteConfiguration.FromString(value).virtual_hosts
+    return [each.route.cluster for each in host.routes], response.version_info
 
 
 @pytest.mark.parametrize("asks", [True, False], ids=["asks", "never asks"])
-async def test_grpc_hears_of_a_cluster_before_its_calls_go_there(asks: bool) -> None:
-    async def next_routes() -> list[str]:
-        (value,) = values_of(await stream.take())
-        (host,) = RouteConfiguration.FromString(value).virtual_hosts
-        return [each.route.cluster for each in host.routes]
-
+@pytest.mark.parametrize("reconnects", range(3))
+async def test_grpc_hears_of_a_cluster_before_its_calls_go_there(
+    asks: bool, reconnects: int
+) -> None:
     async with serving(expected_request_s=3600.0 if asks else 0.05) as xds:
         await xds.cases.register("shop", 80)
         stream = xds.stream(user_agent_name="gRPC Go")
         await stream.ask(ResourceType.ROUTE, "shop")
-        assert await next_routes() == ["shop"]
-        await stream.ask(ResourceType.ENDPOINTS, "shop")
-        await stream.take()
+        clusters, version = await next_routes(stream)
+        assert clusters == ["shop"]
 
         policy = {"routes": [{"subset": {}}]}
         await xds.api.request("PUT", "/services/shop/policy", body=policy)
-        assert await next_routes() == ["shop", "shop/0"]
+        for _ in range(reconnects or 1):
+            if reconnects:
+                stream = xds.stream(user_agent_name="gRPC Go")
+                await stream.ask(ResourceType.ROUTE, "shop", version_info=version)
+            clusters, version = await next_routes(stream)
+            assert clusters == ["shop", "shop/0/*"]
         if asks:
-            await stream.ask(ResourceType.ENDPOINTS, "shop", "shop/0")
-            assert ports_of(await stream.take()) == {"shop/0": [80]}
-        assert await next_routes() == ["shop/0"]
+            await stream.ask(ResourceType.ENDPOINTS, "shop", "shop/0/*")
+            assert ports_of(await stream.take()) == {"shop": [80], "shop/0/*": [80]}
+        clusters, version = await next_routes(stream)
+        assert clusters == ["shop/0/*"]
 
-
-@pytest.mark.parametrize("accepts", [True, False], ids=["accepts", "rejects"])
-async def test_subset_is_emptied_after_the_routes_have_left_it(accepts: bool) -> None:
-    path, rest = "/services/shop/policy", {"subset": {"tags": ["old"]}}
-    canary = {"match": {"header.x-beta": "1"}, "subset": {"tags": ["beta"]}}
-    async with serving(expected_request_s=3600.0 if accepts else 0.05) as xds:
-        instance = await xds.cases.register("shop", 80, tags=("old",))
-        await xds.api.request("PUT", path, body={"routes": [rest]})
-        stream = xds.stream()
-        for kind, name in (
-            (ResourceType.ROUTE, "shop"),
-            (ResourceType.ENDPOINTS, "shop/0"),
-        ):
-            await stream.ask(kind, name)
-            await stream.take()
-        await stream.ask(
-            ResourceType.LISTENER
-        )  # Its response shows that all ACKs were read.
-        await stream.take()
-
-        await xds.api.request("PUT", path, body={"routes": [canary, rest]})
-        answer = {} if accepts else {"error_detail": {"message": "no"}}
-        assert (await stream.take(**answer)).type_url == ResourceType.ROUTE
-        assert ports_of(await stream.take()) == {"shop/0": []}
-
-        await stream.ask(ResourceType.ENDPOINTS, "shop/1")
-        assert ports_of(await stream.take()) == {"shop/1": [80]}
-        await xds.api.request("DELETE", f"/deregister/{instance}")
-        assert ports_of(await stream.take()) == {"shop/1": []}
+        up_to_date = xds.stream(user_agent_name="gRPC Go")
+        await up_to_date.ask(ResourceType.ROUTE, "shop", version_info=version)
+        assert (await next_routes(up_to_date))[0] == ["shop/0/*"]
 
 
 async def test_delta_client_that_returns_gets_its_endpoints_again() -> None:

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from registry.catalog.commands import Register
+from registry.catalog.commands import SCHEMA, Register
 from registry.config.settings import Config
 from registry.model import ServiceId, ServiceName
 from registry.protocols.host_addresses import HostAddresses
@@ -25,10 +25,10 @@ from tests.support.dns_bed import ScriptedResolver
 
 
 class Bed:
-    def __init__(self, config: Config | None, max_bytes: int) -> None:
-        self.driver = CatalogDriver()
+    def __init__(self, config: Config | None, max_bytes: int, schema: int) -> None:
+        self.driver = CatalogDriver(schema=schema)
         self.resolver = ScriptedResolver()
-        cases = UseCases(machine=self.driver.machine)
+        self.cases = cases = UseCases(machine=self.driver.machine)
         self.hosts = HostAddresses(
             self.driver.catalog, cases.pacer, lambda: self.resolver, refresh_s=0.01
         )
@@ -97,9 +97,11 @@ def addresses_in(document: Document) -> list[tuple[str, int]]:
 
 @asynccontextmanager
 async def running_bed(
-    config: Config | None = None, max_bytes: int = MAX_CACHED_BYTES
+    config: Config | None = None,
+    max_bytes: int = MAX_CACHED_BYTES,
+    schema: int = SCHEMA,
 ) -> AsyncIterator[Bed]:
-    bed = Bed(config, max_bytes)
+    bed = Bed(config, max_bytes, schema)
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(part.run()) for part in (bed.hosts, bed.cache)]
         yield bed

@@ -109,9 +109,6 @@ async def test_an_empty_share_of_a_split_gets_the_instances_of_another() -> None
         bed.add("shop", 2, version="v2")
         assert await bed.ports("shop/0.1") == [[2]]
 
-        bed.driver.set_policy("shop", None)
-        assert await bed.ports("shop/0.1") == [[1, 2, 3]]
-
 
 async def test_host_names_become_addresses_and_are_followed() -> None:
     async with running_bed() as bed:

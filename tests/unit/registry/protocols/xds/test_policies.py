@@ -120,8 +120,8 @@ async def test_routes_match_by_headers_and_splits_have_no_empty_share() -> None:
         (header,) = canary["match"]["headers"]
         assert header == {"name": "x-canary", "string_match": {"exact": "1"}}
         assert canary["route"]["weighted_clusters"]["clusters"] == [
-            {"name": "shop/1.1", "weight": 500},
-            {"name": "shop/1.2", "weight": 99_500},
+            {"name": "shop/1.1/*,*,*", "weight": 500},
+            {"name": "shop/1.2/*,*,*", "weight": 99_500},
         ]
         assert (rest["match"]["headers"], rest["route"]) == ([], {"cluster": "shop"})
 

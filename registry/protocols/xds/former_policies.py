@@ -1,0 +1,128 @@
+"""Remembers the policies whose routes were replaced, as clients may still have them.
+
+It follows the catalog from the start, unlike the rest of xDS: the first request that a
+replica gets may come from a client that is in the middle of a change.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from itertools import islice
+
+from registry.catalog.event_log import CatalogEvent
+from registry.catalog.machine import Listener
+from registry.catalog.policy import DEFAULT, Policy
+from registry.model import ServiceName
+from registry.protocols.frontend import Context
+
+# For so long, the clusters of former routes stay and keep their endpoints.
+RECENT_S = 5.0
+# Beyond this number, the oldest are forgotten.
+MAX_FORMER_POLICIES = 10_000
+# At most so many policies of one service count as recent.
+MAX_RECENT = 10
+
+
+@dataclass(slots=True)
+class FormerPolicy:
+    service: str
+    policy: Policy
+    # Whether stable names were allowed while it was in force.
+    had_stable_names: bool
+    # The index of the entry that replaced it.
+    end_index: int
+    is_recent: bool
+
+
+class FormerPolicies(Listener):
+    """Also says when stable names begin, as that changes routes like a new policy."""
+
+    def __init__(self, context: Context, notify: Callable[[str], None]) -> None:
+        """``notify`` gets a service whose clusters change without a new policy."""
+        self._context = context
+        self._catalog = catalog = context.catalog
+        self._notify = notify
+        # The policies in force that have routes.
+        self._present: dict[str, Policy] = {
+            name: policy
+            for name in catalog.policies()
+            if (policy := catalog.policy_in_force(name)).routes
+        }
+        # Both have the oldest first.
+        self._all: deque[FormerPolicy] = deque()
+        self._by_service: dict[str, deque[FormerPolicy]] = {}
+        # All changes after this index are known.
+        self._known_since = catalog.index
+        self.allows_stable_names = catalog.rules.stable_cluster_names
+        # When routes last got new clusters, by the loop's clock.
+        self.changed_s = float("-inf")
+
+    def recent(self, service: str) -> list[FormerPolicy]:
+        """Return those of the last ``RECENT_S``, the newest first."""
+        newest = islice(reversed(self._by_service.get(service, ())), MAX_RECENT)
+        return [each for each in newest if each.is_recent]
+
+    def all_recent(self) -> Iterator[FormerPolicy]:
+        """Yield those of all services. The consumer may pause in between."""
+        for service in list(self._by_service):
+            yield from self.recent(service)
+
+    def in_force_at(self, service: str, index: int) -> FormerPolicy | None:
+        """Return None if the routes of that time still hold, or are not known."""
+        if index < self._known_since:
+            return None
+        formers = self._by_service.get(service, ())
+        return next((each for each in formers if each.end_index > index), None)
+
+    def policy_changed(self, name: ServiceName) -> None:
+        former = self._present.pop(name, DEFAULT)
+        policy = self._catalog.policy_in_force(name)
+        if policy.routes:
+            self._present[name] = policy
+        if policy.routes != former.routes:
+            self._remember(name, former)
+
+    def applied(self, index: int, events: list[CatalogEvent]) -> None:
+        if self._catalog.rules.stable_cluster_names != self.allows_stable_names:
+            for name, policy in self._present.items():
+                self._remember(name, policy)
+                self._notify(name)
+            self.allows_stable_names = not self.allows_stable_names
+
+    def restored(self) -> None:
+        self._known_since = self._catalog.index
+        for name in {*self._present, *self._catalog.policies()}:
+            self.policy_changed(ServiceName(name))
+        # The catalog learns the snapshot's schema after this call.
+        asyncio.get_running_loop().call_soon(self.applied, self._catalog.index, [])
+
+    def _remember(self, service: str, policy: Policy) -> None:
+        loop = asyncio.get_running_loop()
+        former = FormerPolicy(
+            service,
+            policy,
+            self.allows_stable_names,
+            self._catalog.index,
+            # The log that is replayed at a start may be days old.
+            is_recent=self._context.view().caught_up,
+        )
+        self._by_service.setdefault(service, deque()).append(former)
+        self._all.append(former)
+        if len(self._all) > MAX_FORMER_POLICIES:
+            self._forget_oldest()
+        if service in self._present:
+            self.changed_s = loop.time()
+        if former.is_recent:
+            loop.call_later(RECENT_S, self._age, former)
+
+    def _age(self, former: FormerPolicy) -> None:
+        former.is_recent = False
+        self._notify(former.service)
+
+    def _forget_oldest(self) -> None:
+        oldest = self._all.popleft()
+        self._known_since = max(self._known_since, oldest.end_index)
+        self._by_service[oldest.service].popleft()
+        if not self._by_service[oldest.service]:
+            del self._by_service[oldest.service]
