@@ -6,7 +6,7 @@ Envoy asks for clusters and for routes in separate requests, even at different r
 and answers 503 while a route names a cluster that it does not have. No replica knows
 what an Envoy has, so time gives the order:
 
-    new clusters at once -> routes after ROUTES_DELAY_S -> end of the former clusters
+    new clusters at once -> routes after a delay -> end of the former clusters
 """
 
 import asyncio
@@ -53,8 +53,9 @@ MAX_HELD_S = 300.0
 # A version that an Envoy seems to reject is sent again only after this pause.
 REJECTED_PAUSE_S = 5.0
 LEADER_CHECK_S = 1.0
-# Enough time for Envoy to get a cluster and then its endpoints.
-ROUTES_DELAY_S = 0.8
+# Enough time for Envoy to get a cluster and then its endpoints. With names by position
+# calls can go astray meanwhile, so only stable names wait longer for a busy Envoy.
+ROUTES_DELAY_S, STABLE_ROUTES_DELAY_S = 0.8, 2.0
 
 _PATHS = {
     f"{PREFIX}discovery:clusters": ResourceType.CLUSTER,
@@ -127,7 +128,8 @@ class RestDiscovery:
             version, pieces = answer.version, answer.pieces
             is_new = version not in (asked.version, unwanted)
             if is_new and kind is ResourceType.ROUTE and asked.version and held_s:
-                is_new = await self._let_clusters_go_first(request, answer, until_s)
+                due_s = self._routes_due_s(asked, held_s)
+                is_new = await self._wait_for(due_s, request, answer, until_s)
             headers = await self._reach()
             if WAS_HELD in request:
                 admit_again(request, gate, request.headers.get("Authorization"))
@@ -160,12 +162,18 @@ class RestDiscovery:
         )
         note(self._context.lookups, request, way, lambda _: services, name)
 
-    async def _let_clusters_go_first(
-        self, request: web.Request, answer: RestResponse, until_s: float
+    def _routes_due_s(self, asked: DiscoveryRequest, held_s: float) -> float:
+        delay_s = ROUTES_DELAY_S
+        if self._cache.has_stable_names(asked.client, asked.caller):
+            # A delay beyond the request's time could starve it while policies change.
+            delay_s = max(delay_s, min(STABLE_ROUTES_DELAY_S, held_s))
+        return self._cache.former.changed_s + delay_s
+
+    async def _wait_for(
+        self, due_s: float, request: web.Request, answer: RestResponse, until_s: float
     ) -> bool:
-        """Wait until the answer's routes are due. Return False if time runs out."""
+        """Wait until ``due_s`` of the loop's clock. Return False if time runs out."""
         loop = asyncio.get_running_loop()
-        due_s = self._cache.former.changed_s + ROUTES_DELAY_S
         # Another change ends a wait early.
         while (left_s := due_s - loop.time()) > 0:
             now_s = self._context.clock.now_s()

@@ -15,6 +15,7 @@ import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import compress
 from urllib.parse import quote, unquote
 
 import msgspec
@@ -72,9 +73,15 @@ def usable_routes(
 
 
 def subset_clusters(service: str, policy: Policy, *, is_stable: bool) -> list[str]:
-    """Return the clusters of all usable routes."""
-    routes = usable_routes(service, policy, is_stable=is_stable)
-    return [name for _, names in routes for name in names]
+    """Return the clusters that a wildcard has for the routes of a policy.
+
+    A share of 0 % needs no stable name. Envoy's own routes may use its position.
+    """
+    clusters: list[str] = []
+    for route, names in usable_routes(service, policy, is_stable=is_stable):
+        is_used = [share.pct > 0 or not is_stable for share in route.split] or [True]
+        clusters += compress(names, is_used)
+    return clusters
 
 
 def subsets_in_policy(cluster: str, policy: Policy) -> list[Subset]:

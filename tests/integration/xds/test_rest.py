@@ -187,6 +187,24 @@ async def test_request_that_ends_before_its_routes_are_due_gets_none(
         assert (await envoy.ask("routes", "shop", version_info=had)).status == 200
 
 
+async def test_routes_with_stable_names_have_a_longer_delay(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(rest, "ROUTES_DELAY_S", 0.0)
+    monkeypatch.setattr(rest, "STABLE_ROUTES_DELAY_S", 3600.0)
+    async with running_envoy() as envoy:
+        policy = {"routes": [{"subset": {}}]}
+        await envoy.api.request("PUT", "/services/shop/policy", body=policy)
+        asked: Any = {"ms": 600_000, "version_info": "former"}
+        node = NODE | {"metadata": {STABLE_NAMES_KEY: True}}
+        stable = asyncio.create_task(envoy.ask("routes", "shop", node=node, **asked))
+
+        await envoy.until_held(1)
+        assert (await envoy.ask("routes", "shop", **asked)).status == 200
+        assert not stable.done()
+        stable.cancel()
+
+
 async def test_routes_that_change_during_the_delay_wait_for_their_own_turn(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -217,6 +235,8 @@ async def test_first_request_of_a_replica_gets_the_former_stable_clusters(
 
         clusters = await envoy.ask("clusters", node=node)
         assert names_in(clusters) == ["shop", "shop/0/v1", "shop/0/v2"]
+        stats = [each.get("alt_stat_name") for each in document(clusters)["resources"]]
+        assert stats == [None, None, "shop/0"]
         assert b'"shop/0/v2"' in (await envoy.ask("routes", "shop", node=node)).body
         assert names_in(await envoy.ask("clusters")) == ["shop", "shop/0"]
         assert b'"shop/0"' in (await envoy.ask("routes", "shop")).body

@@ -58,6 +58,8 @@ async def test_stable_name_falls_back_in_the_order_of_the_shares() -> None:
         bed.set_policy("shop", routes=[split((V2, 100), (V1, 0), (REST, 0))])
         (name,) = await routed(bed)
         assert name == "shop/0.0/v2,v1,*"
+        listed = await bed.cache.names(ResourceType.CLUSTER, Client.GRPC)
+        assert listed == ("shop", name)
         for port in (3, 1, 2):
             bed.add("shop", port, version=f"v{port}")
             assert await bed.ports(name) == [[port]]
