@@ -26,6 +26,8 @@ class JsonAnswer:
     repeated: bool = False
     # How long the replica has heard no leader: the answer may be that old.
     age_ms: int = 0
+    # The replica that has answered, if ``ask`` chose it.
+    url: str = ""
 
     @classmethod
     def of(

@@ -16,6 +16,7 @@ import msgspec
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
 from registry.client.asking.plain_http import FAILURES
+from registry.commands.canary.traffic import ServiceTraffic
 from registry.commands.outages import MAX_OUTAGES, Outages
 from registry.commands.replicas import authorization_for, parse_urls, request
 from registry.commands.states import States
@@ -163,6 +164,15 @@ def anything_known(
     """Suggest services and instances."""
     services = called_names(context, parameter, incomplete)
     return services + instance_names(context, parameter, incomplete)
+
+
+def version_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest the versions of the service on the line."""
+    path = path_of("services", context.params["name"], "traffic", instances=0)
+    versions = _ask(context, path, ServiceTraffic).versions
+    return _some((one.version for one in versions if one.version), incomplete)
 
 
 def machine_names(

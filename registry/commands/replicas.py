@@ -6,7 +6,8 @@ request. `all_replicas` asks every one.
 """
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from functools import wraps
 from http import HTTPStatus
 from http.client import HTTPResponse
@@ -141,6 +142,7 @@ def ask(
     has: str = "",
     read: Reading = plain_http.read_answer,
     timeout_s: float = ANSWER_TIMEOUT_S,
+    headers: Mapping[str, str] | None = None,
 ) -> JsonAnswer:
     """Send one request to the first replica that can answer it.
 
@@ -166,7 +168,7 @@ def ask(
     def send(url: str) -> tuple[int, bytes]:
         return request(
             url, method, path, body,
-            token=token, read=read_with_age,
+            token=token, read=read_with_age, headers=headers,
             timeout_s=min(timeout_s, BETTER_ANSWER_S) if old else timeout_s,
         )  # fmt: skip
 
@@ -183,6 +185,7 @@ def ask(
             repeated = repeated or not isinstance(error, ConnectionRefusedError)
             continue
         answer = JsonAnswer.of(status, content, repeated=repeated, age_ms=age_ms)
+        answer = replace(answer, url=url)
         if status == HTTPStatus.UNAUTHORIZED and token.is_withheld_from(url):
             problem = answer.document()
             tried.append({"url": url, "detail": TOKEN_WITHHELD, "problem": problem})
@@ -270,6 +273,7 @@ def request(
     connect_timeout_s: float = CONNECT_TIMEOUT_S,
     read: Reading = plain_http.read_answer,
     ip_address: str = "",
+    headers: Mapping[str, str] | None = None,
 ) -> tuple[int, bytes]:
     """Send one request to one replica, as `plain_http.request` does."""
     own = own_replica.settings()
@@ -287,5 +291,6 @@ def request(
         read=read,
         unix_socket=socket,
         ip_address=ip_address,
+        more_headers=headers,
         tls=own_replica.tls_context(own, [url]) if is_https else None,
     )

@@ -12,6 +12,7 @@ from registry.texts.redaction import redact
 COMMANDS = {
     "breakers": "breakers:breakers",
     "callers": "callers:callers",
+    "canary": "canary.command:canary",
     "certificate": "certificate:certificate",
     "chart-setup": "chart_setup:chart_setup",
     "completion": "completion:completion",

@@ -8,7 +8,7 @@ import http.client
 import json
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -48,6 +48,7 @@ def request(
     unix_socket: Path | None = None,
     ip_address: str = "",
     tls: ssl.SSLContext | None = None,
+    more_headers: Mapping[str, str] | None = None,
 ) -> tuple[int, bytes]:
     """Send one request; return the status, and what ``read`` made of the answer.
 
@@ -67,6 +68,7 @@ def request(
             connection.connect()
         connection.sock.settimeout(timeout_s)
         headers = {"Accept": "application/json", "User-Agent": agent}
+        headers |= more_headers or {}
         headers |= authorization.header(url)
         content = None
         if body is not None:

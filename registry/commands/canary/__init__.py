@@ -1,0 +1,1 @@
+"""`registry canary`. The replicas plan each split and give the verdicts."""
