@@ -232,11 +232,7 @@ def _advice(traffic: ServiceTraffic, own: Version) -> str:
 
 
 def duration(seconds: float) -> str:
-    """Write a duration as the options take it.
-
-    >>> duration(0.2), duration(59.5), duration(90), duration(7200)
-    ('1s', '1m', '1m30s', '2h')
-    """
+    """Write a duration as the options take it, such as 1m30s."""
     minutes, whole = divmod(max(1, round(seconds)), 60)
     parts = zip((*divmod(minutes, 60), whole), "hms", strict=True)
     return "".join(f"{count}{unit}" for count, unit in parts if count)

@@ -51,6 +51,10 @@ def catalog(*services: str) -> Iterator[str]:
                 if query["status"] == ["all"] or name == DRAINED
             ]
             return 200, json.dumps(targets)
+        if path == "/services/shop/traffic":
+            versions = [{"version": version} for version in ("", "v1", "v2")]
+            fields = {"service_name": "shop", "policy_etag": ""}
+            return 200, json.dumps({"versions": versions, **fields})
         if path == "/machines":
             return 200, json.dumps({"machines": [{"name": "db-1"}, {"name": "web-1"}]})
         if path == "/cluster":
@@ -91,6 +95,8 @@ def suggested(line: str, url: str, *, breaks: str = "") -> list[str]:
         ("registry drain shop-2", ["shop-2-1"]),
         ("registry deregister 10.0.0.2", ["10.0.0.2:9000"]),
         ("registry undrain ", ["10.0.0.1:9000", "shop-1"]),
+        ("registry canary o", ["orders"]),
+        ("registry canary shop ", ["v1", "v2"]),
         ("registry machine show d", ["db-1"]),
         ("registry member remove ", ["a", "b"]),
         ("registry services --output=j", ["--output=json"]),
