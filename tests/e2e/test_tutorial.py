@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 import click
 import pytest
 
-from tests.support.pages import TOP, Shell, blocks, replaced
+from tests.support.pages import TOP, Shell, blocks
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
 from tests.support.processes.ports import ReservedPorts
@@ -49,8 +49,12 @@ class Terminal:
         wait_until(lambda: self._read().count("is ready") == started, "the programs")
         return self._read().replace(PROMPT, "")
 
+    @property
+    def errors(self):
+        return self._errors.read_text()
+
     def _read(self):
-        errors = self._errors.read_text()
+        errors = self.errors
         assert self._bash.poll() is None, errors
         assert "Traceback" not in errors, errors
         with suppress(BlockingIOError):
@@ -76,8 +80,18 @@ def listed(url, name):
     return answer.json["instances"]
 
 
-def counts(text):
-    return {line.split()[2]: int(line.split()[0]) for line in text.splitlines()}
+def counts(lines):
+    return {line.split()[2]: int(line.split()[0]) for line in lines}
+
+
+def without_figures(text):
+    """Return the lines without what was measured."""
+    measured = r"\d+:\d\d|[\d,]+ calls|[\d.]+ms|[\d.]+ % of"
+    return {re.sub(measured, "", line).strip() for line in text.splitlines()}
+
+
+def shares_of(table):
+    return [line.split()[:3] for line in table.splitlines()]
 
 
 def test_each_step_prints_what_the_tutorial_shows(tmp_path):
@@ -88,7 +102,7 @@ def test_each_step_prints_what_the_tutorial_shows(tmp_path):
         closing(ReservedPorts()) as ports,
         closing(Terminal(clone)) as terminal,
     ):
-        here = {str(port): str(ports.take()) for port in range(9000, 9004)}
+        here = {str(port): str(ports.take()) for port in range(9000, 9005)}
         here |= {f"http://localhost:81{n}0": url for n, url in enumerate(cluster.urls)}
 
         def on_page(language):
@@ -122,18 +136,26 @@ def test_each_step_prints_what_the_tutorial_shows(tmp_path):
         wait_for("shop", 1)
         step_prints_as_shown()  # why
 
-        terminal.type(canary := next(steps), started=1)
-        requests = next(steps)
-        few = replaced(requests, {"1-1000": "1-50"})
-        wait_until(lambda: "v2" in counts(terminal.type(few)), "the canary")
-        shares = counts(terminal.type(requests))
-        assert shares == pytest.approx(counts(next(shown)), abs=50)
-        assert sum(shares.values()) == 1_000
-
-        policy = canary.partition("python")[0]
-        terminal.type(replaced(policy, {": 90}": ": 0}", ": 10}": ": 100}"}))
-        wait_until(lambda: counts(terminal.type(few)) == {"v2": 50}, "the release")
+        terminal.type(next(steps), started=1)
+        wait_for("shop", 2)
         assert terminal.type("registry why shop\n").startswith("shop is healthy")
+        said, *shares = terminal.type(next(steps)).splitlines()
+        wanted, *wanted_shares = next(shown).splitlines()
+        assert said == wanted
+        assert counts(shares) == pytest.approx(counts(wanted_shares), abs=50)
+        assert sum(counts(shares).values()) == 1_000
+
+        def step_prints_the_shown_lines():
+            before = len(terminal.errors)
+            printed = terminal.type(next(steps)) + terminal.errors[before:]
+            assert without_figures(next(shown)) <= without_figures(printed), printed
+
+        step_prints_the_shown_lines()  # the promotion
+        terminal.type(next(steps), started=1)
+        step_prints_the_shown_lines()  # the rollback
+        table = terminal.type(next(steps))
+        assert shares_of(table) == shares_of(next(shown))
+        assert table.split()[-1] == "worse"
 
         terminal.type(next(steps))
         wait_for("shop", 0)
