@@ -150,8 +150,7 @@ def judge(
             proof = failures
     if proof is not None:
         return Judgement(VersionVerdict.WORSE, _of_failures(proof), total)
-    limit_ms = _slow_from_ms(version, periods)
-    slow = [(period, _slowness(version, period, limit_ms)) for period in periods]
+    slow, limit_ms = _slowness(version, periods)
     warm = _together(one for period, one in slow if version not in period.cold)
     if _reaches(warm, PROOF, SLOW_MARGIN) and is_new():
         return Judgement(VersionVerdict.WORSE, _of_slowness(warm, limit_ms), total)
@@ -216,17 +215,32 @@ def _wilson(share: float, calls: float, z: float) -> float:
     return (share + z * z / (2 * calls) + z * spread) / (1 + z * z / calls)
 
 
-def _slow_from_ms(version: str, periods: Sequence[Period]) -> float:
-    others = _sum("", (c for p in periods for v, c in p.counts.items() if v != version))
+def _slowness(
+    version: str, periods: Sequence[Period]
+) -> tuple[list[tuple[Period, Evidence]], float]:
+    """Return the evidence of each period, and from when a call was slow in the last.
+
+    A period with enough calls has a limit of its own. Otherwise one minute in which all
+    versions were slow would raise the limit for the whole release.
+    """
+    each = [
+        (period, _sum("", (c for v, c in period.counts.items() if v != version)))
+        for period in periods
+    ]
+    limit_ms = overall_ms = _slow_from_ms(_sum("", (others for _, others in each)))
+    found = []
+    for period, others in each:
+        if (own := period.counts.get(version)) is not None:
+            has_enough = _slow_calls(others, overall_ms)[0] >= MIN_CALLS_GOOD
+            limit_ms = _slow_from_ms(others) if has_enough else overall_ms
+            one = stratum(*_slow_calls(own, limit_ms), *_slow_calls(others, limit_ms))
+            found.append((period, one))
+    return found, limit_ms
+
+
+def _slow_from_ms(others: VersionCounts) -> float:
     usual_ms = percentile_ms(others.latencies, 0.9) or 0.0
     return max(SLOW_FACTOR * usual_ms, usual_ms + SLOW_MS)
-
-
-def _slowness(version: str, period: Period, limit_ms: float) -> Evidence:
-    if (own := period.counts.get(version)) is None:
-        return NO_EVIDENCE
-    others = _sum("", (c for v, c in period.counts.items() if v != version))
-    return stratum(*_slow_calls(own, limit_ms), *_slow_calls(others, limit_ms))
 
 
 def _slow_calls(counts: VersionCounts, limit_ms: float) -> tuple[float, float]:

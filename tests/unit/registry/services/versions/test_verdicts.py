@@ -173,6 +173,15 @@ async def test_a_slow_canary_is_worse_but_not_while_it_warms_up():
     assert (shop.verdict(), "took longer than 36 ms" in reason) == ("worse", True)
 
 
+async def test_a_time_in_which_all_were_slow_does_not_hide_a_slow_canary():
+    shop = await called(20)
+
+    await shop.round(3, v1=(800, 0, *[5e3] * 50), v2=(200, 0, *[5e3] * 50))
+    await shop.round(12, v1=(800, 0, *QUICK), v2=(200, 0, *SLOW))
+
+    assert shop.verdict() == "worse"
+
+
 async def test_a_canary_that_was_slow_only_at_first_is_good():
     shop = await called(20)
 
