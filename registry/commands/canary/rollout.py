@@ -103,6 +103,11 @@ class Rollout:
         self._rollback: Decision | None = None
         self._rollback_until_s = 0.0
 
+    @property
+    def has_given_up(self) -> bool:
+        """True once it has decided to roll back."""
+        return self._rollback is not None
+
     def give_up(self, reason: str, now_s: float) -> Decision:
         """Decide to roll back. The first reason stays."""
         if self._rollback is None:

@@ -82,7 +82,7 @@ class Steps:
             return self._decide(self._service.read())
         except CommandFailed as error:
             self._error = error
-            self._progress("silent", f"no answer, trying again: {_summary(error)}")
+            self._show_trouble(error)
             return self._decide(None)
 
     def _wait(self, decision: Decision) -> Decision:
@@ -109,7 +109,7 @@ class Steps:
             if not is_temporary(error):
                 return self._refused(decision, error)
             if not is_outdated(error):
-                self._progress("failed", f"no answer, trying again: {_summary(error)}")
+                self._show_trouble(error)
         self._sleep(RETRY_S)
         return self._look()
 
@@ -133,6 +133,10 @@ class Steps:
         # The numbers in a state change with each look.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
+
+    def _show_trouble(self, error: CommandFailed) -> None:
+        state = "cannot roll back yet" if self._rollout.has_given_up else "no answer"
+        self._progress(state, f"{state}, trying again: {_summary(error)}")
 
     def _progress(self, topic: object, text: str) -> None:
         now_s = self._now_s()

@@ -325,7 +325,8 @@ def test_a_rollback_that_fails_says_what_is_in_force(shop, capsys):
 
     service = WithoutLeader([shop.url], "shop")
     assert shop.steps(lambda: shop.called(errors=50), service) == 3
-    said = capsys.readouterr().err
+    progress, said = capsys.readouterr()
+    assert progress.count("cannot roll back yet") in (2, 3)
     assert "shop v2 is NOT rolled back, and may get 5 % of the calls" in said
     assert said.endswith("registry canary shop v2 --abort\n")
 
