@@ -66,6 +66,7 @@ class ServiceTraffic(Struct, frozen=True):
     policy_etag: str
     canary: Canary | None = None
     instances: tuple[Instance, ...] = ()
+    versions_left_out: int = 0
     instances_left_out: int = 0
     callers_without_policies: tuple[Caller, ...] = ()
     callers_without_policies_count: int = 0

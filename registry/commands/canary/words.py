@@ -41,6 +41,8 @@ def print_versions(traffic: ServiceTraffic) -> None:
         for one in traffic.versions
     ]
     print_table(COLUMNS, rows, keep_empty=True)
+    if traffic.versions_left_out:
+        note(f"{traffic.versions_left_out} more versions are not shown")
     if any(one.traffic for one in traffic.versions):
         note(*(f"{_name(one.version)}: {one.reason}" for one in traffic.versions))
 
@@ -59,7 +61,7 @@ def print_instances(traffic: ServiceTraffic) -> None:
     ]
     print_table(INSTANCE_COLUMNS, rows, keep_empty=True)
     if traffic.instances_left_out:
-        note(f"{traffic.instances_left_out} more instances have no more errors")
+        note(f"{traffic.instances_left_out} instances with fewer errors are not shown")
 
 
 def figures(one: Version) -> str:

@@ -195,6 +195,14 @@ def test_instances_have_rows_of_their_own():
     assert rows(done)[1:] == [["a:1", "v2", "8", "25.0%", "12ms"]]
 
 
+def test_rows_that_are_left_out_are_counted():
+    with web_server(
+        lambda *_: answer(versions_left_out=2, instances_left_out=3)
+    ) as url:
+        assert "2 more versions" in run(url, "canary", "shop").stderr
+        assert "3 instances" in run(url, "canary", "shop", "--instances").stderr
+
+
 @pytest.mark.parametrize(
     ("phase", "line", "effect"),
     [
