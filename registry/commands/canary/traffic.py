@@ -56,6 +56,8 @@ class Caller(Struct, frozen=True):
 
     name: str
     protocol: str
+    # It fetches all services, and so may never call this one.
+    fetches_everything: bool = False
 
 
 class ServiceTraffic(Struct, frozen=True):

@@ -106,7 +106,8 @@ def ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
     if not (count := traffic.callers_without_policies_count):
         return
     names = [
-        f"{one.name} ({PROTOCOLS.get(one.protocol, one.protocol)})"
+        f"{one.name} ({PROTOCOLS.get(one.protocol, one.protocol)}"
+        f"{', if it calls this service' * one.fetches_everything})"
         for one in traffic.callers_without_policies
     ]
     which = some_of(names, count) if names else f"{count} that you may not discover"

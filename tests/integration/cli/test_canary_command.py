@@ -215,12 +215,16 @@ def test_rows_that_are_left_out_are_counted():
 def test_callers_that_ignore_policies_are_named(phase, line, effect):
     fields = {
         "canary": {"version": "v2", "phase": phase, "pct": 5},
-        "callers_without_policies": [{"name": "cart\x1b", "protocol": "dns"}],
+        "callers_without_policies": [
+            {"name": "cart\x1b", "protocol": "dns"},
+            {"name": "web", "protocol": "eureka", "fetches_everything": True},
+        ],
         "callers_without_policies_count": 3,
     }
     with web_server(lambda *_: answer(**fields)) as url:
         done = run(url, "canary", "shop", *line.split())
-    assert f"{effect}: cart\\x1b (DNS) and 2 more" in done.stderr
+    named = "cart\\x1b (DNS), web (Eureka, if it calls this service) and 1 more"
+    assert f"{effect}: {named}" in done.stderr
 
 
 def test_the_replica_that_knows_most_calls_is_kept():
