@@ -648,9 +648,10 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     calls: int = 0
     errors: int = 0
     # As in ``CallCounts``. One latency of a sample weighs as much as several calls.
-    latencies: dict[int, float] = {}
+    # The log has whole numbers, which are shorter.
+    latencies: dict[int, int | float] = {}
     # The sum of the squares of those weights.
-    squares: float = 0.0
+    squares: int | float = 0
 
 
 class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
@@ -661,6 +662,8 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
     # The step of the service's release at the first of these calls; 0: there was none.
     step_ms: int
     versions: tuple[VersionCounts, ...]
+    # How long these counts have waited for room in the log.
+    late_ms: int = 0
 
 
 class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
@@ -668,7 +671,9 @@ class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
 
     service: ServiceName
     span_ms: int
+    # See ``registry.services.versions.instance_rows``.
     rows: bytes
+    late_ms: int = 0
 
 
 class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=True):

@@ -73,4 +73,5 @@ class Routing:
 
     def counters(self) -> dict[str, float]:
         """Return the metrics."""
-        return {**self._gatherer.counters(), **self.outliers.counters()}
+        parts = (self._gatherer, self.outliers, self.counter)
+        return {name: v for part in parts for name, v in part.counters().items()}

@@ -81,6 +81,11 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_dependencies": (GAUGE, "Known pairs of a caller and a service"),
         "registry_lookups_dropped_total": (COUNTER, "Look-ups whose caller was not"
             " noted because of a limit"),
+        "registry_version_calls_dropped_total": (COUNTER, "Reported calls that may be"
+            " missing in the figures of versions, because of a limit or a change of"
+            " leader"),
+        "registry_instance_calls_dropped_total": (COUNTER, "The same for the figures of"
+            " instances"),
     },
     "Syncs": {
         "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"

@@ -12,11 +12,23 @@ MIN_LATENCY_MS, MAX_LATENCY_MS = 0.1, 3_600_000.0
 Latencies = dict[int, float]
 
 
+_PER_LOG = 1 / log(BUCKET_FACTOR)
+
+
+def bucket_of(latency_ms: float) -> int:
+    """Return the bucket of a latency."""
+    if not MIN_LATENCY_MS <= latency_ms <= MAX_LATENCY_MS:
+        latency_ms = min(MAX_LATENCY_MS, max(MIN_LATENCY_MS, latency_ms))
+    return round(log(latency_ms) * _PER_LOG)
+
+
+BUCKETS = range(bucket_of(MIN_LATENCY_MS), bucket_of(MAX_LATENCY_MS) + 1)
+
+
 def add_sample(latencies: Latencies, calls: int, sample_ms: Sequence[float]) -> None:
     """Add calls, of which ``sample_ms`` has the latencies of some."""
     for latency_ms in sample_ms:
-        bounded_ms = min(MAX_LATENCY_MS, max(MIN_LATENCY_MS, latency_ms))
-        bucket = round(log(bounded_ms, BUCKET_FACTOR))
+        bucket = bucket_of(latency_ms)
         latencies[bucket] = latencies.get(bucket, 0.0) + calls / len(sample_ms)
 
 
@@ -24,6 +36,18 @@ def add_latencies(total: Latencies, latencies: Latencies) -> None:
     """Add one histogram to another."""
     for bucket, calls in latencies.items():
         total[bucket] = total.get(bucket, 0.0) + calls
+
+
+def in_whole_calls(latencies: Latencies) -> Latencies:
+    """Round each bucket, and carry the rest into the next, so that the sum stays."""
+    whole: Latencies = {}
+    rest = 0.0
+    for bucket in sorted(latencies):
+        rest += latencies[bucket]
+        if calls := round(rest):
+            whole[bucket] = calls
+            rest -= calls
+    return whole
 
 
 def percentile_ms(latencies: Latencies, share: float) -> float | None:

@@ -21,6 +21,7 @@ from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.services.callers.latencies import (
+    Latencies,
     add_latencies,
     add_sample,
     percentile_ms,
@@ -222,11 +223,14 @@ def summed(found: list[Counted], now_ms: int) -> Traffic | None:
     total = CallCounts(("", "", ""))
     for one in found:
         _add_to(total, one.counts)
-    return Traffic(
-        short(_per_second(found, now_ms - COMPLETE_MS)),
-        short(total.errors / total.calls),
-        *(percentile_ms(total.latencies, share) for share in (0.5, 0.95, 0.99)),
-    )
+    rate = per_second(found, now_ms)
+    return traffic_of(rate, total.errors / total.calls, total.latencies)
+
+
+def traffic_of(rate: float, error_ratio: float, latencies: Latencies) -> Traffic:
+    """Return these figures rounded, with the percentiles of the latencies."""
+    percentiles = (percentile_ms(latencies, share) for share in (0.5, 0.95, 0.99))
+    return Traffic(short(rate), short(error_ratio), *percentiles)
 
 
 def _add_to(total: CallCounts, counts: CallCounts) -> None:
@@ -235,10 +239,13 @@ def _add_to(total: CallCounts, counts: CallCounts) -> None:
     add_latencies(total.latencies, counts.latencies)
 
 
-def _per_second(found: list[Counted], end_ms: int) -> float:
-    """The rounds of replicas overlap, so each counts by its part of the window."""
-    end_ms = max(end_ms, min(at_ms for at_ms, _ in found))
-    begin_ms = max(end_ms - WINDOW_MS, min(at_ms - c.span_ms for at_ms, c in found))
+def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) -> float:
+    """Return the rate in the last window for which all rounds have arrived.
+
+    The rounds of replicas overlap, so each counts by its part of the window.
+    """
+    end_ms = max(now_ms - COMPLETE_MS, min(at_ms for at_ms, _ in found))
+    begin_ms = max(end_ms - window_ms, min(at_ms - c.span_ms for at_ms, c in found))
     calls = 0.0
     for at_ms, counts in found:
         inside_ms = min(at_ms, end_ms) - max(at_ms - counts.span_ms, begin_ms)

@@ -14,7 +14,11 @@ from registry.services.callers.latencies import add_latencies, percentile_ms
 from registry.services.callers.traffic import Counted, Traffic, TrafficMeter, summed
 from registry.services.versions.judging import ALONE_REASON, Judgement, VersionVerdict
 from registry.services.versions.last_hour import LastHour
-from registry.services.versions.last_minute import LastMinute
+from registry.services.versions.last_minute import (
+    Instances,
+    InstanceTraffic,
+    LastMinute,
+)
 from registry.services.versions.splits import canary_of, split_of
 
 NO_CALLS = "no call has been reported for it"
@@ -38,16 +42,6 @@ class VersionTraffic(Struct):
     p95_ms: float | None
     verdict: VersionVerdict
     reason: str
-
-
-class InstanceTraffic(Struct):
-    """The calls of one instance in the last minute. It may have gone since."""
-
-    address: str
-    version: str
-    calls: int
-    errors: int
-    traffic: Traffic
 
 
 class Canary(Struct):
@@ -100,22 +94,21 @@ class Versions:
         self._clock = context.clock
         self._traffic = traffic
         self._strategy = strategy
-        self.last_minute = LastMinute(context.clock)
-        self.last_hour = LastHour(context)
+        self.last_minute = LastMinute(context)
+        self.last_hour = LastHour(context, traffic, self.last_minute)
         context.listen(self.last_minute)
         context.listen(self.last_hour)
 
-    def of(self, name: str, *, max_instances: int, etag: str) -> ServiceTraffic:
+    def of(self, name: str, *, instances: Instances, etag: str) -> ServiceTraffic:
         """Return the traffic of a service."""
-        instances = self._instances(name) if max_instances else []
         return ServiceTraffic(
             service_name=name,
             traffic=self._traffic.of(name),
             versions=self.versions(name),
             canary=self._canary(name),
             policy_etag=etag,
-            instances=instances[:max_instances],
-            instances_left_out=len(instances[max_instances:]),
+            instances=instances.shown,
+            instances_left_out=instances.left_out,
             callers_without_policies=[],
             callers_without_policies_count=0,
         )
@@ -149,16 +142,6 @@ class Versions:
                 )
             )
         return found
-
-    def _instances(self, name: str) -> list[InstanceTraffic]:
-        now_ms, found = self._clock.wall_ms(), []
-        for (address, version), rounds in self.last_minute.of_instances(name).items():
-            total, traffic = _total(rounds), summed(rounds, now_ms)
-            assert traffic is not None
-            found.append(
-                InstanceTraffic(address, version, total.calls, total.errors, traffic)
-            )
-        return sorted(found, key=lambda one: (-one.errors, one.address))
 
     def _canary(self, name: str) -> Canary | None:
         policy, release = (

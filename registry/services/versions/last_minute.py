@@ -1,9 +1,13 @@
 """The calls of each version and instance in the last minute, from all replicas.
 
-The counts of instances stay encoded until a client asks for them.
+Few of them are ever asked for, so they are kept encoded. Counts that were written late
+are moved forward by that time: the next ones may be as late, and until those arrive the
+rate must not fall.
 """
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
 
 import msgspec
 
@@ -14,69 +18,159 @@ from registry.catalog.commands import (
     ServiceCounts,
 )
 from registry.catalog.machine import Listener
-from registry.ports import Clock
-from registry.services.callers.traffic import Counted, recent_ms
-from registry.services.versions.counter import InstanceRow
+from registry.replication.context import ReplicaContext
+from registry.services.callers.latencies import Latencies, add_latencies
+from registry.services.callers.traffic import (
+    Counted,
+    Traffic,
+    per_second,
+    recent_ms,
+    traffic_of,
+)
+from registry.services.versions.instance_rows import (
+    InstanceRows,
+    latencies_in,
+    unpacked,
+)
 
-# The commands of all replicas that are kept.
-MAX_KEPT = 500
-
-_rows = msgspec.msgpack.Decoder(list[InstanceRow])
 _NO_KEY = ("", "", "")
+_TIME_BYTES = 8
+
+_encode = msgspec.msgpack.Encoder().encode
+_versions_in = msgspec.msgpack.Decoder(ServiceCounts).decode
+_instances_in = msgspec.msgpack.Decoder(InstanceCounts).decode
+
+
+class InstanceTraffic(msgspec.Struct):
+    """The calls of one instance in the last minute. It may have gone since."""
+
+    address: str
+    version: str
+    calls: int
+    errors: int
+    traffic: Traffic
+
+
+class Instances(NamedTuple):
+    """Some instances with calls, and the number of the others."""
+
+    shown: list[InstanceTraffic]
+    left_out: int
+
+
+class _Rounds:
+    """By service: the time of each round, followed by its encoded counts."""
+
+    def __init__(self) -> None:
+        self.entries: dict[str, list[bytes]] = {}
+
+    def add(self, at_ms: int, items: Iterable[ServiceCounts | InstanceCounts]) -> None:
+        entries = self.entries
+        for item in items:
+            entry = (at_ms + item.late_ms).to_bytes(_TIME_BYTES) + _encode(item)
+            entries.setdefault(item.service, []).append(entry)
+
+    def since(self, name: str, since_ms: int) -> list[tuple[int, bytes]]:
+        first = since_ms.to_bytes(_TIME_BYTES)
+        return [
+            (int.from_bytes(entry[:_TIME_BYTES]), entry[_TIME_BYTES:])
+            for entry in self.entries.get(name, ())
+            if entry >= first
+        ]
+
+    def forget(self, names: list[str], before_ms: int) -> None:
+        first = before_ms.to_bytes(_TIME_BYTES)
+        for name in names:
+            if kept := [e for e in self.entries.get(name, ()) if e >= first]:
+                self.entries[name] = kept
+            else:
+                self.entries.pop(name, None)
 
 
 class LastMinute(Listener):
-    """Runs on every replica."""
+    """Runs on every replica. The budget of each replica's round bounds its size."""
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-        self._kept: deque[NoteVersions] = deque()
-        # By service, oldest first, each with the time of its command.
-        self._heard: dict[str, list[tuple[int, ServiceCounts | InstanceCounts]]] = {}
+    def __init__(self, context: ReplicaContext) -> None:
+        self._clock = context.clock
+        self._pacer = context.pacer
+        self._versions, self._instances = _Rounds(), _Rounds()
 
     def restored(self) -> None:
         """Counts may have been skipped, so the rates begin again."""
-        self._kept.clear()
-        self._heard.clear()
+        self._versions, self._instances = _Rounds(), _Rounds()
 
     def versions_counted(self, command: NoteVersions) -> None:
-        recent = recent_ms(self._clock.wall_ms())
-        if command.at_ms not in recent:
-            return
-        self._kept.append(command)
-        for item in _items(command):
-            self._heard.setdefault(item.service, []).append((command.at_ms, item))
-        while len(self._kept) > MAX_KEPT or self._kept[0].at_ms not in recent:
-            for item in _items(self._kept.popleft()):
-                del self._heard[item.service][0]
-                if not self._heard[item.service]:
-                    del self._heard[item.service]
+        if command.at_ms in recent_ms(self._clock.wall_ms()):
+            self._versions.add(command.at_ms, command.versions)
+            self._instances.add(command.at_ms, command.instances)
+
+    async def forget_old(self) -> None:
+        """Free the rounds that no longer count."""
+        for rounds in (self._versions, self._instances):
+            async for names in self._pacer.lane("callers").slices(list(rounds.entries)):
+                rounds.forget(names, self._since_ms())
+
+    def _since_ms(self) -> int:
+        return recent_ms(self._clock.wall_ms()).start
 
     def of_versions(self, service: str) -> dict[str, list[Counted]]:
         """Return the rounds of each version."""
         found = defaultdict(list)
-        for at_ms, item in self._recent(service):
-            for one in item.versions if isinstance(item, ServiceCounts) else ():
+        for at_ms, encoded in self._versions.since(service, self._since_ms()):
+            item = _versions_in(encoded)
+            for one in item.versions:
                 known = (item.span_ms, one.calls, one.errors, one.latencies)
                 found[one.version].append(Counted(at_ms, CallCounts(_NO_KEY, *known)))
         return dict(found)
 
-    def of_instances(self, service: str) -> dict[tuple[str, str], list[Counted]]:
-        """Return the rounds of each instance, by its address and its version."""
-        found = defaultdict(list)
-        for at_ms, item in self._recent(service):
-            if isinstance(item, InstanceCounts):
-                for row in _rows.decode(item.rows):
-                    latencies = {b: float(n) for b, n in row.latencies.items()}
-                    known = (item.span_ms, row.calls, row.errors, latencies)
-                    counted = Counted(at_ms, CallCounts(_NO_KEY, *known))
-                    found[row.address, row.version].append(counted)
-        return dict(found)
+    async def of_instances(self, service: str, limit: int) -> Instances:
+        """Return the instances with the most errors, and then by their address."""
+        lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
+        parts: list[InstanceRows] = []
+        rounds: dict[str, list[Counted]] = defaultdict(list)
+        # By version and address.
+        errors: dict[str, Counter[str]] = defaultdict(Counter)
+        kept = self._instances.since(service, self._since_ms())
+        async for at_ms, encoded in lane.paced(kept):
+            item = _instances_in(encoded)
+            parts.append(rows := unpacked(item.rows))
+            total = CallCounts(_NO_KEY, item.span_ms, sum(rows.calls))
+            rounds[rows.version].append(Counted(at_ms, total))
+            failed = errors[rows.version]
+            for address, count in zip(rows.addresses, rows.errors, strict=True):
+                failed[address] = failed.get(address, 0) + count
+        count = sum(map(len, errors.values()))
+        if not limit:
+            return Instances([], count)
+        ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
+        first = sorted(ranked)[:limit]
+        sums = {(address, v): _Sum(0, {}) for _, address, v in first}
+        async for rows in lane.paced(parts):
+            _add_rows(sums, rows)
+        # An instance has its share of its version's rate, also if it is seldom called.
+        rates = {
+            version: per_second(found, now_ms) / sum(one.counts.calls for one in found)
+            for version, found in rounds.items()
+        }
+        shown = []
+        async for minus_errors, address, version in lane.paced(first):
+            own, failures = sums[address, version], -minus_errors
+            rate = own.calls * rates[version]
+            traffic = traffic_of(rate, failures / own.calls, own.latencies)
+            shown.append(
+                InstanceTraffic(address, version, own.calls, failures, traffic)
+            )
+        return Instances(shown, count - len(shown))
 
-    def _recent(self, service: str) -> list[tuple[int, ServiceCounts | InstanceCounts]]:
-        recent = recent_ms(self._clock.wall_ms())
-        return [one for one in self._heard.get(service, ()) if one[0] in recent]
+
+class _Sum(msgspec.Struct, gc=False):
+    calls: int
+    latencies: Latencies
 
 
-def _items(command: NoteVersions) -> tuple[ServiceCounts | InstanceCounts, ...]:
-    return (*command.versions, *command.instances)
+def _add_rows(sums: dict[tuple[str, str], _Sum], rows: InstanceRows) -> None:
+    each = zip(rows.addresses, rows.calls, rows.latencies, strict=True)
+    for address, calls, latencies in each:
+        if (own := sums.get((address, rows.version))) is not None:
+            own.calls += calls
+            add_latencies(own.latencies, latencies_in(latencies))

@@ -18,8 +18,8 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policy_conditions import (
     author_of,
     expected_of,
-    present_etag,
 )
+from registry.protocols.native.endpoints.traffic import traffic_answer
 from registry.protocols.native.messages import orders, parameters
 from registry.routing.policies.policies import NONE, WHATEVER
 from registry.routing.releases.keeper import planner_of
@@ -93,8 +93,7 @@ class CanaryApi(Endpoints):
             except PolicyChanged:
                 if not left:
                     raise
-        etag = present_etag(context, name)
-        answer = context.versions.of(name, max_instances=0, etag=etag)
+        answer = await traffic_answer(context, request, name, max_instances=0)
         return json_response(_encode(answer), {INDEX_HEADER: str(catalog.index)})
 
     async def _unknown(self, request: web.Request, name: str) -> UnknownService:

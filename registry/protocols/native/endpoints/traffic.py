@@ -5,9 +5,12 @@ from aiohttp import web
 
 from registry.errors import UpgradePending
 from registry.http.answers import json_response, read_headers
+from registry.model import ServiceName
+from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policy_conditions import present_etag
 from registry.protocols.native.messages import options, parameters
+from registry.services.versions.answers import ServiceTraffic
 
 SHOWN_INSTANCES = 1_000
 
@@ -22,20 +25,16 @@ class TrafficApi(Endpoints):
         context, name = self._context, parameters.NAME.read(request)
         limit = options.TRAFFIC_INSTANCES.read(request.query)
         headers = await self._reach(request)
-        found = context.versions.of(
-            name,
-            max_instances=SHOWN_INSTANCES if limit is None else limit,
-            etag=present_etag(context, name),
-        )
+        limit = SHOWN_INSTANCES if limit is None else limit
+        found = await traffic_answer(context, request, name, limit)
         return json_response(_encode(found), headers)
 
     @handles("GET /services/{service_name}/traffic/history")
     async def history(self, request: web.Request) -> web.Response:
         name = parameters.NAME.read(request)
         headers = await self._reach(request)
-        return json_response(
-            _encode(self._context.versions.last_hour.of(name)), headers
-        )
+        found = await self._context.versions.last_hour.of(name)
+        return json_response(_encode(found), headers)
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         provenance = await self._context.reach(options.consistency(request.rel_url))
@@ -45,3 +44,12 @@ class TrafficApi(Endpoints):
                 "the calls of each version are known after `registry upgrade finalize`"
             )
         return read_headers(catalog.index, provenance)
+
+
+async def traffic_answer(
+    context: Context, request: web.Request, name: ServiceName, max_instances: int
+) -> ServiceTraffic:
+    """Return the traffic of a service. Its canary and its ETag are of one moment."""
+    instances = await context.versions.last_minute.of_instances(name, max_instances)
+    etag = present_etag(context, name)
+    return context.versions.of(name, instances=instances, etag=etag)
