@@ -15,7 +15,7 @@ last until the next one.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import islice, takewhile
 
 from registry.addresses import canonical_host
 from registry.catalog.caller_handlers import missed_outage, outage_of
@@ -44,6 +44,7 @@ from registry.catalog.outcomes import Code
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.policy_history import PolicyChange, PolicyHistory, Release
 from registry.catalog.records import (
+    POSITION_BITS,
     Lease,
     PolicyRecord,
     Service,
@@ -605,6 +606,14 @@ class Catalog:
         for gone_list in (self._state.gone, self._state.ended):
             found += islice(reversed(gone_list.entries.values()), MAX_LOOKED_AT)
         return found
+
+    def gone_after(self, index: int, limit: int) -> list[Gone]:
+        """Return up to ``limit`` of each list's tombstones since then, oldest first."""
+        found: list[Gone] = []
+        for gone_list in (self._state.gone, self._state.ended):
+            newest = islice(reversed(gone_list.entries.values()), limit)
+            found += takewhile(lambda g: g.position >> POSITION_BITS > index, newest)
+        return sorted(found, key=lambda gone: gone.position)
 
     def gone_from(self, host: str, port: int | None = None) -> list[Gone]:
         """Return the registrations that ended lately at an address, newest first.

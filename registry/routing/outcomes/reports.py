@@ -10,7 +10,8 @@ A report takes O(1) in memory and waits for nothing. The leader decides later, o
 reports to all replicas, whether a breaker changes.
 
 For the traffic of a service (rate, errors, latency), a call counts at the replica that
-got its report, whatever has become of its instance, lease or breaker.
+got its report, whatever has become of its instance, lease or breaker. So it does for
+its version and its instance, if ``attribution`` finds them.
 
 The most common report, one success of a named instance, has a short way. A replica
 wakes up for each with cold caches, so it answers at once and counts many in a row.
@@ -24,13 +25,14 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
 from registry.addresses import split_host_port
-from registry.catalog.commands import Counts, InstanceKey, Key, PickReport
+from registry.catalog.commands import Counts, InstanceKey, PickReport
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
 from registry.catalog.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
-from registry.model import Breaker, BreakerState, Instance, Registration
+from registry.model import Breaker, BreakerState, Instance
 from registry.replication.context import ReplicaContext
+from registry.routing.outcomes.attribution import Attribution, Called
 from registry.routing.outcomes.counting import (
     NOTHING,
     OK,
@@ -128,6 +130,7 @@ class Reports(Listener):
         self._leases = leases
         self._gatherer = gatherer
         self._counter = counter
+        self._attribution = Attribution(context.catalog, context.clock)
         # The last picks in the traffic. The leases know only those that they ended.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
         self._with_successes: OrderedDict[tuple[str, Hashable], None] = OrderedDict()
@@ -155,15 +158,17 @@ class Reports(Listener):
             view = self._context.view()
             others = frozenset(m.node_id for m in view.members) - {view.node_id}
         for report in reports:
-            called = None if add_traffic is None else self._called(report)
+            pick = report.pick
+            named = None if pick else self._instance(report.service, report.instance)
+            # First, as the lease of the pick is about to end.
+            if add_traffic is not None and not self._leases.was_ended(pick):
+                self._count_traffic(report, add_traffic, named)
             answer = (
                 self._of_pick(report, reporter, others)
-                if report.pick
-                else self._of_instance(report, reporter)
+                if pick
+                else self._of_instance(report, named, reporter)
             )
             answers[answer] += 1
-            if add_traffic is not None and answer != "duplicates":
-                self._count_traffic(report, add_traffic, called)
             if answer not in ("unknown", "duplicates"):
                 _count(report, ended)
         for outcome, count in ended.items():
@@ -225,17 +230,18 @@ class Reports(Listener):
         # A sample stands for all calls of its group, so those without a latency have
         # a group of their own.
         groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
-        of_instances: dict[tuple[Key, str, bool], list[float]] = defaultdict(list)
+        count = self._counter.add
         for at_s, target, reporter, add, latency_ms in waiting:
             self._gatherer.add_at(at_s, target, reporter, OK)
             if add is not None:
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
-                of_instances[target.key, target.version, latency_ms > 0].append(
-                    latency_ms
+                count(
+                    target.key,
+                    target.version,
+                    1,
+                    0,
+                    (latency_ms,) if latency_ms else (),
                 )
-        for (key, version, is_timed), latencies_ms in of_instances.items():
-            sample_ms = latencies_ms if is_timed else ()
-            self._counter.add(key, version, len(latencies_ms), 0, sample_ms)
         for (add, name, is_timed), latencies_ms in groups.items():
             add(name, len(latencies_ms), 0, latencies_ms if is_timed else ())
         self._context.observer.observe_report(_SUCCESS, len(waiting))
@@ -259,16 +265,23 @@ class Reports(Listener):
         self.settle()
         return (service, client) in self._with_successes
 
-    def _called(self, report: Report) -> Registration | None:
-        """Return the instance of a report, if this replica can tell."""
-        if (lease := self._leases.lease_of(report.pick)) is not None:
-            return self._catalog.last_holder(lease.service_id)
-        instance = self._instance(report.service, report.instance)
-        is_of_service = self.service_of(report) in (None, report.service)
-        return instance.registration if instance and is_of_service else None
+    def _called(
+        self, report: Report, service: str, named: Instance | None
+    ) -> Called | None:
+        """Return the instance of a report, if this replica can tell.
+
+        Only the replica that picked knows the instance of a pick. Elsewhere, a report
+        that does not name it counts for no version, be it a success or a failure.
+        """
+        if report.pick:
+            if (lease := self._leases.lease_of(report.pick)) is not None:
+                return self._attribution.of_id(service, lease.service_id)
+            named = self._instance(service, report.instance)
+        latency_ms = report.latency_ms
+        return self._attribution.of_name(service, report.instance, named, latency_ms)
 
     def _count_traffic(
-        self, report: Report, add: AddTraffic, called: Registration | None
+        self, report: Report, add: AddTraffic, named: Instance | None
     ) -> None:
         service = self.service_of(report)
         if service is None:
@@ -280,8 +293,11 @@ class Reports(Listener):
             self._in_traffic[report.pick] = None
             if len(self._in_traffic) > ENDED_KEPT:
                 self._in_traffic.popitem(last=False)
+        is_telling = True
         if report.outcome:
             counts = self._counts(report, self._gatherer.settings(service))
+            # A call that was cancelled or rejected says nothing good of its version.
+            is_telling = counts is not NOTHING
             total, errors = 1, counts.errors + counts.connect_errors
             sample_ms: Sequence[float] = (
                 (report.latency_ms,) if report.latency_ms else ()
@@ -293,8 +309,8 @@ class Reports(Listener):
             sample_ms = report.sample_ms
         if total:
             add(service, total, errors, sample_ms)
-        if total and called is not None:
-            self._counter.add(key_of(called), called.version, total, errors, sample_ms)
+            if is_telling and (called := self._called(report, service, named)):
+                self._counter.add(*called, total, errors, sample_ms)
 
     def _of_pick(self, report: Report, reporter: str, others: frozenset[str]) -> str:
         lease = self._leases.end(report.pick)
@@ -338,8 +354,9 @@ class Reports(Listener):
         states = self._catalog.breaker_states()
         return any(states[state] for state in ON_TRIAL)
 
-    def _of_instance(self, report: Report, reporter: str) -> str:
-        instance = self._instance(report.service, report.instance)
+    def _of_instance(
+        self, report: Report, instance: Instance | None, reporter: str
+    ) -> str:
         if instance is None:
             return "unknown"
         if _is_cut_off(instance):

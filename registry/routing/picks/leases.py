@@ -17,7 +17,7 @@ from registry.catalog.commands import Key
 from registry.errors import Overloaded
 
 MAX_LEASES = 100_000
-# Ids of reported calls to remember.
+# Ids of reported calls to remember, and as many expired leases.
 ENDED_KEPT = 10_000
 # Entries of ended leases that may stay in the heap, beside one for each lease.
 SLACK = 1_000
@@ -61,6 +61,7 @@ class PickLeases:
         self._ends: list[tuple[float, str]] = []
         self._loads: dict[str, dict[str, int]] = {}
         self._ended: OrderedDict[str, None] = OrderedDict()
+        self._expired: OrderedDict[str, PickLease] = OrderedDict()
         # Called with the instance of each lease that ends.
         self.released: Callable[[Key], None] = lambda _: None
         # Called when a new lease ends before all others: ``next_end_s`` is earlier now.
@@ -117,8 +118,11 @@ class PickLeases:
         return pick in self._in_flight
 
     def lease_of(self, pick: str) -> PickLease | None:
-        """Return the lease with this id, if this replica has it."""
-        return self._in_flight.get(pick)
+        """Return the lease with this id, also if it has expired lately.
+
+        A call that hangs outlasts its lease, and must still count for its version.
+        """
+        return self._in_flight.get(pick) or self._expired.get(pick)
 
     def service_of(self, pick: str) -> str | None:
         """Return the service of a call, which its id names; "" if this is no id.
@@ -162,6 +166,9 @@ class PickLeases:
             if lease is not None:
                 self._release(lease)
                 expired.append(lease)
+                self._expired[pick] = lease
+                if len(self._expired) > ENDED_KEPT:
+                    self._expired.popitem(last=False)
         return expired
 
     def issuer(self, pick: str) -> str | None:

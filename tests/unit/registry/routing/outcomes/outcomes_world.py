@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 
 import msgspec
 
@@ -74,9 +75,8 @@ class World:
         self.gatherer = OutcomeGatherer(
             self.context, self.leases, is_enabled=is_enabled
         )
-        self.reports = Reports(
-            self.context, self.leases, self.gatherer, CallCounter(self.context)
-        )
+        counter = CallCounter(replace(self.context, clock=self.fake_clock))
+        self.reports = Reports(self.context, self.leases, self.gatherer, counter)
         for port in range(80, 80 + instances):
             self.register(port)
 
