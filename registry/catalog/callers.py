@@ -26,6 +26,8 @@ EVERYTHING = "*"
 # What a caller is named by. OTHERS stands for all that a limit has kept out.
 ITSELF, TOKEN, SERVICE, ADDRESS = "itself", "token", "service", "address"
 OTHERS = "others"
+# Since schema 12, a way may have this and a number at its end; see ``all_ways``.
+STAMP = "@"
 
 T = TypeVar("T")
 
@@ -148,8 +150,9 @@ class Callers:
 
 @lru_cache(256)
 def all_ways(some: tuple[str, ...], others: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the ways of both, sorted."""
-    return tuple(sorted({*some, *others}))
+    """Return the ways of both, sorted. A higher stamp replaces a lower one."""
+    by_age = sorted({*some, *others}, key=lambda way: (len(way), way))
+    return tuple(sorted({way.partition(STAMP)[:2]: way for way in by_age}.values()))
 
 
 def _remove(index: dict[str, set[T]], name: str, key: T) -> None:

@@ -24,6 +24,12 @@ from registry.catalog.outages import Reason, ServiceState
 from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE, Finding, finding
 from registry.services.callers.naming import Naming
+from registry.services.callers.protocols import (
+    PERIOD_MS,
+    Protocol,
+    recent_in,
+    without_stamps,
+)
 from registry.services.callers.traffic import Traffic, TrafficMeter
 from registry.services.hidden_names import cause_for
 from registry.services.machines import Sees
@@ -65,6 +71,17 @@ class Caller(Struct):
     ways: tuple[str, ...]
     last_seen: datetime
     traffic: Traffic | None
+
+
+class CallerWithoutPolicies(Struct):
+    """A caller that gets each version at its share of the instances.
+
+    One that `fetches_everything`, as Eureka's clients do, may never call this service.
+    """
+
+    name: str
+    protocol: Protocol
+    fetches_everything: bool = False
 
 
 class DownService(Struct):
@@ -219,6 +236,25 @@ class Dependencies:
             edges.append(Edge(of.name, of.state, self._caller(one), of.health))
         return Edges(edges, len(found))
 
+    async def without_policies(
+        self, name: str
+    ) -> tuple[list[CallerWithoutPolicies], int]:
+        """Return the first present callers that ignore policies, and count all."""
+        now_ms, callers = self._now_ms, self._catalog.callers
+        found: set[tuple[Protocol, str]] = set()
+        named = []
+        for service in (name, EVERYTHING):
+            async for one in self._lane.paced(self._of(service)):
+                if callers.seen_ms(one) < now_ms - PERIOD_MS:
+                    continue
+                caller = one.key[2] or NO_ADDRESS
+                for protocol in recent_in(one.ways, one.key, now_ms):
+                    if (protocol, caller) not in found and self._may_name(one.key):
+                        is_all = service == EVERYTHING
+                        named.append(CallerWithoutPolicies(caller, protocol, is_all))
+                    found.add((protocol, caller))
+        return named[:MAX_NAMED], len(found)
+
     def finding(self, name: str) -> Finding | None:
         """Return what `registry why` says first about a name."""
         if not self._sees(name):
@@ -339,7 +375,7 @@ class Dependencies:
             named_by,
             one.address,
             list(islice(others, MAX_NAMED)),
-            one.ways,
+            without_stamps(one.ways),
             _time(self._seen_ms(one)),
             self._traffic.of(service, [one.key]),
         )
@@ -354,7 +390,9 @@ class Dependencies:
             Called(
                 service,
                 self._verdict(service).state,
-                sorted({way for one in found[service] for way in one.ways}),
+                sorted(
+                    {way for one in found[service] for way in without_stamps(one.ways)}
+                ),
                 _time(max(map(self._seen_ms, found[service]))),
                 self._traffic.of(service, map(_key, found[service])),
                 self._verdict(service).health,

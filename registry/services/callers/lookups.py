@@ -16,6 +16,8 @@ from registry.catalog.views import Catalog
 READ, WATCH, PICK, DNS = "read", "watch", "pick", "dns"
 # In front of a way: the caller has got what it wanted, even if nothing is listed.
 FOUND = "found:"
+# Behind a way: the caller's protocol, if that knows no policies. DNS needs none.
+BY_CONSUL, BY_EUREKA = "/consul", "/eureka"
 MAX_SAID_CHARS = 255
 # Further look-ups are not noted until the reporter has taken these.
 MAX_PENDING = 100_000

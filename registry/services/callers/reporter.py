@@ -38,6 +38,7 @@ from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.services.callers.lookups import DNS, FOUND, WATCH, Lookups, Seen
 from registry.services.callers.naming import Naming
+from registry.services.callers.protocols import stamp, without_stamps
 from registry.services.callers.spreading import COMMAND_STEPS, Sleep, Spreader
 
 EACH_S = 1.0
@@ -168,8 +169,10 @@ class CallerReporter:
     async def _take(self, taken: Iterable[tuple[Seen, int]]) -> set[str]:
         """Return the services among them that list nothing."""
         naming, empty = Naming(self._catalog), set()
+        has_stamps = self._catalog.rules.version_traffic
         async for part in self._spreader.steps(taken):
-            for ((service, way, said, token), address), index in part:
+            for ((service, asked, said, token), address), index in part:
+                way, _, protocol = asked.partition("/")
                 if outage := self._catalog.missed_outage(service, index):
                     empty.add(service)
                 if outage and way == WATCH:
@@ -182,6 +185,8 @@ class CallerReporter:
                     self._note_miss(ServiceName(service), outage, way, index)
                 key = naming.key(service, (said, token, address), is_direct=way != DNS)
                 self._see(key, way.removeprefix(FOUND), address)
+                if (protocol or way == DNS) and has_stamps and key in self._seen:
+                    self._see(key, stamp(protocol or DNS, key, self._taken_ms), address)
         return empty
 
     def _note_miss(
@@ -254,7 +259,7 @@ class CallerReporter:
     def _differs(self, stored: Dependency | None, seen: _Sighting) -> bool:
         """True if the catalog must hear of this sighting now."""
         if stored is None or (
-            seen.ways != stored.ways and not {*seen.ways}.issubset(stored.ways)
+            seen.ways != stored.ways and all_ways(seen.ways, stored.ways) != stored.ways
         ):
             return bool(seen.ways)
         if stored.is_unknown and not self._is_unknown(stored.key[0]):
@@ -366,8 +371,9 @@ class CallerReporter:
         seen = self._seen.pop(key)
         if key[1] != OTHERS:
             self._lookups.dropped += 1
-            if key[0] in self._catalog.callers.of_service and seen.ways:
-                self._see((key[0], OTHERS, ""), min(seen.ways), "")
+            ways = without_stamps(seen.ways)
+            if key[0] in self._catalog.callers.of_service and ways:
+                self._see((key[0], OTHERS, ""), min(ways), "")
 
     async def _due_misses(self) -> list[tuple[ServiceName, int]]:
         due = []

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from datetime import UTC, datetime
-from typing import Literal
+from heapq import nlargest
 
 from msgspec import Struct
 
@@ -10,6 +10,7 @@ from registry.catalog.commands import VersionCounts
 from registry.catalog.policy_history import ReleasePhase
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import shares_of
+from registry.services.callers.dependencies import CallerWithoutPolicies
 from registry.services.callers.latencies import add_latencies, percentile_ms
 from registry.services.callers.traffic import Counted, Traffic, TrafficMeter, summed
 from registry.services.versions.judging import ALONE_REASON, Judgement, VersionVerdict
@@ -21,6 +22,8 @@ from registry.services.versions.last_minute import (
 )
 from registry.services.versions.splits import canary_of, split_of
 
+# The versions in an answer.
+MAX_SHOWN = 100
 NO_CALLS = "no call has been reported for it"
 
 
@@ -58,18 +61,12 @@ class Canary(Struct):
     step_age_seconds: float | None
 
 
-class CallerWithoutPolicies(Struct):
-    """A caller that gets each version at its share of the instances."""
-
-    name: str
-    protocol: Literal["consul", "eureka", "dns"]
-
-
 class ServiceTraffic(Struct):
     """The calls of a service, by version and by instance, of the whole cluster.
 
     The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
-    a change of the canary.
+    a change of the canary. `callers_without_policies` has the first of those callers
+    that the token may discover.
     """
 
     service_name: str
@@ -81,6 +78,7 @@ class ServiceTraffic(Struct):
     instances_left_out: int
     callers_without_policies: list[CallerWithoutPolicies]
     callers_without_policies_count: int
+    versions_left_out: int = 0
 
 
 class Versions:
@@ -99,18 +97,28 @@ class Versions:
         context.listen(self.last_minute)
         context.listen(self.last_hour)
 
-    def of(self, name: str, *, instances: Instances, etag: str) -> ServiceTraffic:
+    def of(
+        self,
+        name: str,
+        *,
+        instances: Instances,
+        callers: tuple[list[CallerWithoutPolicies], int],
+        etag: str,
+    ) -> ServiceTraffic:
         """Return the traffic of a service."""
+        versions = self.versions(name)
+        shown = self.foremost(name, versions, MAX_SHOWN)
         return ServiceTraffic(
             service_name=name,
             traffic=self._traffic.of(name),
-            versions=self.versions(name),
+            versions=shown,
             canary=self._canary(name),
             policy_etag=etag,
             instances=instances.shown,
             instances_left_out=instances.left_out,
-            callers_without_policies=[],
-            callers_without_policies_count=0,
+            callers_without_policies=callers[0],
+            callers_without_policies_count=callers[1],
+            versions_left_out=len(versions) - len(shown),
         )
 
     def versions(self, name: str) -> list[VersionTraffic]:
@@ -142,6 +150,23 @@ class Versions:
                 )
             )
         return found
+
+    def foremost(
+        self, name: str, versions: list[VersionTraffic], limit: int
+    ) -> list[VersionTraffic]:
+        """Keep the canary, worse versions with calls, and then the largest versions."""
+        if len(versions) <= limit:
+            return versions
+        canary = canary_of(
+            self._catalog.policy_in_force(name), self._catalog.release(name)
+        )
+
+        def rank(one: VersionTraffic) -> tuple[bool, bool, float, int]:
+            rate = one.traffic.calls_per_second if one.traffic else 0
+            is_worse = one.verdict is VersionVerdict.WORSE and rate > 0
+            return one.version == canary, is_worse, rate, one.listed
+
+        return sorted(nlargest(limit, versions, rank), key=lambda one: one.version)
 
     def _canary(self, name: str) -> Canary | None:
         policy, release = (

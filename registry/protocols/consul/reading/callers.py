@@ -19,6 +19,7 @@ from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, CoveredServices
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
+from registry.services.callers.lookups import BY_CONSUL
 
 MAX_FOLLOWERS = 10_000
 _GO_AGENTS = ("Go-http-client", "consul-template", "Consul Template")
@@ -38,6 +39,7 @@ class Callers:
     def note(self, request: Request, way: str, query: Query) -> None:
         """Note a read. Those of nodes, and of a service's checks, lead to no call."""
         lookups, listing = self._context.lookups, query.listing
+        way += BY_CONSUL
         is_go = request.headers.get("User-Agent", "").startswith(_GO_AGENTS)
         is_go = is_go and CALLER_HEADER not in request.headers
         if query.service and listing is not queries.CHECKS:

@@ -24,7 +24,7 @@ from registry.protocols.eureka.reading.documents import JSON, XML, Format
 from registry.protocols.eureka.reading.mirror import By, Mirror, term_of
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
-from registry.services.callers.lookups import READ
+from registry.services.callers.lookups import BY_EUREKA, READ
 from registry.texts.visible import visible
 
 ANSWER_WITHIN_S = 30.0
@@ -106,14 +106,14 @@ class Reads:
             raise Overloaded(detail) from None
 
     async def _all(self, request: Request) -> Reply:
-        note(self._context.lookups, request, READ, EVERYTHING)
+        note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
         return await self._list(_query(request))
 
     async def _delta(self, request: Request) -> Reply:
         # Java's clients poll one server until it fails, wherever their heartbeats go.
         # A client that asks for a delta has a list, and keeps it if all servers fail.
         refuse_if_cut_off(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
-        note(self._context.lookups, request, READ, EVERYTHING)
+        note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
         query = _query(request)
         # Only eureka-js-client asks like this. Its delta is right for others, too.
         is_js = query.form is JSON and "User-Agent" not in request.headers
@@ -132,7 +132,7 @@ class Reads:
             return present or absent(self._context.catalog, name.lower(), may_see)
 
         await self._mirror.settle()
-        note(self._context.lookups, request, READ, services)
+        note(self._context.lookups, request, READ + BY_EUREKA, services)
         return await self._list(replace(_query(request), term=term), name)
 
     async def _list(self, query: Query, name: str = "") -> Reply:

@@ -1,15 +1,20 @@
 """The calls of a service, by version and by instance."""
 
+from functools import partial
+
 import msgspec
 from aiohttp import web
 
 from registry.errors import UpgradePending
+from registry.http.access.grants import Right
 from registry.http.answers import json_response, read_headers
+from registry.http.guard import may
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policy_conditions import present_etag
 from registry.protocols.native.messages import options, parameters
+from registry.services.callers.dependencies import Dependencies
 from registry.services.versions.answers import ServiceTraffic
 
 SHOWN_INSTANCES = 1_000
@@ -51,5 +56,7 @@ async def traffic_answer(
 ) -> ServiceTraffic:
     """Return the traffic of a service. Its canary and its ETag are of one moment."""
     instances = await context.versions.last_minute.of_instances(name, max_instances)
+    sees = partial(may, request, Right.DISCOVER)
+    callers = await Dependencies(context, context.traffic, sees).without_policies(name)
     etag = present_etag(context, name)
-    return context.versions.of(name, instances=instances, etag=etag)
+    return context.versions.of(name, instances=instances, callers=callers, etag=etag)

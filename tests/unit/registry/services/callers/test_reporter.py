@@ -6,7 +6,9 @@ import pytest
 
 from registry.catalog.commands import OUTAGES, Forget, decode
 from registry.errors import NoLeader
-from registry.services.callers.lookups import DNS, READ, WATCH
+from registry.services.callers.dependencies import Dependencies
+from registry.services.callers.lookups import BY_CONSUL, DNS, READ, WATCH
+from registry.services.callers.protocols import PERIOD_MS
 from registry.services.callers.reporter import COMMAND_BYTES, RESTS_S
 from registry.services.callers.spreading import STEP
 from tests.unit.registry.services.callers.world import World
@@ -288,3 +290,27 @@ async def test_a_caller_gets_the_best_name_that_is_known(lookup, address, expect
     await world.run(1, partial(world.a.lookups.note, ("web", *lookup), address))
 
     assert list(world.catalog.callers.entries) == [("web", *expected)]
+
+
+async def test_a_caller_ignores_policies_until_it_stops_or_moves_to_our_api():
+    world = World()
+    await world.start()
+
+    def ask(moved_asks_by):
+        world.a.ask("stays", way=READ + BY_CONSUL)
+        world.b.ask("stays", way=READ + BY_CONSUL)
+        world.a.ask("moves", way=moved_asks_by)
+
+    async def ignoring():
+        found = Dependencies(world.a.context, world.a.traffic, lambda _: True)
+        return [one.name for one in (await found.without_policies("web"))[0]]
+
+    world.c.ask("stops", way=READ + BY_CONSUL)
+    await world.run(60, lambda: ask(READ + BY_CONSUL), step_s=10)
+    assert await ignoring() == ["moves", "stays", "stops"]
+
+    written = await world.run(2 * PERIOD_MS // 1000, lambda: ask(READ), step_s=10)
+
+    assert await ignoring() == ["stays"]
+    assert sum(len(decode(command).dependencies) for command in written) <= 6
+    assert {len(one.ways) for one in world.catalog.callers.entries.values()} == {2}
