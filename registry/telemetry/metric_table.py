@@ -61,7 +61,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_service_state": (GAUGE, "1 for the state of a service",
             "service_name state"),
         "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"
-            " lost, unhealthy, missed, unrouted, cut_off, too_few or calls_fail",
+            " lost, unhealthy, missed, unrouted, cut_off, too_few, calls_fail or"
+            " worse_version",
             "service_name state problem"),
         "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
             " cut_off, starting, drained or lost", "service_name kind"),
@@ -76,6 +77,20 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_service_contact": (GAUGE, "1 if the metadata of a service names an"
             " owner or a runbook; `runbook_url` is the runbook if that is a link by"
             " http or https", "service_name owner runbook runbook_url"),
+        "registry_version_listed_instances": (GAUGE, "The listed instances of one"
+            " version of a service", "service_name version"),
+        "registry_version_share_ratio": (GAUGE, "The share of the calls that the policy"
+            " really gives this version, from 0 to 1", "service_name version"),
+        "registry_version_calls_per_second": (GAUGE, "Calls to this version that"
+            " clients have reported, over the last minute", "service_name version"),
+        "registry_version_error_ratio": (GAUGE, "The share of these calls that failed,"
+            " from 0 to 1", "service_name version"),
+        "registry_version_latency_seconds": (GAUGE, "The 50th, 95th and 99th percentile"
+            " of their latency, within 10 %", "service_name version percentile"),
+        "registry_version_verdict": (GAUGE, "1 for the verdict on a version: good,"
+            " worse, too_few_calls, failing or alone", "service_name version verdict"),
+        "registry_versions_left_out": (GAUGE, "Versions that have no series because of"
+            " a limit, although their service has some"),
     },
     "Callers": {
         "registry_dependencies": (GAUGE, "Known pairs of a caller and a service"),

@@ -1,9 +1,12 @@
 """promtool plays the alerts of services, on series from the registry's own code."""
 
+from functools import partial
+
 import pytest
 
-from registry.catalog.commands import SetMaintenance
-from registry.catalog.policy import Policy, Route, Subset
+from registry.catalog.commands import SetMaintenance, SetPolicy
+from registry.catalog.policy import Policy, Route, Share, Subset
+from registry.catalog.policy_history import Release, ReleasePhase
 from registry.model import BreakerState
 from registry.services.states.series import MAX_DOWN
 from tests.deploy.promtool import play
@@ -296,6 +299,36 @@ async def test_failing_calls_are_one_ticket_also_if_they_dip_below_the_limit(at)
     at.says(CALLS_FAIL, summary, advice)
     await at.passes(5 * MINUTE)
     await at.passes(MINUTE, fires=[])
+    at.check()
+
+
+async def test_a_worse_version_is_a_ticket_and_no_page(at):
+    at.up(version="v1")
+    at.up(one="b", version="v2")
+    calls = partial(at.call_versions, {"v1": 0, "v2": 15})
+    await at.passes(14 * MINUTE, fires=[], each=calls)
+    await at.passes(2 * MINUTE, each=calls)
+    await at.passes(MINUTE, fires=[DEGRADED], each=calls)
+    advice = "`registry why shop` says what is wrong, and what to do."
+    at.says(DEGRADED, "The service shop is degraded: worse version", advice)
+    at.check()
+
+
+async def test_a_canary_that_was_rolled_back_makes_no_alert(at):
+    at.up(version="v1")
+    at.up(one="b", version="v2")
+    now_ms = at.clock.wall_ms()
+    for phase, pct, minutes in (("running", 10, 14), ("rolled_back", 0, 4)):
+        split = (
+            Share(Subset(version="v1"), 100 - pct),
+            Share(Subset(version="v2"), pct),
+        )
+        release = Release("v2", ReleasePhase(phase), now_ms, at.clock.wall_ms())
+        policy = Policy(routes=(Route(split=split),))
+        at.apply(SetPolicy(name="shop", policy=policy, release=release, at_ms=now_ms))
+        # Callers that ignore policies go on calling it.
+        calls = partial(at.call_versions, {"v1": 0, "v2": 15})
+        await at.passes(minutes * MINUTE, fires=[], each=calls)
     at.check()
 
 

@@ -3,6 +3,7 @@
 Missing files are written by ``python -m tests.formats.test_catalog_schema_12``.
 """
 
+import zlib
 from pathlib import Path
 
 import msgspec
@@ -15,6 +16,7 @@ from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy, Route, Share, Subset
 from registry.catalog.policy_history import Release, ReleasePhase
 from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
+from registry.services.versions import instance_rows
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 from tests.support.registrations import register_command
@@ -25,6 +27,8 @@ FORMER = FOLDER.with_name("catalog_schema_11") / "snapshot.msgpack"
 AT_MS, FIRST_INDEX = 1_800_000_000_000, 500
 CRASH = "crashed: exit code 3"
 USUAL = {"host": "10.0.12.1", "at_ms": AT_MS, "ttl_seconds": 30.0}
+V2_CALLS = commands.VersionCounts("v2", 4, 1, {-3: 1, 20: 3}, 8)
+V2_ROWS = b"\x95\xa2v2\x91\xa4h:80\x91\x04\x91\x01\x91\x82\xfd\x01\x14\x03"
 
 
 def _end(service_id, crashed=""):
@@ -134,6 +138,11 @@ AFTER = (
     register_command("hopping", "hopping", **USUAL | {"at_ms": AT_MS - 5_000}),
     _end("hopping", "exit code 3"),
     *_crashes("nightly", metadata={"registry-expect": 0}),
+    commands.NoteVersions(
+        versions=(commands.ServiceCounts("noted", 30_000, AT_MS, (V2_CALLS,), 20_000),),
+        instances=(commands.InstanceCounts("noted", 30_000, V2_ROWS, 20_000),),
+        at_ms=AT_MS,
+    ),
     commands.NoteLooks(looks=(("gone", 1_000),), at_ms=AT_MS),
     commands.Expect(name="db", instances=3, at_ms=AT_MS),
     _set_policy("released", SPLIT, by="ci", release=RELEASE),
@@ -175,6 +184,11 @@ def test_the_commands_of_schema_12_keep_their_meaning():
     assert list(map(commands.decode, _read(LOG))) == [*BEFORE, *AFTER], (
         "until schema 12 is released, record its sample again: see docs/development.md"
     )
+
+
+def test_the_rows_of_instances_keep_their_meaning():
+    assert instance_rows.packed("v2", [("h:80", V2_CALLS)]) == V2_ROWS
+    assert instance_rows.unpacked(zlib.compress(V2_ROWS)).addresses == ["h:80"]
 
 
 def test_the_log_leads_to_the_stored_snapshot():

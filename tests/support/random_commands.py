@@ -98,6 +98,7 @@ class RandomCommands:
             self._note_looks: 2.5,
             self._expect: 0.7,
             self._lapse: 0.8,
+            self._note_versions: 0.3,
         }
 
     def draw(self, schema: int) -> AnyCommand:
@@ -334,6 +335,12 @@ class RandomCommands:
         term = self._pick([term.value for term in Term if term])
         before = self._machine.state.index * self._pick((200, 256))
         return commands.Lapse(term_seconds=term, before=before, at_ms=0)
+
+    def _note_versions(self) -> AnyCommand:
+        name = self._pick((*NAMES, "wbe"))
+        counts = commands.VersionCounts(self._pick(("", "v2")), 4, 1, {3: 4}, 4)
+        item = commands.ServiceCounts(name, 10_000, 0, (counts,))
+        return commands.NoteVersions(versions=(item,), instances=(), at_ms=0)
 
     def _tidy(self) -> AnyCommand:
         if self._chance(0.5):

@@ -13,10 +13,14 @@ from registry.catalog.commands import (
     NoteCallers,
     NoteLooks,
     NoteTraffic,
+    NoteVersions,
+    ServiceCounts,
+    VersionCounts,
 )
 from registry.catalog.lapsing import Term
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.states.series import ServiceSeries
+from registry.services.versions.answers import Versions
 from registry.telemetry.metrics import services_text
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.fakes.clock import FakeClock
@@ -36,16 +40,19 @@ class Platform(CatalogDriver):
             self.machine, consensus, self.clock, None, view=lambda: self.view
         )
         self._traffic = TrafficMeter(self.context)
+        self._versions = Versions(self.context, self._traffic, "round_robin")
         self._positions = []
         self.restart()
 
     def restart(self, *, caught_up=True):
         self.view = replace(LEADING, caught_up=caught_up)
-        self._series = ServiceSeries(self.context, self._traffic, self.max_services)
+        self._series = ServiceSeries(
+            self.context, self._traffic, self._versions, self.max_services
+        )
 
-    async def scrape(self):
+    async def scrape(self, *, with_details=True):
         """Return the values by series."""
-        samples = await self._series.samples(with_details=True)
+        samples = await self._series.samples(with_details=with_details)
         text = await services_text(samples, self.context.pacer.lane("metrics"))
         lines = (line for line in text.decode().splitlines() if line[0] != "#")
         return {k: float(v) for k, v in (line.rsplit(" ", 1) for line in lines)}
@@ -107,6 +114,16 @@ class Platform(CatalogDriver):
         key = (name, "itself", "web")
         counts = CallCounts(key, 5000, calls, errors, {20: calls})
         self._now(NoteTraffic, items=(counts,))
+
+    def call_versions(self, errors_by_version, name="shop"):
+        """Report 500 calls of each version in five seconds, each of 38.3 ms."""
+        release = self.catalog.release(name)
+        each = (
+            VersionCounts(v, 500, n, {20: 500}, 500)
+            for v, n in errors_by_version.items()
+        )
+        counts = ServiceCounts(name, 5000, release.step_ms if release else 0, (*each,))
+        self._now(NoteVersions, versions=(counts,), instances=())
 
     def _now(self, command, **fields):
         self.apply(command(at_ms=self.clock.wall_ms(), **fields))

@@ -54,6 +54,12 @@ MAY_BE_EMPTY = {
     "registry_sync_age_seconds",
     "registry_sync_copies",
     "registry_sync_problems",
+    "registry_version_calls_per_second",
+    "registry_version_error_ratio",
+    "registry_version_latency_seconds",
+    "registry_version_listed_instances",
+    "registry_version_share_ratio",
+    "registry_version_verdict",
 }
 
 

@@ -240,14 +240,22 @@ def _add_to(total: CallCounts, counts: CallCounts) -> None:
 
 
 def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) -> float:
-    """Return the rate in the last window for which all rounds have arrived.
+    """Return the rate in the last window for which all rounds have arrived."""
+    weights = weights_of(found, now_ms, window_ms)
+    return sum([one.counts.calls * w for one, w in zip(found, weights, strict=True)])
+
+
+def weights_of(
+    found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS
+) -> list[float]:
+    """Return what one call of each round adds to ``per_second``.
 
     The rounds of replicas overlap, so each counts by its part of the window.
     """
     end_ms = max(now_ms - COMPLETE_MS, min(at_ms for at_ms, _ in found))
     begin_ms = max(end_ms - window_ms, min(at_ms - c.span_ms for at_ms, c in found))
-    calls = 0.0
+    weights = []
     for at_ms, counts in found:
         inside_ms = min(at_ms, end_ms) - max(at_ms - counts.span_ms, begin_ms)
-        calls += counts.calls * max(0, inside_ms) / counts.span_ms
-    return 1000 * calls / (end_ms - begin_ms)
+        weights.append(1000 * max(0, inside_ms) / counts.span_ms / (end_ms - begin_ms))
+    return weights

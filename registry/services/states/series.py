@@ -16,7 +16,7 @@ from registry.catalog.declarations import NO_CONTACT
 from registry.catalog.outages import Reason, ServiceState
 from registry.model import ServiceName
 from registry.replication.context import ReplicaContext
-from registry.services.callers.traffic import TrafficMeter
+from registry.services.callers.traffic import Traffic, TrafficMeter
 from registry.services.states.answers import link_in
 from registry.services.states.survey import (
     TOGETHER_MS,
@@ -31,28 +31,50 @@ from registry.services.states.verdict import (
     Verdict,
     verdict_of,
 )
+from registry.services.versions.answers import Versions, VersionTraffic
 
 # So many services that are down have series, and so many that have just come back.
 MAX_DOWN = 200
+# The versions of one service that have series.
+MAX_VERSIONS = 5
 
 # By metric, and by the values of its labels.
 Samples = dict[str, dict[tuple[str, ...], float]]
 # A metric, its labels after the name of the service, and the value.
 _Sample = tuple[str, tuple[str, ...], float]
 
+_OF_SERVICE = (
+    "registry_service_calls_per_second",
+    "registry_service_error_ratio",
+    "registry_service_latency_seconds",
+)
+_OF_VERSION = (
+    "registry_version_calls_per_second",
+    "registry_version_error_ratio",
+    "registry_version_latency_seconds",
+)
 _COUNTED = [health for health in HealthState if health is not HealthState.UNKNOWN]
 
 
 class ServiceSeries:
-    """One for each replica. ``max_others`` bounds the services that are not down."""
+    """One for each replica.
+
+    ``max_others`` bounds the services that are not down. Twice as many versions have
+    series.
+    """
 
     def __init__(
-        self, context: ReplicaContext, traffic: TrafficMeter, max_others: int
+        self,
+        context: ReplicaContext,
+        traffic: TrafficMeter,
+        versions: Versions,
+        max_others: int,
     ) -> None:
         self._context = context
         self._catalog = context.catalog
         self._lane = context.pacer.lane("metrics")
         self._traffic = traffic
+        self._versions = versions
         self._max_others = max_others
         # The services that had series at the last scrape, by their state then.
         self._shown: dict[HealthState, set[str]] = {}
@@ -61,7 +83,7 @@ class ServiceSeries:
         """Judge all services, with pauses.
 
         Without details there is only what alerts need: no service without a problem,
-        unless it has just come back, and no owner or runbook.
+        unless it has just come back, and no owner, runbook or version.
         """
         # A replica that replays its log shows outages that are long over (I10).
         if not self._context.view().caught_up:
@@ -83,10 +105,36 @@ class ServiceSeries:
         }
         async for verdict in self._lane.paced(verdicts):
             of_contact = self._of_contact(verdict.name) if with_details else ()
-            each = chain(_of_verdict(verdict), self._of_calls(verdict.name), of_contact)
+            of_calls = _of_calls(self._traffic.of(verdict.name), _OF_SERVICE)
+            each = chain(_of_verdict(verdict), of_calls, of_contact)
             for metric, labels, value in each:
                 found.setdefault(metric, {})[verdict.name, *labels] = value
-        return found
+        return found | await self._of_versions(verdicts) if with_details else found
+
+    async def _of_versions(self, verdicts: list[Verdict]) -> Samples:
+        """Services with several versions come first. A single one needs calls."""
+        several, single, count = [], [], 0
+        async for verdict in self._lane.paced(verdicts):
+            name = verdict.name
+            versions = self._versions.versions(name)
+            if len(versions) > 1:
+                several.append(
+                    (name, self._versions.foremost(name, versions, MAX_VERSIONS))
+                )
+                count += len(versions)
+            elif versions and versions[0].version and versions[0].traffic:
+                single.append((name, versions))
+                count += 1
+        found: Samples = {}
+        free = 2 * self._max_others
+        async for name, versions in self._lane.paced(chain(several, single)):
+            if len(versions) <= free:
+                free, count = free - len(versions), count - len(versions)
+                for one in versions:
+                    for metric, labels, value in _of_version(one):
+                        key = (name, _one_line(one.version), *labels)
+                        found.setdefault(metric, {})[key] = value
+        return found | {"registry_versions_left_out": {(): count}}
 
     async def _first(
         self, survey: Survey, health: HealthState, limit: int
@@ -122,13 +170,14 @@ class ServiceSeries:
     async def _rest(
         self, back: list[str], shown: dict[str, Verdict], limit: int
     ) -> list[Verdict]:
-        """Fill the free places: with ``back``, those with callers, then by name."""
+        """Fill the free places: ``back``, several versions, callers, then by name."""
         catalog, names = self._catalog, self._catalog.names()
         called: list[str] = []
         async for part in self._lane.slices(names):
             called += filter(catalog.callers.of_service.__contains__, part)
+        compared = sorted(self._traffic.comparisons.names())
         rest: dict[str, Verdict] = {}
-        async for name in self._lane.paced(chain(back, called, names)):
+        async for name in self._lane.paced(chain(back, compared, called, names)):
             if len(rest) >= limit:
                 break
             if name not in shown and name not in rest:
@@ -169,17 +218,6 @@ class ServiceSeries:
             "registry_services_unserved": {(): len(unserved)},
         }
 
-    def _of_calls(self, name: str) -> Iterable[_Sample]:
-        if (traffic := self._traffic.of(name)) is None:
-            return
-        yield "registry_service_calls_per_second", (), traffic.calls_per_second
-        yield "registry_service_error_ratio", (), traffic.error_ratio
-        latencies = {"50": traffic.p50_ms, "95": traffic.p95_ms, "99": traffic.p99_ms}
-        for percentile, ms in latencies.items():
-            if ms is not None:
-                seconds = round(ms / 1000, 7)
-                yield "registry_service_latency_seconds", (percentile,), seconds
-
     def _of_contact(self, name: str) -> Iterable[_Sample]:
         if (contact := self._catalog.contact(name)) != NO_CONTACT:
             owner, runbook = _one_line(contact.owner), _one_line(contact.runbook)
@@ -196,6 +234,27 @@ def _of_verdict(verdict: Verdict) -> Iterable[_Sample]:
         yield "registry_service_instances", (kind,), count
     if verdict.expectation is not None:
         yield "registry_service_expected_instances", (), verdict.expectation.instances
+
+
+def _of_version(one: VersionTraffic) -> Iterable[_Sample]:
+    yield "registry_version_listed_instances", (), one.listed
+    yield "registry_version_share_ratio", (), round(one.share_pct / 100, 5)
+    yield "registry_version_verdict", (one.verdict.value,), 1
+    yield from _of_calls(one.traffic, _OF_VERSION)
+
+
+def _of_calls(
+    traffic: Traffic | None, metrics: tuple[str, str, str]
+) -> Iterable[_Sample]:
+    if traffic is None:
+        return
+    rate, errors, latency = metrics
+    yield rate, (), traffic.calls_per_second
+    yield errors, (), traffic.error_ratio
+    latencies = {"50": traffic.p50_ms, "95": traffic.p95_ms, "99": traffic.p99_ms}
+    for percentile, ms in latencies.items():
+        if ms is not None:
+            yield latency, (percentile,), round(ms / 1000, 7)
 
 
 def _together(survey: Survey, shown: list[Verdict]) -> dict[tuple[str, ...], float]:

@@ -5,7 +5,7 @@ are moved forward by that time: the next ones may be as late, and until those ar
 rate must not fall.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -21,11 +21,12 @@ from registry.catalog.machine import Listener
 from registry.replication.context import ReplicaContext
 from registry.services.callers.latencies import Latencies, add_latencies
 from registry.services.callers.traffic import (
+    WINDOW_MS,
     Counted,
     Traffic,
-    per_second,
     recent_ms,
     traffic_of,
+    weights_of,
 )
 from registry.services.versions.instance_rows import (
     InstanceRows,
@@ -126,16 +127,18 @@ class LastMinute(Listener):
     async def of_instances(self, service: str, limit: int) -> Instances:
         """Return the instances with the most errors, and then by their address."""
         lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
-        parts: list[InstanceRows] = []
+        # All by version; the errors also by address.
+        parts: dict[str, list[InstanceRows]] = defaultdict(list)
         rounds: dict[str, list[Counted]] = defaultdict(list)
-        # By version and address.
-        errors: dict[str, Counter[str]] = defaultdict(Counter)
+        errors: dict[str, dict[str, int]] = defaultdict(dict)
         kept = self._instances.since(service, self._since_ms())
         async for at_ms, encoded in lane.paced(kept):
             item = _instances_in(encoded)
-            parts.append(rows := unpacked(item.rows))
-            total = CallCounts(_NO_KEY, item.span_ms, sum(rows.calls))
-            rounds[rows.version].append(Counted(at_ms, total))
+            rows = unpacked(item.rows)
+            parts[rows.version].append(rows)
+            rounds[rows.version].append(
+                Counted(at_ms, CallCounts(_NO_KEY, item.span_ms))
+            )
             failed = errors[rows.version]
             for address, count in zip(rows.addresses, rows.errors, strict=True):
                 failed[address] = failed.get(address, 0) + count
@@ -143,34 +146,39 @@ class LastMinute(Listener):
         if not limit:
             return Instances([], count)
         ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
-        first = sorted(ranked)[:limit]
-        sums = {(address, v): _Sum(0, {}) for _, address, v in first}
-        async for rows in lane.paced(parts):
-            _add_rows(sums, rows)
-        # An instance has its share of its version's rate, also if it is seldom called.
-        rates = {
-            version: per_second(found, now_ms) / sum(one.counts.calls for one in found)
+        sums = {(a, v): _Sum(-minus_n, {}) for minus_n, a, v in sorted(ranked)[:limit]}
+        # The window is that of the version, as an instance may be called seldom.
+        weighted = (
+            each
             for version, found in rounds.items()
-        }
-        shown = []
-        async for minus_errors, address, version in lane.paced(first):
-            own, failures = sums[address, version], -minus_errors
-            rate = own.calls * rates[version]
-            traffic = traffic_of(rate, failures / own.calls, own.latencies)
-            shown.append(
-                InstanceTraffic(address, version, own.calls, failures, traffic)
-            )
+            for each in zip(parts[version], weights_of(found, now_ms), strict=True)
+        )
+        async for rows, weight in lane.paced(weighted):
+            _add_rows(sums, rows, weight)
+        shown = [_shown(*key, own) async for key, own in lane.paced(sums.items())]
         return Instances(shown, count - len(shown))
 
 
 class _Sum(msgspec.Struct, gc=False):
-    calls: int
+    errors: int
     latencies: Latencies
+    calls: int = 0
+    per_second: float = 0.0
 
 
-def _add_rows(sums: dict[tuple[str, str], _Sum], rows: InstanceRows) -> None:
+def _add_rows(
+    sums: dict[tuple[str, str], _Sum], rows: InstanceRows, weight: float
+) -> None:
     each = zip(rows.addresses, rows.calls, rows.latencies, strict=True)
     for address, calls, latencies in each:
         if (own := sums.get((address, rows.version))) is not None:
             own.calls += calls
+            own.per_second += calls * weight
             add_latencies(own.latencies, latencies_in(latencies))
+
+
+def _shown(address: str, version: str, own: _Sum) -> InstanceTraffic:
+    # Its first calls may all be newer than the window.
+    rate = own.per_second or 1000 * own.calls / WINDOW_MS
+    traffic = traffic_of(rate, own.errors / own.calls, own.latencies)
+    return InstanceTraffic(address, version, own.calls, own.errors, traffic)

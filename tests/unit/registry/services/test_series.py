@@ -111,3 +111,45 @@ async def test_a_scrape_lets_other_work_run():
         await asyncio.sleep(0)
 
     assert turns > 10
+
+
+async def test_each_version_shows_its_instances_share_calls_and_verdict():
+    at = Platform()
+    for one, version in zip("abcd", ("v1", "v1", "v1", "v2"), strict=True):
+        at.up(one=one, version=version)
+    at.call_versions({"v1": 0, "v2": 100})
+
+    scraped = await at.scrape()
+
+    labels = 'service_name="shop",version="v2"'
+    assert {
+        series.removeprefix("registry_version_").replace(labels, ""): value
+        for series, value in scraped.items()
+        if labels in series
+    } == {
+        "listed_instances{}": 1,
+        "share_ratio{}": 0.25,
+        "calls_per_second{}": 100,
+        "error_ratio{}": 0.2,
+        **{f'latency_seconds{{,percentile="{p}"}}': 0.0383 for p in (50, 95, 99)},
+        'verdict{,verdict="worse"}': 1,
+    }
+    assert not [one for one in await at.scrape(with_details=False) if "v2" in one]
+
+
+async def test_versions_have_a_bounded_number_of_series_and_the_worse_one_is_kept():
+    at = Platform(max_services=3)
+    for name in ("a", "b", "c", "shop"):
+        at.up(name, version="v1")
+        at.call_versions({"v1": 0}, name)
+    hashes = [f"{number:07x}" for number in range(12)]
+    for version in hashes:
+        at.up(one=version, version=version)
+    at.call_versions(dict.fromkeys(hashes, 0) | {hashes[7]: 200})
+
+    scraped = await at.scrape()
+
+    shown = [one for one in scraped if one.startswith("registry_version_verdict")]
+    assert [one.split('"')[1] for one in shown] == ["shop"] * 5 + ["a"]
+    assert any(hashes[7] in one for one in shown)
+    assert scraped["registry_versions_left_out"] == 8 + 1
