@@ -17,11 +17,16 @@ COMPRESSED_FROM_BYTES = 512
 _ZLIB = b"\x78"
 
 
-class InstanceRows(msgspec.Struct, gc=False, array_like=True):
-    """The calls of some instances of one version. The lists have the same length."""
+class Addresses(msgspec.Struct, gc=False, array_like=True):
+    """Some instances of one version."""
 
     version: str
     addresses: list[str]
+
+
+class InstanceRows(Addresses, gc=False, array_like=True):
+    """The same with their calls. The lists have the same length."""
+
     calls: list[int]
     errors: list[int]
     # See ``latencies_in``.
@@ -30,6 +35,7 @@ class InstanceRows(msgspec.Struct, gc=False, array_like=True):
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(InstanceRows).decode
+_decode_addresses = msgspec.msgpack.Decoder(Addresses).decode
 latencies_in = msgspec.msgpack.Decoder(Latencies).decode
 
 
@@ -48,4 +54,13 @@ def packed(version: str, instances: Sequence[tuple[str, VersionCounts]]) -> byte
 
 def unpacked(rows: bytes) -> InstanceRows:
     """Decode the result of ``packed``."""
-    return _decode(zlib.decompress(rows) if rows.startswith(_ZLIB) else rows)
+    return _decode(_plain(rows))
+
+
+def addresses_in(rows: bytes) -> Addresses:
+    """Decode only the addresses, which is several times faster."""
+    return _decode_addresses(_plain(rows))
+
+
+def _plain(rows: bytes) -> bytes:
+    return zlib.decompress(rows) if rows.startswith(_ZLIB) else rows

@@ -4,7 +4,7 @@ Each replica keeps this in memory, so it knows nothing of the time before its st
 the time since, all replicas show the same: calls and marks have the times of the log,
 and all count the instances at the same times of the wall clock.
 
-A version takes about 300 bytes, and 1.3 KiB more if it has calls.
+A version takes about 360 bytes, and 1,250 more if it has calls.
 """
 
 import asyncio

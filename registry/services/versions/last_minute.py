@@ -30,6 +30,7 @@ from registry.services.callers.traffic import (
 )
 from registry.services.versions.instance_rows import (
     InstanceRows,
+    addresses_in,
     latencies_in,
     unpacked,
 )
@@ -126,6 +127,8 @@ class LastMinute(Listener):
 
     async def of_instances(self, service: str, limit: int) -> Instances:
         """Return the instances with the most errors, and then by their address."""
+        if not limit:
+            return Instances([], await self._count_instances(service))
         lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
         # All by version; the errors also by address.
         parts: dict[str, list[InstanceRows]] = defaultdict(list)
@@ -142,9 +145,6 @@ class LastMinute(Listener):
             failed = errors[rows.version]
             for address, count in zip(rows.addresses, rows.errors, strict=True):
                 failed[address] = failed.get(address, 0) + count
-        count = sum(map(len, errors.values()))
-        if not limit:
-            return Instances([], count)
         ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
         sums = {(a, v): _Sum(-minus_n, {}) for minus_n, a, v in sorted(ranked)[:limit]}
         # The window is that of the version, as an instance may be called seldom.
@@ -156,7 +156,15 @@ class LastMinute(Listener):
         async for rows, weight in lane.paced(weighted):
             _add_rows(sums, rows, weight)
         shown = [_shown(*key, own) async for key, own in lane.paced(sums.items())]
-        return Instances(shown, count - len(shown))
+        return Instances(shown, len(ranked) - len(shown))
+
+    async def _count_instances(self, service: str) -> int:
+        by_version: dict[str, set[str]] = defaultdict(set)
+        kept = self._instances.since(service, self._since_ms())
+        async for _, encoded in self._pacer.lane("traffic").paced(kept):
+            found = addresses_in(_instances_in(encoded).rows)
+            by_version[found.version].update(found.addresses)
+        return sum(map(len, by_version.values()))
 
 
 class _Sum(msgspec.Struct, gc=False):
