@@ -70,6 +70,7 @@ from registry.protocols.native.endpoints import (
     states,
 )
 from registry.protocols.native.endpoints.route import MAX_ROTAS_BYTES
+from registry.protocols.native.endpoints.traffic import SHOWN_INSTANCES
 from registry.protocols.native.messages import (
     options,
     report_rules,
@@ -89,8 +90,9 @@ from registry.protocols.xds import (
 )
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
-from registry.routing.outcomes import pending
+from registry.routing.outcomes import attribution, pending
 from registry.routing.picks import leases, permit_exchange
+from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
 from registry.services import (
     client_troubles,
@@ -99,15 +101,17 @@ from registry.services import (
     registration_queue,
 )
 from registry.services.callers import lookups
+from registry.services.callers.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
 from registry.services.machines import MAX_AT_AN_ADDRESS
-from registry.services.states.series import MAX_DOWN
+from registry.services.states.series import MAX_DOWN, MAX_VERSIONS
 from registry.services.syncs import (
     MAX_RIGHTS_BYTES,
     MAX_UNRENEWED_BYTES,
     MAX_WITH_METRICS,
 )
-from registry.services.versions import comparisons
+from registry.services.versions import comparisons, counter, last_hour, marks
+from registry.services.versions.answers import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.services.watch import MAX_REMEMBERED
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
@@ -318,6 +322,25 @@ BOUNDS = {
     "rows of `/states`": f"{states.SHOWN_STATES}",
     "rows of `/outages`": f"{outages.SHOWN_OUTAGES}",
     "rows of `/dependencies`": f"{outages.SHOWN_DEPENDENCIES}",
+    # Versions and their calls
+    "counts of versions": f"{counter.VERSIONS_BYTES // 1024} KiB",
+    "counts of instances": f"{counter.INSTANCES_BYTES // 1024} KiB",
+    "counts of releases": f"{counter.COMMAND_BYTES // 1024} KiB",
+    "time that counts wait": f"{counter.MAX_WAIT_S:g} s",
+    "versions of a service in a": f"{counter.MAX_VERSIONS}",
+    "instances of a service in a": f"{counter.MAX_INSTANCES:,}",
+    "instances whose counts": f"{counter.MAX_PENDING:,}",
+    "ended instances that": f"{attribution.MAX_ENDED:,}",
+    "expired picks": f"{ENDED_KEPT:,}",
+    "instances in `/traffic`": f"{SHOWN_INSTANCES:,}",
+    "versions in `/traffic`": f"{MAX_SHOWN_VERSIONS}",
+    "callers without policies": f"{MAX_NAMED_CALLERS}",
+    "versions of a service in the": f"{last_hour.MAX_VERSIONS}",
+    "versions of all services in": f"{last_hour.MAX_KEPT:,}",
+    "marks of outages": f"{marks.MAX_OUTAGES}",
+    "services with marks": f"{marks.MAX_SERVICES:,}",
+    "versions of a service with": f"{MAX_VERSIONS}",
+    "versions of all services with": f"{2 * Config().metrics.max_services:,}",
     # History and logs
     "history of one service": f"{limits.MAX_HISTORY_OF_SERVICE} transitions",
     "history of all": f"{limits.MAX_HISTORY:,} transitions",
