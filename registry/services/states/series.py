@@ -112,17 +112,19 @@ class ServiceSeries:
         return found | await self._of_versions(verdicts) if with_details else found
 
     async def _of_versions(self, verdicts: list[Verdict]) -> Samples:
-        """Services with several versions come first. A single one needs calls."""
+        """Only services with calls have these. Those with several versions go first."""
         several, single, count = [], [], 0
-        async for verdict in self._lane.paced(verdicts):
-            name = verdict.name
+        called = filter(
+            self._versions.last_minute.has_calls, [v.name for v in verdicts]
+        )
+        async for name in self._lane.paced(called):
             versions = self._versions.versions(name)
             if len(versions) > 1:
                 several.append(
                     (name, self._versions.foremost(name, versions, MAX_VERSIONS))
                 )
                 count += len(versions)
-            elif versions and versions[0].version and versions[0].traffic:
+            elif versions and versions[0].version:
                 single.append((name, versions))
                 count += 1
         found: Samples = {}

@@ -171,7 +171,7 @@ class LastHour(Listener):
                 self._catalog.names(), list(self._catalog.outages.down), names
             )
         async for name in self._lane.paced(names):
-            self._note_instances(name, minute)
+            await self._note_instances(name, minute)
             self._outages.judge(name, at_ms)
         if at_ms % FORGET_EACH_MS == 0:
             await self._forget(minute - MINUTES)
@@ -213,7 +213,7 @@ class LastHour(Listener):
         catalog = self._catalog
         return canary_of(catalog.policy_in_force(name), catalog.release(name))
 
-    def _present(self, name: str) -> dict[str, _Present]:
+    async def _present(self, name: str) -> dict[str, _Present]:
         """Count the instances of a service, without building its view."""
         found: dict[str, _Present] = {}
         if (service := self._catalog.service_record(name)) is None:
@@ -221,18 +221,19 @@ class LastHour(Listener):
         # An instance that registers again has a new time, also with the same version.
         is_known = any(v.first_ms for v in self._services.get(name, {}).values())
         panics = is_panic(service)
-        for one in service.shown.values():
-            registration = one.registration
-            at_ms = registration.registered_at_ms if is_known else began_ms(one)
-            if (present := found.get(registration.version)) is None:
-                present = found[registration.version] = _Present(0, at_ms)
-            elif at_ms < present.first_ms:
-                present.first_ms = at_ms
-            present.listed += is_listed(one, is_panic=panics)
+        async for part in self._lane.slices(list(service.shown.values())):
+            for one in part:
+                registration = one.registration
+                at_ms = registration.registered_at_ms if is_known else began_ms(one)
+                if (present := found.get(registration.version)) is None:
+                    present = found[registration.version] = _Present(0, at_ms)
+                elif at_ms < present.first_ms:
+                    present.first_ms = at_ms
+                present.listed += is_listed(one, is_panic=panics)
         return found
 
-    def _note_instances(self, name: str, minute: int) -> None:
-        present = self._present(name)
+    async def _note_instances(self, name: str, minute: int) -> None:
+        present = await self._present(name)
         for label, version in self._services.get(name, {}).items():
             if version.gone is None and label not in present:
                 version.gone = minute
@@ -258,11 +259,12 @@ class LastHour(Listener):
 
     async def of(self, name: str) -> TrafficHistory:
         """Return the last hour of a service."""
+        present = await self._present(name)
         await self._add_waiting()
         now_ms = self._clock.wall_ms()
         minutes = range(now_ms // MINUTE_MS - MINUTES + 1, now_ms // MINUTE_MS + 1)
         since_ms = minutes.start * MINUTE_MS
-        present, rounds = self._present(name), self._last_minute.of_versions(name)
+        rounds = self._last_minute.of_versions(name)
         kept = self._services.get(name, {})
         versions = {k: v for k, v in kept.items() if v.last_minute() >= minutes.start}
         # Those that have come since the last look.

@@ -115,6 +115,10 @@ class LastMinute(Listener):
     def _since_ms(self) -> int:
         return recent_ms(self._clock.wall_ms()).start
 
+    def has_calls(self, service: str) -> bool:
+        """True if calls to a version of this service were reported lately."""
+        return bool(self._versions.since(service, self._since_ms()))
+
     def of_versions(self, service: str) -> dict[str, list[Counted]]:
         """Return the rounds of each version."""
         found = defaultdict(list)

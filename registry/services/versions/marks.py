@@ -127,6 +127,8 @@ class PastOutages(Listener):
         is_stored = name in catalog.outages.down and not catalog.may_be_empty(name)
         if is_stored and name in self.down:
             return
+        if name not in self.down and not _may_be_down(catalog, ServiceName(name)):
+            return
         verdict = verdict_of(catalog, self._traffic, name)
         if verdict.health is HealthState.DOWN:
             self._begin(name, verdict.problems[0])
@@ -177,6 +179,18 @@ class PastOutages(Listener):
             for one in outages
             if not 0 < one.until_ms < since_ms
         ]
+
+
+def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
+    """Spares a verdict, which may visit each instance."""
+    setbacks = catalog.setbacks
+    records = (
+        catalog.outages.down,
+        setbacks.relapses.entries,
+        setbacks.crashes.entries,
+    )
+    has_routes = bool(catalog.policy_in_force(name).routes)
+    return has_routes or any(name in each for each in records)
 
 
 def _next(outages: list[_Outage], problem: Problem) -> _Outage:

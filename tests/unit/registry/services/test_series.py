@@ -117,6 +117,7 @@ async def test_each_version_shows_its_instances_share_calls_and_verdict():
     at = Platform()
     for one, version in zip("abcd", ("v1", "v1", "v1", "v2"), strict=True):
         at.up(one=one, version=version)
+    assert not [one for one in await at.scrape() if "v2" in one]
     at.call_versions({"v1": 0, "v2": 100})
 
     scraped = await at.scrape()
