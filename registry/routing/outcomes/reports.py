@@ -15,6 +15,7 @@ its version and its instance, if ``attribution`` finds them.
 
 The most common report, one success of a named instance, has a short way. A replica
 wakes up for each with cold caches, so it answers at once and counts many in a row.
+Successes in a list take it, too, and are counted at its end.
 Whatever reads or changes the counts calls ``settle`` first. So a success counts before
 any later failure, with the time, the breaker and the policy of its arrival.
 """
@@ -159,6 +160,16 @@ class Reports(Listener):
             others = frozenset(m.node_id for m in view.members) - {view.node_id}
         for report in reports:
             pick = report.pick
+            if len(reports) > 1 and report.outcome == _SUCCESS and not pick:
+                call = (
+                    report.service,
+                    report.instance,
+                    report.status,
+                    report.latency_ms,
+                )
+                if self._add_success(*call, reporter, add_traffic):
+                    answers["accepted"] += 1
+                    continue
             named = None if pick else self._instance(report.service, report.instance)
             # First, as the lease of the pick is about to end.
             if add_traffic is not None and not self._leases.was_ended(pick):
@@ -171,6 +182,8 @@ class Reports(Listener):
             answers[answer] += 1
             if answer not in ("unknown", "duplicates"):
                 _count(report, ended)
+        if len(reports) > 1:
+            self.settle()
         for outcome, count in ended.items():
             self._context.observer.observe_report(outcome, count)
         return ReportAnswer(**answers)
@@ -185,6 +198,25 @@ class Reports(Listener):
         add_traffic: AddTraffic | None,
     ) -> bool:
         """Accept one success of the instance ``name``; False: use ``report``."""
+        if not self._add_success(
+            service, name, status, latency_ms, reporter, add_traffic
+        ):
+            return False
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self.settle)
+        elif len(self._waiting) >= MAX_WAITING:
+            self.settle()
+        return True
+
+    def _add_success(
+        self,
+        service: str,
+        name: str,
+        status: int,
+        latency_ms: float,
+        reporter: str,
+        add_traffic: AddTraffic | None,
+    ) -> bool:
         known = self._targets.get(service)
         target = (known and known.get(name)) or self._find_target(service, name)
         if target is None:
@@ -195,10 +227,6 @@ class Reports(Listener):
         ):
             return False
         self._waiting.append((self._now_s(), target, reporter, add_traffic, latency_ms))
-        if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self.settle)
-        elif len(self._waiting) >= MAX_WAITING:
-            self.settle()
         return True
 
     def _find_target(self, service: str, name: str) -> Target | None:
@@ -223,9 +251,10 @@ class Reports(Listener):
 
     def settle(self) -> None:
         """Count the successes that wait. It reads nothing but the catalog's index."""
-        if self._timer is None:
+        if not self._waiting:
             return
-        self._timer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         waiting, self._waiting, self._timer = self._waiting, [], None
         # A sample stands for all calls of its group, so those without a latency have
         # a group of their own.

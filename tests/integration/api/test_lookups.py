@@ -111,7 +111,8 @@ async def test_a_watch_counts_while_it_is_open(plain, path, service):
         notes, index = api.context.lookups, api.context.catalog.index
         waiting = asyncio.create_task(api.get(path.format(index), CART))
         await until(lambda: api.context.watchers.count)
-        expected = [((service, "watch", "cart", ""), LOOPBACK)]
+        way = "watch/consul" if path.startswith("/v1/") else "watch"
+        expected = [((service, way, "cart", ""), LOOPBACK)]
         assert [*notes.take()] == [*notes.watches()] == expected
         waiting.cancel()
         await until(lambda: not [*notes.watches()])

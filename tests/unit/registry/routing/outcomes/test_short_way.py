@@ -149,3 +149,19 @@ async def test_an_instance_that_a_snapshot_lacks_is_not_remembered():
     world.reports.restored()
 
     assert not take_success(world)
+
+
+@virtually
+async def test_a_list_counts_like_its_reports_one_by_one():
+    outcomes = ("error", "success", "success", "error", "error", "success", "error")
+    reports = [Report("", "web", "id-80", one, 0, 5.0) for one in outcomes]
+    found = []
+    for lists in ([reports], [[one] for one in reports]):
+        world = World(LoopClock())
+        async with world.running():
+            accepted = sum(world.report(*each).accepted for each in lists)
+            await asyncio.sleep(1.0)
+        found.append((accepted, world.items, world.observer.reported))
+
+    assert found[0] == found[1]
+    assert found[0][1][0].counts.trailing == 1
