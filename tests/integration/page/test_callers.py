@@ -95,7 +95,7 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
         assert not await page.tell(_has("main", "registry register"))
         await page.click("[aria-label='Unknown name'] a", "shop")
         await page.until(_has("#state", "down", "exit code 3", "<b>web"))
-        assert await page.tell(_has("tr", "<b>web", "itself", "20/s", "10%", "3 ms"))
+        assert await page.tell(_has("tr", "<b>web", "itself", "20/s", "10 %", "3 ms"))
         assert await page.tell(_has("[aria-label='What it calls']", "db", "healthy"))
         await page.click("button", "Dismiss …")
         await page.click("dialog button.main")

@@ -150,12 +150,13 @@ async def test_a_person_changes_a_policy() -> None:
         assert await page.tell(defaults) == full(DEFAULT)
 
         await page.click("button", "Change the policy")
-        await page.write("3", into="#field-trial")
-        await page.until(
-            _shows("No instance with version 3 is listed now: those calls")
-        )
         await page.write("2", into="#field-trial")
-        await page.until(f"!{_shows('version 3')}")
+        await page.write("V1", into="#field-trial-others")
+        await page.until(_shows("No instance has version V1"))
+        assert await page.tell(_shows("1\t50 %\t0 %\n2\t50 %\t100 %"))
+        assert not await page.tell(_shows("those calls fail"))
+        await page.write("1", into="#field-trial-others")
+        await page.until(_shows("1\t50 %\t90 %\n2\t50 %\t10 %"))
         await page.until(_shows("10 % of the calls go to version 2."))
         await page.write("0.5", into="[id='field-breaker.open_ms']")
         await page.write("x", into="[id='field-breaker.failure_rate_pct']")
@@ -167,8 +168,8 @@ async def test_a_person_changes_a_policy() -> None:
         await page.write("40", into="[id='field-breaker.failure_rate_pct']")
 
         theirs = {"breaker": {"open_ms": 7000}, "failover": ["shop-dr"]}
-        await harness.request("PUT", POLICY, body=theirs)
         await page.press("Enter")
+        await harness.request("PUT", POLICY, body=theirs)
         await page.click("dialog button", "Change it")
         await page.until(_shows("Somebody else has changed this policy"))
         await page.until(_shows("You both changed breaker.open_ms."))

@@ -47,8 +47,8 @@ export function Buttons({ id, of }) {
 // What a dialog shows, and since when: a click must not confirm something that nobody has read.
 class Shown {
   constructor(look) {
-    this.look = look; // (policy, registration, machine) -> facts
-    this.known = []; // the latest policy, registration and machine, if the dialog needs them
+    this.look = look; // (policy, registration, machine, answer) -> facts
+    this.known = []; // the latest of these, if the dialog needs them
     this.keys = null;
     this.changedAt = -Infinity;
     this.hasChanged = false;
@@ -72,12 +72,13 @@ class Shown {
   }
 }
 
-function Facts({ shown, name, id, machine }) {
+function Facts({ shown, name, id, machine, also }) {
   useCatalog();
   const { body: policy } = useAnswer(name && path("services", name, "policy"));
   const { body: registration } = useAnswer(id && path("instances", id), "", LOOK_EACH_MS);
   const onMachine = useAnswer(machine && path("machines", machine), "", LOOK_EACH_MS);
-  const facts = shown.facts(policy, registration, onMachine.refused?.code === "unknown_machine" ? {} : onMachine.body);
+  const answer = useAnswer(also, "", LOOK_EACH_MS);
+  const facts = shown.facts(policy, registration, onMachine.refused?.code === "unknown_machine" ? {} : onMachine.body, answer);
   const worstFirst = [...facts.filter((one) => one.isBad), ...facts];
   const affected = new Set(worstFirst.flatMap((one) => one.affects ?? []));
   return html`
@@ -89,12 +90,12 @@ function Facts({ shown, name, id, machine }) {
 }
 
 // Opens a dialog that cannot be confirmed right after its facts have changed. The facts may depend on the policy of the service
-// `name`, on the registration `id` and on the `machine` of that name.
-function askFirst({ name, id, machine, look, more, run, ...dialog }) {
+// `name`, on the registration `id`, on the `machine` of that name, and on the answer to a GET of the path `also`.
+export function askFirst({ name, id, machine, also, look, more, run, ...dialog }) {
   const shown = new Shown(look);
   openDialog({
     ...dialog,
-    body: html`<${Facts} shown=${shown} name=${name} id=${id} machine=${machine} />${more}`,
+    body: html`<${Facts} shown=${shown} name=${name} id=${id} machine=${machine} also=${also} />${more}`,
     run: (fields) => {
       shown.confirm();
       return run(fields);

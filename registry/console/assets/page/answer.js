@@ -21,8 +21,10 @@ export class Question {
     Object.assign(this, { askedAt: -Infinity, tookMs: [0, 0, 0], dueAt: Infinity, isBusy: false, isOutdated: false, isUrgent: false, isOver: false });
   }
 
-  // One slow answer proves little, so the fastest of the last three counts.
+  // One slow answer proves little, so the fastest of the last three counts. An upgrade may stay unfinalized for days, and each
+  // refusal for that reason counts as an error of the replica.
   get restMs() {
+    if (this.awaitsUpgrade) return MAX_REST_MS;
     return this.isCostly ? Math.min(MAX_REST_MS, REST * Math.min(...this.tookMs)) : 0;
   }
 
@@ -53,6 +55,7 @@ export class Question {
     const heard = await this.read(this.path).then(({ body, headers }) => ({ body, headers, refused: null, heardAt: Date.now() }), (refused) => ({ refused }));
     this.isBusy = false;
     if (this.isOver) return;
+    this.awaitsUpgrade = heard.refused?.code === "upgrade_pending";
     this.tookMs = [...this.tookMs.slice(1), performance.now() - this.askedAt];
     const validMs = Math.max(this.everyMs, this.restMs) + OVERDUE_MS + Math.min(...this.tookMs);
     this.dueAt = Date.now() + validMs;

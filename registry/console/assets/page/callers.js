@@ -7,7 +7,7 @@ import { html, useState } from "./dom.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
 import { countsText } from "./verdicts.js";
-import { Mark, Since, plural, some } from "./words.js";
+import { Mark, Since, latency, perSecond, percent, plural, some } from "./words.js";
 
 export const ASK_EACH_MS = 5_000;
 const FIRST_ROWS = 10;
@@ -39,16 +39,17 @@ export function healthOf(name, told) {
 
 // -- reported calls
 
-const short = (value) => value.toLocaleString("en", { maximumSignificantDigits: value < 100 ? 2 : 3 });
-const rate = (traffic) => `${short(traffic.calls_per_second)}/s`;
-const errors = (traffic) => `${(traffic.error_ratio * 100).toLocaleString("en", { maximumFractionDigits: 1 })}%`;
-const latency = (ms) => ms === null ? "–" : ms < 1_000 ? `${short(ms)} ms` : `${short(ms / 1_000)} s`;
+const rate = (traffic) => perSecond(traffic.calls_per_second);
+const errors = (traffic) => percent(traffic.error_ratio);
 
 export const hasManyErrors = (traffic) => traffic?.error_ratio >= MANY_ERRORS;
 export const trafficText = (traffic) =>
   `${rate(traffic)} · ${errors(traffic)} errors${traffic.p95_ms === null ? "" : ` · p95 ${latency(traffic.p95_ms)}`}`;
 
 const Errors = ({ traffic }) => hasManyErrors(traffic) ? html`<b class="refused">${errors(traffic)}</b>` : errors(traffic);
+
+// The cells of a row: rate, errors and p95.
+export const figures = (traffic) => traffic ? [rate(traffic), html`<${Errors} traffic=${traffic} />`, latency(traffic.p95_ms)] : ["–", "–", "–"];
 
 export const ReportedCalls = ({ traffic }) => html`
   <section class="card reported" aria-label="Reported calls">
@@ -100,7 +101,6 @@ function namedBy(caller) {
 function Table({ titles, rows, cells }) {
   const [isWhole, setWhole] = useState(false);
   const hasTraffic = rows.some((row) => row.traffic);
-  const figures = (traffic) => traffic ? [rate(traffic), html`<${Errors} traffic=${traffic} />`, latency(traffic.p95_ms)] : ["–", "–", "–"];
   const columns = [...titles, "Looks up by", "Last seen", ...(hasTraffic ? ["Rate", "Errors", "p95"] : [])];
   return html`
     <div class="usage"><table>

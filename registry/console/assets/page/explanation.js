@@ -10,7 +10,7 @@ const FIRST = 4;
 const TYPED_MS = 300;
 
 // The text once nobody has typed for a moment.
-function useTyped(text) {
+export function useTyped(text) {
   const [typed, set] = useState(text);
   useEffect(() => {
     const timer = setTimeout(() => set(text), TYPED_MS);

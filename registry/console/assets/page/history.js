@@ -14,9 +14,9 @@ const LEVELS = {
 };
 const WORDS = { "": "gone", draining: "drained", "breaker:disabled": "breaker forced closed", "breaker:monitor": "breaker would open" };
 
-// [level, new state, cause] of a line of the history. The cause of a policy change ("policy replaced") already names the new state.
+// [level, new state, cause] of a line of the history. The cause of a policy change ("policy replaced by …") begins with the new state.
 export function changeOf({ to, cause }) {
-  if (to.startsWith("policy:")) return ["calm", cause, ""];
+  if (to.startsWith("policy:")) return ["calm", cause.split(/[ :]/, 2).join(" "), cause.replace(/^\S+ \w+:? ?/, "")];
   return [LEVELS[to] ?? "calm", WORDS[to] ?? to.replace(/[:_]/g, " "), causeText(cause)];
 }
 

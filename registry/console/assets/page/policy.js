@@ -6,22 +6,23 @@ import { ask, path } from "./api.js";
 import { useCatalog } from "./catalog.js";
 import { openDialog, say } from "./dialog.js";
 import { html, useState } from "./dom.js";
-import { PolicyEditor, ifMatch } from "./policyeditor.js";
+import { Consequences, PolicyEditor, Sentences, ifMatch } from "./policyeditor.js";
+import { PolicyHistory } from "./policyhistory.js";
+import { PolicyPreview } from "./policypreview.js";
 import { complete, sentencesOf } from "./policytext.js";
-import { Since } from "./words.js";
+import { Since, localTime } from "./words.js";
 
 const NONE = new Map();
+const LEAST_MS = 500;
 
-export const Sentences = ({ of }) => html`
-  <ul class="sentences">${of.map(({ text, isBad }) => html`<li key=${text} data-level=${isBad ? "bad" : undefined}>${text}</li>`)}</ul>`;
-
-export function Policy({ name }) {
+// tag: the ETag of the policy, if the page has heard it elsewhere. A new one reloads the policy.
+export function Policy({ name, tag }) {
   const catalog = useCatalog();
   const [turn, again] = useState(0);
   const [isOpen, open] = useState(false);
   const [changedAt, setChangedAt] = useState(0);
   const at = path("services", name, "policy");
-  const { body, headers, refused, askedAt } = useAnswer(at, String(turn));
+  const { body, headers, refused, askedAt } = useAnswer(at, `${turn} ${tag}`, undefined, { leastMs: LEAST_MS });
   if (!body) return refused && html`<section class="card" aria-label="Policy"><h2>Policy</h2><p class="dim">The policy cannot be shown now: ${refused.message}.</p></section>`;
   const instances = catalog.picture.services.get(name) ?? NONE;
   const why = OBSTACLES.policy(name);
@@ -34,20 +35,27 @@ export function Policy({ name }) {
     look();
   };
 
+  const write = async (to, request, message) => {
+    try {
+      await ask(to, { ...request, headers: ifMatch(current) });
+    } finally {
+      changed();
+    }
+    open(false);
+    return message;
+  };
   const reset = () => openDialog({
     title: `Reset the policy of ${name} to the default?`,
-    body: html`<p>This deletes the service's own policy. The default is:</p><${Sentences} of=${sentencesOf(complete({}), instances)} />`,
+    body: html`<p>This deletes the service's own policy. The default is:</p><${Sentences} of=${sentencesOf(complete({}))} /><${PolicyPreview} name=${name} policy=${{}} />`,
     label: "Reset to the default",
     isGrave: true,
-    run: async () => {
-      try {
-        await ask(at, { method: "DELETE", headers: ifMatch(current) });
-      } finally {
-        changed();
-      }
-      open(false);
-      return `${name} has the default policy.`;
-    },
+    run: () => write(at, { method: "DELETE" }, `${name} has the default policy.`),
+  });
+  const bringBack = ({ at: time, policy, position }) => openDialog({
+    title: `Bring back the ${time ? `policy of ${localTime(time)}` : "default policy"}?`,
+    body: html`<${Consequences} name=${name} before=${current.document} after=${complete(policy)} />`,
+    label: "Bring it back",
+    run: () => write(`${at}/undo`, { method: "POST", body: { to: position } }, `${name} has its earlier policy again.`),
   });
   const saved = (text) => {
     open(false);
@@ -59,7 +67,7 @@ export function Policy({ name }) {
     <section class="card policy" aria-label="Policy">
       <h2>Policy</h2>
       <p class="dim">${isOld ? "Loading the new policy …" : body.default ? "This service has no policy of its own. By default:" : html`This service has its own policy, set <${Since} time=${body.updated_at} /> ago:`}</p>
-      <${Sentences} of=${sentencesOf(current.document, instances)} />
+      <${Sentences} of=${sentencesOf(current.document)} />
       <p class="dim">The circuit breaker applies to all callers. The other rules apply to callers that use the Python library or xDS, or let the registry pick an instance
         (<code>GET /route/${name}</code>); other callers choose from the list themselves.</p>
       ${isOpen ? html`<${PolicyEditor} name=${name} at=${at} current=${current} instances=${instances} look=${look} saved=${saved} />` : html`
@@ -68,5 +76,6 @@ export function Policy({ name }) {
           ${!body.default && html`<button type="button" onClick=${reset} disabled=${isOld || Boolean(why)} title=${why || undefined} aria-describedby=${why ? "policy-why" : undefined}>Reset to the default</button>`}
         </div>
         ${why && html`<p class="dim" id="policy-why">${why}</p>`}`}
+      ${tag && html`<${PolicyHistory} name=${name} position=${current.position} bringBack=${bringBack} why=${isOld ? "Loading the new policy …" : why} />`}
     </section>`;
 }

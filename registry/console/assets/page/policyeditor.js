@@ -4,6 +4,7 @@ import { ask } from "./api.js";
 import { openDialog } from "./dialog.js";
 import { html, useEffect, useRef, useState } from "./dom.js";
 import { Field, Options } from "./field.js";
+import { PolicyPreview } from "./policypreview.js";
 import { complete, differences, merged, sentencesOf, withField } from "./policytext.js";
 import { Since } from "./words.js";
 
@@ -25,8 +26,21 @@ export const ifMatch = ({ tag }) => tag ? { "If-Match": tag } : {};
 const valueAt = (document, path) => path.split(".").reduce((value, field) => value?.[field], document);
 const shown = (value) => value === undefined ? "default" : JSON.stringify(value);
 
+export const Sentences = ({ of }) => html`<ul class="sentences">${of.map((text) => html`<li>${text}</li>`)}</ul>`;
+
 function Changes({ of }) {
   return html`<ul class="sentences">${of.map(([path, before, after]) => html`<li key=${path}><code>${path}</code>: ${shown(before)} → ${shown(after)}</li>`)}</ul>`;
+}
+
+// What it means to replace one policy by another.
+export function Consequences({ name, before, after }) {
+  const now = new Set(sentencesOf(before)), then = sentencesOf(after).filter((text) => !now.has(text));
+  const changes = differences(before, after), ofRoutes = changes.filter(([path]) => path === "routes");
+  return html`
+    ${then.length > 0 && html`<p>After this change, the policy says:</p><${Sentences} of=${then} />`}
+    <${PolicyPreview} name=${name} policy=${after} />
+    <${Changes} of=${changes.filter((one) => !ofRoutes.includes(one))} />
+    ${ofRoutes.length > 0 && html`<details class="raw"><summary>The routes change; show them as JSON</summary><${Changes} of=${ofRoutes} /></details>`}`;
 }
 
 // The routes as a canary of one version, { version, pct, others }; null if they have another shape.
@@ -34,9 +48,9 @@ function trialIn(routes) {
   if (!Array.isArray(routes)) return null;
   if (!routes.length) return { version: "", pct: "", others: "" };
   const [{ match, split, ...rest }] = routes;
-  const isTrial = routes.length === 1 && !match && !rest.subset && split?.length === 2
+  const isTrial = routes.length === 1 && !match && !rest.subset && split?.length === 2 && split[1]?.subset?.version
     && split.every(({ subset }) => Object.keys(subset ?? {}).every((field) => field === "version"));
-  return isTrial ? { version: split[1].subset.version ?? "", pct: split[1].pct, others: split[0].subset.version ?? "" } : null;
+  return isTrial ? { version: split[1].subset.version, pct: split[1].pct, others: split[0].subset?.version ?? "" } : null;
 }
 
 function routesOf({ version, pct, others }) {
@@ -97,11 +111,7 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
   const change = (field, value) => type(written(withField(mine, field, value)));
   const changes = mine ? differences(base.document, mine) : [];
   const isOutdated = current.position !== base.position;
-  const now = new Set(sentencesOf(base.document, instances).map((one) => one.text));
-  const then = mine ? sentencesOf(mine, instances).filter((one) => one.isBad || !now.has(one.text)) : [];
-  const consequences = html`
-    ${then.length > 0 && html`<p>After this change:</p><ul class="sentences">${then.map((one) => html`<li key=${one.text} data-level=${one.isBad ? "bad" : undefined}>${one.text}</li>`)}</ul>`}
-    <${Changes} of=${changes} />`;
+  const consequences = mine && html`<${Consequences} name=${name} before=${base.document} after=${mine} />`;
 
   const put = async () => {
     try {
@@ -142,7 +152,7 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
         <${Field} name="failover" label="Failover services" value=${mine && Array.isArray(mine.failover) ? mine.failover.join(", ") : ""} disabled=${!mine}
           placeholder=${`none, or ${name}-dr`} changed=${(typed) => change("failover", typed.trim() ? typed.split(",").map((one) => one.trim()) : [])} />
         ${trial ? html`<${Trial} trial=${trial} versions=${versions} changed=${(routes) => change("routes", routes)} />`
-          : mine && html`<p class="dim">This policy has custom routes: change them as JSON below.</p>`}
+          : mine && html`<p class="dim">These routes have no fields here: change them as JSON below, or a release with <code>registry canary</code>.</p>`}
         ${choice("breaker.mode", "Circuit breaker", MODES)}
         ${NUMBERS.map(([field, label, hint]) => html`
           <${Field} key=${field} name=${field} label=${label} hint=${hint} inputmode="numeric" value=${valueAt(mine, field) ?? ""} disabled=${!mine}
@@ -154,7 +164,7 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
       </details>
       ${mistakes.length > 0 && html`
         <div ref=${list} class="refused" role="alert" tabindex="-1"><p>Not changed. The policy is invalid:</p>
-          <ul class="sentences">${mistakes.map((one) => html`<li key=${one}>${one}</li>`)}</ul></div>`}
+          <${Sentences} of=${mistakes} /></div>`}
       ${changes.length > 0 && html`<div class="future" role="status">${consequences}</div>`}
       <div class="buttons">
         <button type="button" onClick=${() => saved("")}>Cancel</button>

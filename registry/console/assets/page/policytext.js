@@ -1,7 +1,7 @@
 // Describes a policy in sentences, compares two policies, and merges two edits. The documents are those of
 // GET /services/{name}/policy.
 
-import { plural, some } from "./words.js";
+import { plural } from "./words.js";
 
 // The defaults of registry/catalog/policy.py. A document may leave out any field that has its default.
 export const DEFAULTS = {
@@ -83,22 +83,21 @@ function subsetText({ version, tags = [], zone, metadata = {} } = {}) {
   return told.join(", ") || "any instance";
 }
 
-const isIn = ({ version, tags = [], zone, metadata = {} }, one) =>
-  (!version || one.version === version) && (!zone || one.zone === zone) && tags.every((tag) => one.tags?.includes(tag))
-  && Object.entries(metadata).every(([key, value]) => one.metadata?.[key] === value);
+// The calls that a route takes.
+export function callsText(match, isFirst) {
+  const wanted = Object.entries(match ?? {}).map(([name, value]) => `${name} = ${value}`);
+  return wanted.length ? `the calls with ${wanted.join(" and ")}` : `the ${isFirst ? "" : "other "}calls`;
+}
 
-function* routeTexts(routes, failover, instances) {
-  const listed = [...instances.values()].filter((one) => one.listed);
-  for (const [place, { match = {}, subset, split = [] }] of routes.entries()) {
-    const wanted = Object.entries(match).map(([name, value]) => `${name} = ${value}`);
-    const who = wanted.length ? `the calls with ${wanted.join(" and ")}` : `the ${place ? "other " : ""}calls`;
-    for (const share of split.length ? split : [{ subset, pct: 100 }]) {
-      const to = subsetText(share.subset);
-      yield { text: `${share.pct === 100 ? `All of ${who}` : `${share.pct} % of ${who}`} go to ${to}.` };
-      if (share.pct && share.subset && !listed.some((one) => isIn(share.subset, one))) {
-        yield { isBad: true, text: `No instance with ${to} is listed now: ${failover.length ? `those calls go to ${some(failover)}` : "those calls fail"}.` };
-      }
+// What the routes mean to do. Only the registry knows where the calls really go; see policypreview.js.
+function* routeTexts(routes) {
+  for (const [place, { match, subset, split = [] }] of routes.entries()) {
+    const calls = callsText(match, !place);
+    for (const share of split.length ? split.filter((one) => one.pct) : [{ subset, pct: 100 }]) {
+      yield `${share.pct === 100 ? "All" : `${share.pct} %`} of ${calls} go to ${subsetText(share.subset)}.`;
     }
+    const spare = split.filter((one) => !one.pct).map((one) => subsetText(one.subset));
+    if (spare.length) yield `Only if no such instance is listed, ${calls} go to ${spare.join(", then to ")}.`;
   }
 }
 
@@ -115,24 +114,22 @@ function breakerText({ mode, consecutive_errors: errors, consecutive_connect_err
   return `An instance is cut off if ${reasons.slice(0, -1).join(", ")}${reasons.length > 1 ? " or " : ""}${reasons.at(-1)}.`;
 }
 
-// Returns sentences: { text, isBad }. instances: the service's current instances.
-export function sentences(document, instances) {
-  const { balancing, breaker, routes, failover, retry } = document;
-  const told = [...routeTexts(routes, failover, instances), { text: PICKS[balancing.policy] }, { text: ZONES[balancing.zone] }];
-  if (balancing.slow_start_ms) told.push({ text: `A new instance gets its full share of the calls after ${seconds(balancing.slow_start_ms)}.` });
-  told.push({ text: breakerText(breaker) });
+function sentences({ balancing, breaker, routes, failover, retry }) {
+  const told = [...routeTexts(routes), PICKS[balancing.policy], ZONES[balancing.zone]];
+  if (balancing.slow_start_ms) told.push(`A new instance gets its full share of the calls after ${seconds(balancing.slow_start_ms)}.`);
+  told.push(breakerText(breaker));
   if (breaker.mode !== "disabled" && breaker.mode !== "monitor") {
-    told.push({ text: `An instance that is cut off is tried again after ${seconds(breaker.open_ms)}. At most ${breaker.max_ejection_pct} % of the healthy instances are cut off at a time.` });
+    told.push(`An instance that is cut off is tried again after ${seconds(breaker.open_ms)}. At most ${breaker.max_ejection_pct} % of the healthy instances are cut off at a time.`);
   }
-  if (failover.length) told.push({ text: `If no instance is left, calls go to ${failover.join(", then to ")}.` });
-  told.push({ text: retry.attempts > 1 ? `Clients are advised to try a call up to ${retry.attempts} times.` : "Clients are advised not to retry failed calls." });
-  return told.filter(({ text }) => text);
+  if (failover.length) told.push(`If no instance is left, calls go to ${failover.join(", then to ")}.`);
+  told.push(retry.attempts > 1 ? `Clients are advised to try a call up to ${retry.attempts} times.` : "Clients are advised not to retry failed calls.");
+  return told.filter(Boolean);
 }
 
-// Like sentences(), for a typed document of any shape. A malformed one gives no sentences; the registry says what is wrong.
-export function sentencesOf(document, instances) {
+// Describes a document, which may be typed and have any shape. A malformed one gives no sentences; the registry says what is wrong.
+export function sentencesOf(document) {
   try {
-    return sentences(document, instances);
+    return sentences(document);
   } catch {
     return [];
   }

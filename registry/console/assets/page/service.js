@@ -1,23 +1,26 @@
-// One service: its instances, what is wrong with them, its callers, its history and its policy.
+// One service: its versions and instances, what is wrong with them, its callers, its history and its policy.
 
 import { DismissButton, OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
-import { CallerNames, Callers, Calls, ReportedCalls, isServiceName, useCallers } from "./callers.js";
+import { CallerNames, Callers, Calls, ReportedCalls, figures, isServiceName, useCallers } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useMemo } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { FIELDS, filterOf } from "./filter.js";
+import { LineSample } from "./graph.js";
 import { History } from "./history.js";
+import { LastHour, chartedOf, useLastHour } from "./lasthour.js";
 import { Policy } from "./policy.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
 import { Expectation, Headline, StateCard, useServiceState } from "./servicestate.js";
 import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
-import { byLevel, hasBreakerCause, judge, reason } from "./verdicts.js";
+import { byLevel, hasBreakerCause, isBadVerdict, judge, reason, verdictOf } from "./verdicts.js";
+import { Versions, useInstanceTraffic, useLineStyles, useVersions } from "./versions.js";
 import { LongList, useNarrow } from "./virtual.js";
 import { LABELS, Mark, Since, address, capitalized, duration, plural } from "./words.js";
 
@@ -45,8 +48,18 @@ function placeOf(instance) {
   return place;
 }
 
-const problemsFirst = (one, other) =>
-  byLevel(judge(one)[0], judge(other)[0]) || (placeOf(one) < placeOf(other) ? -1 : 1);
+// [level, word, why]. The registry's verdict on a version also stands in the rows of its listed instances.
+// bad: version -> its row in the table of versions, if it does badly.
+function stateIn(bad, one) {
+  const [level, word] = judge(one), version = level === "ok" && bad.get(one.version ?? "");
+  return version ? ["bad", word, `${verdictOf(version)[1]} version: ${version.reason}`] : [level, word, reason(one)];
+}
+
+// The instances that are in trouble themselves come before those of a bad version, which may be hundreds.
+function problemsFirst(bad) {
+  const isOfBad = (one) => bad.has(one.version ?? "");
+  return (one, other) => byLevel(judge(one)[0], judge(other)[0]) || isOfBad(other) - isOfBad(one) || (placeOf(one) < placeOf(other) ? -1 : 1);
+}
 
 // service_id -> time of the last heartbeat, as of `at`.
 function useHeartbeats(name, count) {
@@ -60,18 +73,21 @@ function useHeartbeats(name, count) {
 
 // [title, what a row shows, width]; a column that is empty for all instances is left out.
 const EXTRAS = [
-  ...LABELS.map((label) => [capitalized(label), (one) => one[label], "6rem"]),
+  ...LABELS.map((label) => [capitalized(label), (one) => one[label], label === "version" ? "minmax(6rem, 1fr)" : "6rem"]),
   ["Weight", (one) => String(one.weight), "4rem"],
   ["Origin", (one) => one.origin, "minmax(6rem, 1.5fr)"],
 ];
+const FIGURES = ["Calls", "Errors", "p95"];
 
 // A screen reader reads a row as one link, without the titles of the columns, so each value brings its own.
 const Cell = ({ title, children, ...rest }) => html`<span ...${rest}>${children && html`<span class="spoken">${title} </span>`}${children}</span>`;
 
-function Instances({ name, instances, query }) {
+// traffic: see useVersions(). styleOf: the result of useLineStyles().
+function Instances({ name, instances, query, traffic, styleOf }) {
   const isNarrow = useNarrow();
   const state = stateOf(instances), text = query.toString();
-  const sorted = useMemo(() => [...instances.values()].sort(problemsFirst), [instances, state]);
+  const bad = new Map(traffic?.versions.filter(isBadVerdict).map((one) => [one.version, one]));
+  const sorted = useMemo(() => [...instances.values()].sort(problemsFirst(bad)), [instances, state, JSON.stringify([...bad.keys()])]);
   const shown = useMemo(() => {
     const matches = filterOf(query);
     return matches ? sorted.filter(matches) : sorted;
@@ -81,17 +97,30 @@ function Instances({ name, instances, query }) {
   const breakerOf = useBreakers(name, state, sorted.some((one) => one.breaker));
   const heartbeatOf = useHeartbeats(name, isNarrow ? 0 : instances.size);
   const changed = (next) => replace(["services", name], next);
-  const grid = isNarrow ? {} : { gridTemplateColumns: `minmax(11rem, 1.2fr) 7.5rem minmax(8rem, 2fr) 4rem ${extras.map(([, , width]) => width).join(" ")} 5.5rem` };
+  const hasCalls = Boolean(traffic?.versions.some((one) => one.traffic));
+  const trafficOf = useInstanceTraffic(name, hasCalls);
+  const hasBrief = isNarrow && (hasCalls || extras.some(([title]) => title === "Version"));
+  // The figures take the room of the cause, which then gets a line of its own.
+  const widths = ["minmax(11rem, 1.2fr) 7.5rem", hasCalls ? "" : "minmax(8rem, 2fr)", "4rem", ...extras.map(([, , width]) => width), hasCalls ? "4.5rem 4.5rem 4.5rem" : "", "5.5rem"];
+  const grid = isNarrow ? {} : { gridTemplateColumns: widths.join(" ") };
+  const versionOf = ({ version }) => version && html`${traffic?.versions.length > 1 && html`<${LineSample} style=${styleOf(version)} />`}${version}`;
   const row = (one) => {
-    const [level, word] = judge(one);
+    const [level, word, why] = stateIn(bad, one), calls = trafficOf(address(one), one.version);
+    const [rate, errors, p95] = figures(calls);
     return html`
       <a class="row instance" data-level=${level} style=${grid} href=${link(["services", name, one.service_id])}>
         <b>${address(one)}</b>
         <${Mark} level=${level}>${word}<//>
-        <span class="why" title=${reason(one)}>${reason(one)}</span>
+        <span class="why" title=${why}>${why}</span>
         <${Cell} title="Since" class="since"><${Since} time=${hasBreakerCause(one) ? breakerOf(one)?.since : one.since} /><//>
+        ${hasBrief && html`
+          <span class="brief">
+            <${Cell} title="Version" class="version">${versionOf(one)}<//>
+            ${calls && html`<span class="dim">${rate} · ${errors} errors · ${p95}</span>`}
+          </span>`}
         ${!isNarrow && html`
-          ${extras.map(([title, of]) => html`<${Cell} title=${title} class="dim">${of(one)}<//>`)}
+          ${extras.map(([title, of]) => html`<${Cell} title=${title} class="dim">${title === "Version" ? versionOf(one) : of(one)}<//>`)}
+          ${hasCalls && [rate, errors, p95].map((figure, place) => html`<${Cell} title=${FIGURES[place]}>${figure}<//>`)}
           <${Cell} title="Heartbeat" class="dim">${heartbeatOf(one.service_id)}<//>`}
       </a>`;
   };
@@ -105,12 +134,12 @@ function Instances({ name, instances, query }) {
           <${Filter} query=${query} services=${known} changed=${changed} />
           <span class="dim" role="status">${isFiltered ? `${shown.length.toLocaleString("en")} of ${plural(sorted.length, "instance")}` : plural(sorted.length, "instance")}</span>
         </div>`}
-      <div class="table">
+      <div class=${hasCalls && !isNarrow ? "table two-lines" : "table"}>
         ${!isNarrow && shown.length > 0 && html`
           <div class="columns" style=${grid} aria-hidden="true">
-            ${["Address", "State", "Why", "Since", ...extras.map(([title]) => title), "Heartbeat"].map((title) => html`<span>${title}</span>`)}
+            ${["Address", "State", ...(hasCalls ? [] : ["Why"]), "Since", ...extras.map(([title]) => title), ...(hasCalls ? FIGURES : []), "Heartbeat"].map((title) => html`<span>${title}</span>`)}
           </div>`}
-        <${LongList} items=${shown} height=${isNarrow ? 64 : 40} keyOf=${address} label="Instances" draw=${row} />
+        <${LongList} items=${shown} height=${hasBrief ? 80 : isNarrow ? 64 : hasCalls ? 56 : 40} keyOf=${address} label="Instances" draw=${row} />
       </div>
       ${!shown.length && html`<p>None of the ${plural(sorted.length, "instance")} matches this filter.</p>`}
     </section>`;
@@ -166,6 +195,10 @@ export function Service({ name, query }) {
   const state = stateOf(instances), refusal = forbidden(catalog, name);
   const told = useServiceState(!refusal && name, state), health = told.state?.health;
   const { body: usage, refused } = useCallers(!refusal && name, `${state} ${catalog.writes}`);
+  const versions = useVersions(!refusal && name, state), { traffic } = versions;
+  const lastHour = useLastHour(traffic && name, `${traffic?.policy_etag} ${traffic?.versions.length} ${health}`);
+  const charted = chartedOf(lastHour.body, traffic?.canary);
+  const styleOf = useLineStyles(name, [...traffic?.versions ?? [], ...charted].map((one) => one.version));
   const hindrance = refusal ?? (catalog.picture.isKnown ? null : html`<p role="status">Loading …</p>`);
   if (hindrance) return html`<${Up} /><h1 tabindex="-1">${name}</h1>${hindrance}`;
   const hasInstances = instances.size > 0;
@@ -184,16 +217,18 @@ export function Service({ name, query }) {
       ${hasInstances && html`<${Register} name=${name} />`}
     </div>
     <${StateCard} name=${name} told=${told} />
+    <${Versions} told=${versions} styleOf=${styleOf} />
     ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
     ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${state} without=${shownElsewhere} />`}
     ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
     ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
-    ${hasInstances && html`<${Instances} name=${name} instances=${instances} query=${kept} />`}
+    <${LastHour} answer=${lastHour} charted=${charted} styleOf=${styleOf} />
+    ${hasInstances && html`<${Instances} name=${name} instances=${instances} query=${kept} traffic=${traffic} styleOf=${styleOf} />`}
     ${hasInstances && html`<${Sharing} key=${name} name=${name} state=${state} />`}
     <${Callers} usage=${usage} refused=${refused} />
     ${usage?.calls.length > 0 && html`<${Calls} usage=${usage} />`}
     ${!isTypo && html`
       ${!hasInstances && html`<${HowToRegister} name=${name} />`}
       <${History} name=${name} state=${state} />
-      <${Policy} name=${name} />`}`;
+      <${Policy} name=${name} tag=${traffic?.policy_etag} />`}`;
 }

@@ -3,14 +3,9 @@
 import { useAnswer } from "./answer.js";
 import { html, useState } from "./dom.js";
 import { Graph } from "./graph.js";
-import { duration } from "./words.js";
+import { duration, latency, perSecond } from "./words.js";
 
 const ASK_EACH_MS = 5_000;
-
-// Three digits are enough: 1,240 or 12.4 or 0.05.
-const short = (value) => value.toLocaleString("en", { maximumSignificantDigits: value < 100 ? 2 : 3 });
-const perSecond = (value) => `${short(value)}/s`;
-const milliseconds = (value) => value < 1_000 ? `${short(value)} ms` : `${short(value / 1_000)} s`;
 
 export function Traffic() {
   const { body, refused, at } = useAnswer("activity", "", ASK_EACH_MS);
@@ -36,7 +31,7 @@ export function Traffic() {
           <${Graph} title="Requests" format=${perSecond} least=${1} ...${shared} lines=${[{ label: "all", values: body.requests }]} />
           <${Graph} title="Errors" format=${perSecond} least=${1} ...${shared}
             lines=${[{ label: "failed (5xx)", values: body.errors }, { label: "refused (4xx)", values: body.refused }]} />
-          <${Graph} title="Response time" format=${milliseconds} least=${1} ...${shared}
+          <${Graph} title="Response time" format=${latency} least=${1} ...${shared}
             lines=${[{ label: "p99", values: body.p99_ms }, { label: "median", values: body.p50_ms }]} />
         </div>`}
     </section>`;

@@ -1,4 +1,4 @@
-// The state of an instance, in words and as one of four levels. The state of a service is in states.js.
+// The state of an instance or a version, in words and as one of four levels. The state of a service is in states.js.
 
 import { causeText, naturally } from "./words.js";
 
@@ -57,5 +57,14 @@ export function countsText({ listed, words }) {
   const others = Object.entries(words).filter(([word]) => !word.startsWith("listed"));
   return [[listed || "none", "listed"], ...others.map(([word, count]) => [count, word])].map(([count, word]) => `${count.toLocaleString("en")} ${word}`).join(", ");
 }
+
+// -- versions. row: one of `versions` in GET /services/NAME/traffic
+
+const VERDICTS = { good: ["ok", "good"], worse: ["bad", "worse"], failing: ["bad", "failing"], too_few_calls: ["calm", "too few calls to tell"], alone: ["calm", "not compared"] };
+
+// [level, words]. A verdict that this page does not know is not shown as good.
+export const verdictOf = (row) => VERDICTS[row.verdict] ?? ["calm", row.verdict.replaceAll("_", " ")];
+export const isBadVerdict = (row) => verdictOf(row)[0] === "bad";
+export const versionName = (version) => version || "(no version)";
 
 export const byLevel = (a, b) => ORDER[a] - ORDER[b];

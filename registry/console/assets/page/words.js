@@ -13,6 +13,14 @@ export const plural = (count, word, words = `${word}s`) => `${count.toLocaleStri
 export const some = (names, maxNames = 5) =>
   names.slice(0, maxNames).join(", ") + (names.length > maxNames ? ` and ${(names.length - maxNames).toLocaleString("en")} more` : "");
 
+// Three digits are enough: 1,240 or 12 or 0.05.
+const short = (value) => value.toLocaleString("en", { maximumSignificantDigits: value < 100 ? 2 : 3 });
+export const perSecond = (value) => `${short(value)}/s`;
+export const latency = (ms) => ms === null ? "–" : ms < 1_000 ? `${short(ms)} ms` : `${short(ms / 1_000)} s`;
+// A few calls of many are not rounded to 0 %.
+export const percent = (ratio) =>
+  `${(ratio * 100).toLocaleString("en", ratio < 0.001 ? { maximumSignificantDigits: 1 } : { maximumFractionDigits: 1 })} %`;
+
 // Puts 10.0.0.9 before 10.0.0.10.
 export const naturally = new Intl.Collator("en", { numeric: true }).compare;
 
