@@ -10,12 +10,15 @@ from io import BytesIO
 from itertools import cycle, islice
 from pathlib import Path
 from random import Random
+from unittest.mock import patch
 
 from PIL import Image
 
 from registry.telemetry.activity import MAX_SAMPLES, Sample
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_callers import note_callers, note_traffic
+from tests.support.api.noted_rounds import Called, note_round
+from tests.support.fakes.clock import LoopClock
 from tests.support.machine.browser import Page, browsing
 
 # Service -> number of instances, and what it calls.
@@ -56,11 +59,13 @@ SERVICES = {
 UNNAMED = [("10.0.9.4", "shop"), ("10.0.9.4", "search"), ("10.0.9.5", "search")]
 HOSTS = 10
 FAILING_HOST = "10.0.1.2"
+# Minutes ago -> the share of shop's canary from then on.
+STEPS = {24: 5, 16: 10, 8: 25}
 # File -> address, a text to wait for, width and height.
 VIEWS = {
     "console": ("", "biling", 1200, 1580),
     "map": ("map", "asks for an unknown name", 1200, 840),
-    "service": ("services/shop", "What it calls", 1200, 1350),
+    "service": ("services/shop", "What it calls", 1200, 1540),
     "machines": ("machines", FAILING_HOST, 1200, 840),
 }
 
@@ -109,7 +114,7 @@ async def _register(harness: Harness) -> None:
                 "host": f"10.0.1.{host}",
                 "port": port,
                 "zone": f"eu-{1 + host % 2}",
-                "version": "2.1.0" if number == count else "2.0.4",
+                "version": "2.1.0" if number == count and name != "shop" else "2.0.4",
                 "tags": ["http"],
                 "metadata": {
                     "owner": f"team-{name}",
@@ -122,6 +127,36 @@ async def _register(harness: Harness) -> None:
     note = {"status": "unhealthy", "note": "the disk is full"}
     for service_id in failing[1:6]:
         await harness.request("POST", f"/heartbeat/{service_id}", body=note)
+
+
+async def _release(harness: Harness) -> None:
+    """Register everything an hour ago, and let shop release a canary since."""
+    last_hour, random = harness.context.versions.last_hour, Random(7)
+    now_ms, pct = harness.cases.clock.wall_ms(), 0
+    new = {"name": "shop", "host": "10.0.1.3", "port": 9003, "version": "2.1.0"}
+    with patch.object(LoopClock, "wall_ms", lambda _: now_ms - 1000 * ago_s):
+        ago_s = 3700
+        await _register(harness)
+        found = (await harness.get("/services/shop")).json["instances"]
+        old = [f"{one['host']}:{one['port']}" for one in found]
+        ago_s = 3660
+        last_hour.restored()
+        for ago_s in range(3650, -1, -10):
+            if ago_s == 60 * max(STEPS) + 60:
+                await harness.register(new | {"service_id": "shop-5", "zone": "eu-2"})
+            if ago_s / 60 in STEPS:
+                pct = STEPS[ago_s // 60]
+                step = {"version": "2.1.0", "pct": pct}
+                await harness.request("PUT", "/services/shop/canary", body=step)
+            calls = 2200 + 200 * math.sin(ago_s / 300)
+            each = [(at, "2.0.4", round(calls * (100 - pct) / 300)) for at in old]
+            each += [("10.0.1.3:9003", "2.1.0", round(calls * pct / 100))] * (pct > 0)
+            called = [
+                Called(at, v, n, random.randint(0, n // 150), random.uniform(22, 38))
+                for at, v, n in each
+            ]
+            await note_round(harness, "shop", *called)
+            await last_hour.look(now_ms - 1000 * ago_s)
 
 
 async def _call(harness: Harness) -> None:
@@ -142,7 +177,7 @@ async def _call(harness: Harness) -> None:
 
 
 async def _fill(harness: Harness) -> None:
-    await _register(harness)
+    await _release(harness)
     await _call(harness)
     drain = {"reason": "new disk", "seconds": 3600}
     await harness.request("POST", "/instances/stock-2/drain", body=drain)
