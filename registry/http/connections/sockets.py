@@ -5,6 +5,7 @@ import fcntl
 import socket
 import sys
 import termios
+from contextlib import suppress
 
 # How long to read on after a refusal or the last answer, so that the client can still
 # read it.
@@ -24,7 +25,8 @@ def hang_up(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> No
     closes. TLS does that by itself.
     """
     if transport.can_write_eof():
-        transport.write_eof()
+        with suppress(OSError):  # The client has reset the connection already.
+            transport.write_eof()
         loop.call_later(LINGER_S, transport.close)
     else:
         transport.close()
