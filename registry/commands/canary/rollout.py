@@ -222,7 +222,7 @@ def _lack(traffic: ServiceTraffic, own: Version) -> str:
     if not any(one.traffic for one in traffic.versions):
         return "no caller has reported a call in the last minute"
     if own.verdict != GOOD:
-        return f"{own.verdict.replace('_', ' ')} in this step ({own.reason})"
+        return f"{own.verdict.replace('_', ' ')} ({own.reason})"
     return "" if own.traffic else "it has had no call in the last minute"
 
 

@@ -167,7 +167,11 @@ def judge(
     has_others = any(v != version for period in periods for v in period.counts)
     if total.calls and not has_others:
         return Judgement(VersionVerdict.ALONE, ALONE_REASON, total)
-    return Judgement(*_without_proof(of_step, is_suspect=is_suspect), total)
+    verdict, reason = _without_proof(of_step, is_suspect=is_suspect)
+    has_earlier = of_step.calls < failures.calls
+    return Judgement(
+        verdict, f"in this step, {reason}" if has_earlier else reason, total
+    )
 
 
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"

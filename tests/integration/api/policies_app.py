@@ -108,3 +108,8 @@ def open_ms(document: dict[str, object]) -> object:
     breaker = document["breaker"]
     assert isinstance(breaker, dict)
     return breaker["open_ms"]
+
+
+def split(**pcts: float) -> dict[str, object]:
+    shares = [{"subset": {"version": v}, "pct": pct} for v, pct in pcts.items()]
+    return {"split": shares}

@@ -14,7 +14,7 @@ from registry.commands import replicas
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.integration.api.test_policy_preview import split
+from tests.integration.api.policies_app import split
 from tests.support.api.harness import running
 from tests.support.api.outages import Bed, bed
 from tests.support.api.tokens import ENTRIES, TOKENS, by

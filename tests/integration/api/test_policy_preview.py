@@ -2,15 +2,11 @@
 
 import pytest
 
+from tests.integration.api.policies_app import split
 from tests.support.api.harness import Harness, running
 
 POLICY = "/services/shop/policy"
 PREVIEW = f"{POLICY}/preview"
-
-
-def split(**pcts: float) -> dict[str, object]:
-    shares = [{"subset": {"version": v}, "pct": pct} for v, pct in pcts.items()]
-    return {"split": shares}
 
 
 async def add(at: Harness, *versions: str, name: str = "shop") -> None:
