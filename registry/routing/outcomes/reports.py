@@ -259,18 +259,12 @@ class Reports(Listener):
         # A sample stands for all calls of its group, so those without a latency have
         # a group of their own.
         groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
-        count = self._counter.add
+        count = self._counter.add_success
         for at_s, target, reporter, add, latency_ms in waiting:
             self._gatherer.add_at(at_s, target, reporter, OK)
             if add is not None:
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
-                count(
-                    target.key,
-                    target.version,
-                    1,
-                    0,
-                    (latency_ms,) if latency_ms else (),
-                )
+                count(target.key, target.version, latency_ms)
         for (add, name, is_timed), latencies_ms in groups.items():
             add(name, len(latencies_ms), 0, latencies_ms if is_timed else ())
         self._context.observer.observe_report(_SUCCESS, len(waiting))

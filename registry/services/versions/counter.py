@@ -51,6 +51,8 @@ MAX_WAIT_S = 300.0
 MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
 # The instances that have counts waiting. Running releases may have as many again.
 MAX_PENDING = 50_000
+# The single successes that wait to be added. Further ones are added at once.
+MAX_SUCCESSES = 20_000
 # The instances in one ``InstanceCounts``, which take about a millisecond to encode.
 ROWS_AT_ONCE = 200
 
@@ -106,6 +108,7 @@ class CallCounter:
         self._versions: dict[ServiceName, _Pending[str]] = {}
         self._instances: dict[ServiceName, _Pending[tuple[Key, str]]] = {}
         self._instance_count = 0
+        self._successes: list[tuple[Key, str, float]] = []
         # The next command. It stays until the log has taken it.
         self._batch = _Batch()
         # When the last round began, and when the releases were last written.
@@ -148,6 +151,22 @@ class CallCounter:
                 of_version[bucket] = of_version.get(bucket, 0) + weight
                 of_instance[bucket] = of_instance.get(bucket, 0) + weight
 
+    def add_success(self, key: Key, version: str, latency_ms: float) -> None:
+        """Count one successful call before the next write; ``latency_ms`` 0: unknown.
+
+        Many in a row cost a fraction, as the processor's caches are then warm.
+        """
+        if len(self._successes) < MAX_SUCCESSES:
+            self._successes.append((key, version, latency_ms))
+        else:
+            self.add(key, version, 1, 0, (latency_ms,) if latency_ms else ())
+
+    async def _add_successes(self) -> None:
+        successes, self._successes = self._successes, []
+        async for part in self._lane.slices(successes):
+            for key, version, latency_ms in part:
+                self.add(key, version, 1, 0, (latency_ms,) if latency_ms else ())
+
     def _new_version(self, name: ServiceName, version: str) -> VersionCounts:
         if (pending := self._versions.get(name)) is None:
             release = self._catalog.release(name)
@@ -188,6 +207,7 @@ class CallCounter:
 
     async def report(self) -> None:
         """Write the counts of this round."""
+        await self._add_successes()
         self._round_s = self._releases_s = self._clock.now_s()
         if not self._catalog.rules.version_traffic:
             self._versions, self._instances, self._instance_count = {}, {}, 0
@@ -205,6 +225,7 @@ class CallCounter:
 
     async def report_releases(self) -> None:
         """Write the counts of the versions of the services with a running release."""
+        await self._add_successes()
         self._releases_s = self._clock.now_s()
         releases = self._catalog.policy_history.releases
         names = filter(self._is_released, releases.keys() & self._versions.keys())
