@@ -34,6 +34,17 @@ class _InSeconds:
 class Seconds(_InSeconds, click.FloatRange):
     """A range of seconds."""
 
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> Any:
+        """Click's own words for a wrong unit are "not a valid float range"."""
+        try:
+            return super().convert(value, param, ctx)
+        except click.BadParameter:
+            if isinstance(value, str) and scalars.seconds(value) is None:
+                self.fail(f"{value!r} is not a time such as 90, 30s or 5m", param, ctx)
+            raise
+
 
 class WholeSeconds(_InSeconds, click.IntRange):
     """A range of whole seconds."""

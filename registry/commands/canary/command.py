@@ -103,7 +103,9 @@ def _incomplete(name: str, word: str) -> CommandFailed:
         meant = words.command_line(name, f"--{word.replace('rollback', 'abort')}")
         return WrongSetting(f"{word} is an option").with_hint(f"try: {meant}")
     error = WrongSetting("VERSION needs a PCT, --steps, --promote or --abort")
-    return error.with_hint(f"for example: {words.command_line(name, 'v2', '10')}")
+    is_share = _number(word) is not None
+    meant = words.command_line(name, *(("VERSION", word) if is_share else (word, "10")))
+    return error.with_hint(f"for example: {meant}")
 
 
 def _number(text: str) -> float | None:
@@ -166,6 +168,8 @@ def _change(
 ) -> None:
     traffic = _written(service, write, goal)
     print_result(output, service.document, words.release_line(traffic))
+    if goal.phase == ROLLED_BACK:
+        note(f"registry: {words.shares_line(traffic)}")
     note(*(f"registry: {text}" for text in words.warnings(traffic)))
 
 
@@ -173,7 +177,8 @@ def _written(
     service: Service, write: Callable[[], ServiceTraffic], goal: Canary
 ) -> ServiceTraffic:
     """Write, unless a person changes the release meanwhile. Raises CommandFailed."""
-    before = service.read().canary
+    traffic = service.read()
+    before = traffic.canary
     for _ in range(MAX_TRIES):
         try:
             return write()
@@ -181,6 +186,8 @@ def _written(
             look = words.command_line(service.name)
             raise error.with_hint(f"it may have taken effect; see: {look}") from None
         except CommandFailed as error:
+            if error.problem.get("code") == "canary_refused":
+                raise _with_way_out(error, traffic, goal) from None
             if not is_outdated(error):
                 raise
         traffic = service.read()
@@ -194,6 +201,26 @@ def _written(
         f"nothing was changed, as the policy of {service.name} keeps changing",
         code="policy_changed",
     )
+
+
+def _with_way_out(
+    error: CommandFailed, traffic: ServiceTraffic, goal: Canary
+) -> CommandFailed:
+    """A version that has been retired gets calls again only by its name."""
+    canary = traffic.canary
+    if canary is None or canary.phase == RUNNING:
+        return error
+    retired = [one.version for one in traffic.retired if one.version]
+    if goal.phase == PROMOTED and not goal.version:
+        meant = [one for one in retired if one == canary.version]
+    elif goal.phase == ROLLED_BACK:  # Not the version that has just failed.
+        meant = [one for one in retired if one != canary.version]
+    else:
+        return error
+    for version in meant[: words.MAX_NAMED]:
+        line = words.command_line(traffic.service_name, version, "--promote")
+        error = error.with_hint(f"to give the retired {version} all calls: {line}")
+    return error
 
 
 def _is_reached(goal: Canary, now: Canary, before: Canary | None) -> bool:

@@ -79,6 +79,11 @@ class ServiceTraffic(Struct, frozen=True):
         return next(found, Version(version))
 
     @property
+    def retired(self) -> list[Version]:
+        """The versions that are listed, and get no calls."""
+        return [one for one in self.versions if one.listed and not one.share_pct]
+
+    @property
     def calls(self) -> int:
         """The calls behind all verdicts."""
         return sum(one.calls for one in self.versions)

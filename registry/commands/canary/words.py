@@ -32,7 +32,7 @@ def print_versions(traffic: ServiceTraffic) -> None:
         (
             one.version,
             one.listed if one.listed == one.instances else _of(one),
-            f"{round(one.share_pct, 1):g}%",
+            f"{_pct(one)}%",
             one.calls,
             _share(one.errors, one.calls),
             _latency(one.p95_ms),
@@ -98,7 +98,29 @@ def warnings(traffic: ServiceTraffic) -> Iterator[str]:
         if own.verdict == WORSE:
             undo = command_line(traffic.service_name, own.version, "--abort")
             yield f"{own.version} does worse than the others; to roll back: {undo}"
+        if canary.phase == PROMOTED and own.listed:
+            yield from _later_versions(traffic, own)
     yield from ignoring_callers(traffic)
+
+
+def _later_versions(traffic: ServiceTraffic, promoted: Version) -> Iterator[str]:
+    later = [v for v in traffic.versions if v.version and v.share_pct and v != promoted]
+    for one in later[:MAX_NAMED]:
+        limit = command_line(traffic.service_name, one.version, "10")
+        yield (
+            f"{one.version} came later, and gets {_pct(one)} % of the calls by its"
+            f" instances; to make it a canary: {limit}"
+        )
+
+
+def shares_line(traffic: ServiceTraffic) -> str:
+    """Say which versions get the calls."""
+    shares = [
+        f"{_name(one.version)} ({_pct(one)} %)"
+        for one in traffic.versions
+        if one.share_pct
+    ]
+    return f"calls go to {listed(shares, MAX_NAMED) if shares else 'no version'}"
 
 
 def ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
@@ -114,11 +136,7 @@ def ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
     if traffic.canary is None or traffic.canary.phase == RUNNING:
         effect = "get each version at its share of the instances"
     else:
-        retired = [
-            _name(one.version)
-            for one in traffic.versions
-            if one.listed and not one.share_pct
-        ]
+        retired = [_name(one.version) for one in traffic.retired]
         if not retired:
             return
         effect = f"reach {listed(retired, MAX_NAMED)} until you stop those instances"
@@ -132,6 +150,10 @@ def command_line(*arguments: str) -> str:
 
 def _name(version: str) -> str:
     return version or "(no version)"
+
+
+def _pct(one: Version) -> str:
+    return f"{round(one.share_pct, 1):g}"
 
 
 def _of(one: Version) -> str:

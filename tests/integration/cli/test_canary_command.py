@@ -38,7 +38,10 @@ class Shop:
     def __init__(self, harness, loop):
         self._harness, self._loop, self.url = harness, loop, harness.url
         for number, version in enumerate(("v1", "v1", "v2"), 1):
-            self._do(harness.add("shop", number, version=version))
+            self.add(number, version)
+
+    def add(self, number, version):
+        self._do(self._harness.add("shop", number, version=version))
 
     def _do(self, work):
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(PATIENCE_S)
@@ -139,6 +142,21 @@ def test_a_share_is_set_shown_and_ended_and_the_rest_of_the_policy_stays(shop):
     assert ask(shop.url, POLICY)["retry"]["attempts"] == 4
 
 
+def test_a_rollback_says_where_calls_go_and_a_refusal_says_the_way_back(shop):
+    shop.run("shop v2 10")
+    assert "calls go to v1 (100 %)" in shop.run("shop --abort").stderr
+    assert "registry canary shop v2 --promote" in shop.run("shop --promote").stderr
+
+    shop.run("shop v2 --promote")
+    shop.add(4, "v3")
+    shop.run("shop v3 --abort")
+    refused = shop.run("shop v2 --abort")
+    assert refused.exit_code == 1
+    assert refused.stderr.splitlines()[1:] == [
+        "  to give the retired v1 all calls: registry canary shop v1 --promote"
+    ]
+
+
 @pytest.mark.parametrize(
     ("line", "code", "words"),
     [
@@ -153,6 +171,9 @@ def test_a_share_is_set_shown_and_ended_and_the_rest_of_the_policy_stays(shop):
         ("shop v2 100%", 2, "registry canary shop v2 --promote"),
         ("shop v2 nan", 2, "from 0.1 to 99.9"),
         ("shop 10", 2, "VERSION needs a PCT"),
+        ("shop 25", 2, "registry canary shop VERSION 25"),
+        ("shop v7", 2, "registry canary shop v7 10"),
+        ("shop v2 --steps 5 --every 5x", 2, "not a time such as 90, 30s or 5m"),
         ("shop rollback", 2, "registry canary shop --abort"),
         ("shop --promote --abort", 2, "only one of"),
         ("shop --steps 5", 2, "needs a VERSION"),
@@ -193,6 +214,18 @@ def test_instances_have_rows_of_their_own():
     with web_server(lambda *_: answer()) as url:
         done = run(url, "canary", "shop", "--instances")
     assert rows(done)[1:] == [["a:1", "v2", "8", "25.0%", "12ms"]]
+
+
+def test_a_version_that_takes_calls_after_a_promotion_is_named():
+    versions = [
+        {"version": version, "listed": 1, "share_pct": pct}
+        for version, pct in (("v1", 0), ("v2", 50), ("v3", 50))
+    ]
+    canary = {"version": "v2", "phase": "promoted", "pct": 50}
+    with web_server(lambda *_: answer(versions=versions, canary=canary)) as url:
+        _, warning = run(url, "canary", "shop").stderr.splitlines()
+    assert warning.startswith("v3 came later, and gets 50 % of the calls")
+    assert warning.endswith("registry canary shop v3 10")
 
 
 def test_rows_that_are_left_out_are_counted():

@@ -60,6 +60,7 @@ async def test_a_worse_canary_shows_in_table_rows_and_charts_and_is_rolled_back(
         # A change of the policy that leaves the canary's share needs no second click.
         await page.click(".versions button", "Roll back")
         await page.until(_has("dialog", "registry canary shop '<b>v2' --abort"))
+        assert await page.tell(_has("dialog", "They go to v1."))
         routes = (await harness.get(f"{SHOP}/policy")).json["routes"]
         other = {"routes": routes, "failover": ["shop-dr"]}
         await page.tell(OVERTAKE % (f"{SHOP}/policy", json.dumps(other)))

@@ -62,10 +62,18 @@ function promotionFacts(traffic, version) {
 
 function rollBackFacts(traffic, version) {
   const others = othersOf(traffic, version).filter((one) => one.listed);
+  const inUse = others.filter((one) => one.share_pct);
+  // Taking a promotion back also revives the former versions, which only the registry knows.
+  const isPromoted = traffic.canary?.phase === "promoted" && traffic.canary.version === version;
+  const whereTo = isPromoted
+    ? " The versions that it has replaced get calls again."
+    : inUse.length
+      ? ` They go to ${namesOf(inUse)}.`
+      : "";
   return [
     {
       key: stepOf(traffic),
-      text: `${version} gets no calls instead of ${shareText(rowOf(traffic, version))}. Its instances stay registered.`,
+      text: `${version} gets no calls instead of ${shareText(rowOf(traffic, version))}.${whereTo} Its instances stay registered.`,
     },
     !others.length && {
       key: "none",

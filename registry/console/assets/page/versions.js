@@ -87,7 +87,7 @@ export function Versions({ told: { traffic, trouble }, styleOf }) {
   const shown = isWhole ? all : all.filter((one, place) => !mayFold(one, place));
   const titles = ["Version", "Instances", "Share", "Calls", "Errors", "p95", "Verdict"];
   const notes = [
-    `Calls, errors and p95 are counted ${isRunning && canary.since ? "since the release began, for up to an hour" : "over the last ten minutes"}.`,
+    `Calls, errors and p95 are counted ${isRunning && canary.since ? "since the release began, for up to an hour" : "over the last ten minutes at most"}.`,
     traffic.versions_left_out > 0 && `The table leaves out ${plural(traffic.versions_left_out, "version")}.`,
     canary && ignoringText(traffic),
   ];
