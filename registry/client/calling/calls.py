@@ -234,15 +234,12 @@ class Calls:
             is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
             view.ended(instance, is_reached=is_reached)
             took_s = call.took_s
+            is_slow = took_s > (SLOW_S if slow_s is None else slow_s)
             if permit:
-                self._trials.ended(view, permit, outcome, took_s)
+                self._trials.ended(view, permit, outcome, took_s, is_slow=is_slow)
             else:
                 self._reporter.count(
-                    view.name,
-                    key_of(instance),
-                    outcome,
-                    took_s=took_s,
-                    is_slow=took_s > (SLOW_S if slow_s is None else slow_s),
+                    view.name, key_of(instance), outcome, took_s=took_s, is_slow=is_slow
                 )
 
     def _pick(self, view: View, choice: Choice) -> tuple[View, Instance]:

@@ -11,13 +11,13 @@ client that has no use for its permit does nothing.
 import asyncio
 import logging
 import math
+import random
 import threading
 import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
-from itertools import islice
+from dataclasses import dataclass, field
 from urllib.parse import quote, urlencode
 from weakref import WeakKeyDictionary
 
@@ -26,25 +26,27 @@ import msgspec
 from registry.client.asking.asker import Asker, decoded
 from registry.client.calling.outcomes import CANCELLED, REJECTED, SUCCESS
 from registry.client.calling.picking import key_of
-from registry.client.calling.reporter import MAX_LATENCY_S, Reporter
+from registry.client.calling.reporter import Reporter
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.watching.view import View
 
 # The pause after each request (L3).
 REQUEST_EACH_S = 0.25
-# The pause after an answer without a permit doubles up to this.
-LONGEST_PAUSE_S = 2.0
+# The pause after an answer without a permit. Most callers of a service get this answer.
+NO_PERMIT_PAUSE_S = 2.0
 # The pause if the replica is too old for permits, or the token may not report.
 REFUSED_PAUSE_S = 60.0
 # A client that calls less often would hold permits that others could use.
 LONGEST_GAP_S = 3.0
 # The part of a permit's lease in which its call may begin.
 USABLE_PART = 2 / 3
-# In one request; the replica takes no more.
+# The half-open instances that one call looks at. The replica takes no more at once.
 MAX_CANDIDATES = 10
 MAX_UNREPORTED = 1_000
 
+# Not the shared generator, which the program may have seeded for its own use.
+_random = random.Random()
 _log = logging.getLogger("registry.client")
 
 
@@ -59,22 +61,25 @@ class _Answer(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class Permit:
-    """Allows one trial call, which must begin before ``until_s``."""
+    """Allows one trial call, which must begin before ``until_s``.
+
+    The replica forgets the permit at ``ends_s``.
+    """
 
     instance: Instance
     pick: str
     # The replica that gave it.
     url: str
     until_s: float
+    ends_s: float
 
 
 @dataclass(slots=True)
 class _Service:
-    # The pauses begin again when other instances are half open.
-    half_open: tuple[Instance, ...] = ()
     permit: Permit | None = None
-    pause_s: float = 0.0
     asks_from_s: float = 0.0
+    # The instances with a trial call in progress. One that hangs gets no second call.
+    busy: set[str] = field(default_factory=set)
 
 
 # A trial call with its outcome, and its latency in seconds.
@@ -114,9 +119,7 @@ class Trials:
             self._task.cancel()
             await asyncio.wait([self._task])
         while self._ended:
-            view, permit, outcome, took_s = self._ended.popleft()
-            name, key = view.name, key_of(permit.instance)
-            self._reporter.count(name, key, outcome, took_s=took_s, is_slow=False)
+            self._count(*self._ended.popleft(), is_slow=False)
 
     def take(
         self, view: View, is_suitable: Callable[[Instance], bool]
@@ -131,26 +134,42 @@ class Trials:
             permit, service.permit = service.permit, None
             if permit and now_s < permit.until_s and permit.instance in half_open:
                 if is_suitable(permit.instance):
+                    service.busy.add(key_of(permit.instance))
                     return permit
                 service.permit = permit
                 return None
-            if service.half_open is not half_open:
-                service.half_open = half_open
-                service.pause_s = service.asks_from_s = 0.0
             if now_s < service.asks_from_s or now_s > view.called_s + LONGEST_GAP_S:
                 return None
-            suitable = list(islice(filter(is_suitable, half_open), MAX_CANDIDATES))
-            if suitable:
+            if len(half_open) > MAX_CANDIDATES:
+                half_open = tuple(_random.sample(half_open, MAX_CANDIDATES))
+            idle = (one for one in half_open if key_of(one) not in service.busy)
+            if suitable := list(filter(is_suitable, idle)):
                 service.asks_from_s = math.inf
                 self._wanted[view] = suitable
                 self._wake_task()
         return None
 
-    def ended(self, view: View, permit: Permit, outcome: str, took_s: float) -> None:
-        """Report a trial call soon, unless it says nothing about the instance."""
-        if outcome not in (CANCELLED, REJECTED):
+    def ended(
+        self, view: View, permit: Permit, outcome: str, took_s: float, *, is_slow: bool
+    ) -> None:
+        """Report a trial call, unless it says nothing about the instance.
+
+        A report by the permit cannot say "slow", and is ignored after the permit's end.
+        Such calls are reported by address, as ordinary calls are.
+        """
+        with self._lock:
+            self._services[view].busy.discard(key_of(permit.instance))
+        if is_slow or self._clock() + REQUEST_EACH_S >= permit.ends_s:
+            self._count(view, permit, outcome, took_s, is_slow=is_slow)
+        elif outcome not in (CANCELLED, REJECTED):
             self._ended.append((view, permit, outcome, took_s))
             self._wake_task()
+
+    def _count(
+        self, view: View, permit: Permit, outcome: str, took_s: float, *, is_slow: bool
+    ) -> None:
+        key = key_of(permit.instance)
+        self._reporter.count(view.name, key, outcome, took_s=took_s, is_slow=is_slow)
 
     def _wake_task(self) -> None:
         if self._loop is not None:
@@ -174,18 +193,17 @@ class Trials:
     async def send_next(self) -> None:
         """Send the next request, if one is due. Raises Refused or Unavailable."""
         if self._ended:
-            await self._report(*self._ended.popleft())
+            view, permit, outcome, _ = self._ended.popleft()
+            await self._report(view, permit, outcome)
         elif self._wanted:
             with self._lock:
                 view = next(iter(self._wanted))
                 instances = self._wanted.pop(view)
             await self._ask(view, instances)
 
-    async def _report(
-        self, view: View, permit: Permit, outcome: str, took_s: float
-    ) -> None:
-        latency_ms = round(min(took_s, MAX_LATENCY_S) * 1000, 2)
-        body = {"pick": permit.pick, "outcome": outcome, "latency_ms": latency_ms}
+    async def _report(self, view: View, permit: Permit, outcome: str) -> None:
+        # No latency: the replica would judge it by the policy, not by ``slow_s``.
+        body = {"pick": permit.pick, "outcome": outcome}
         await self._asker.report("/report", body, to=permit.url, is_once=True)
         if outcome == SUCCESS:
             # Without this, only every second call could be a trial call.
@@ -195,25 +213,26 @@ class Trials:
     async def _ask(self, view: View, instances: list[Instance]) -> None:
         with self._lock:
             service = self._services.setdefault(view, _Service())
-            known = {(i.host, i.port): i for i in instances if i in view.half_open}
+            idle = [one for one in instances if key_of(one) not in service.busy]
+            known = {(one.host, one.port): one for one in idle if one in view.half_open}
             if not known or service.permit:
                 service.asks_from_s = 0.0
                 return
             service.asks_from_s = math.inf
         query = urlencode([("instance", one.address) for one in known.values()])
         path = f"/route/{quote(view.name, safe='')}/trial?{query}"
-        asked_s = self._clock()
-        pause_s = min(LONGEST_PAUSE_S, max(REQUEST_EACH_S, 2 * service.pause_s))
+        asked_s, pause_s = self._clock(), NO_PERMIT_PAUSE_S
         try:
             response = await self._asker.report(path, None)
             answer = decoded(response, _Answer)
             if instance := known.get((answer.host, answer.port)):
-                until_s = asked_s + USABLE_PART * answer.lease_ms / 1000
-                permit = Permit(instance, answer.pick, response.url, until_s)
+                lease_s = answer.lease_ms / 1000
+                until_s, ends_s = asked_s + USABLE_PART * lease_s, asked_s + lease_s
+                permit = Permit(instance, answer.pick, response.url, until_s, ends_s)
                 with self._lock:
                     service.permit, pause_s = permit, 0.0
         except Refused:
             pause_s = REFUSED_PAUSE_S
             raise
         finally:
-            service.pause_s, service.asks_from_s = pause_s, self._clock() + pause_s
+            service.asks_from_s = self._clock() + pause_s

@@ -413,8 +413,7 @@ class Feed:
                 routing = self._mirror.routing(name)
                 half_open = self._mirror.half_open(name)
                 for view in tuple(views):
-                    if half_open != view.half_open:
-                        view.half_open = half_open
+                    view.half_open = half_open
                     view.update(instances, routing)
 
     def _release(self) -> None:

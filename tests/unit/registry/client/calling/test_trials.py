@@ -14,6 +14,7 @@ from registry.client.calling.calls import Calls
 from registry.client.calling.trials import Trials
 from registry.client.watching.listing import Entry, Routing
 from registry.client.watching.view import Freshness, View
+from registry.routing.outcomes.counting import OK, counts_of
 
 GOOD = Instance(service_id="1", host="shop", port=1, version="v1", zone="a")
 TRIED = Instance(service_id="2", host="shop", port=2, version="v2", zone="b")
@@ -25,6 +26,7 @@ class Client:
     def __init__(self, policy: Policy = DEFAULT, answer: object = PERMIT) -> None:
         self.now_s, self.answer = 0.0, answer
         self.sent: list[object] = []
+        self.reports: list[dict[str, Any]] = []
         self.view = View("shop", Freshness(), lambda _: None)
         entries = [Entry(GOOD), Entry(TRIED, False, "half_open")]
         self.view.update((GOOD,), Routing(policy, entries))
@@ -35,6 +37,7 @@ class Client:
 
     async def _post(self, path: str, body: Any, **_: object) -> object:
         self.sent.append(body["outcome"] if body else path)
+        self.reports += [body] if body else []
         if isinstance(self.answer, Exception):
             raise self.answer
         return SimpleNamespace(url="u", body=json.dumps(self.answer).encode())
@@ -105,14 +108,6 @@ async def test_a_permit_ends_when_the_breaker_opens_again() -> None:
     assert client.call() == 1
 
 
-@pytest.mark.parametrize(("answer", "asks"), [({}, 6), (Refused("not found"), 1)])
-async def test_requests_get_rare_without_a_permit(answer: object, asks: int) -> None:
-    client = Client(answer=answer)
-
-    assert set(await client.ports(70, gap_s=0.1)) == {1}
-    assert client.sent == [ASK] * asks
-
-
 async def test_a_cancelled_trial_call_is_not_reported() -> None:
     client = Client()
 
@@ -127,3 +122,71 @@ async def test_closing_leaves_the_last_outcome_to_the_reporter() -> None:
     await client.calls.close()
 
     assert client.reporter.count.call_args.args == ("shop", "shop:2", "error")
+
+
+@pytest.mark.parametrize(("answer", "asks"), [({}, 4), (Refused("not found"), 1)])
+async def test_requests_without_a_permit_stay_rare_even_if_breakers_flap(
+    answer: object, asks: int
+) -> None:
+    client = Client(answer=answer)
+    for number in range(70):
+        client.view.half_open = (TRIED, *_retired(number % 2))
+        assert await client.ports(1, gap_s=0.1) == [1]
+
+    assert len(client.sent) == asks
+
+
+async def test_an_instance_gets_one_trial_call_of_a_client_at_a_time() -> None:
+    client = Client()
+    await client.ports(1)
+    with client.calls.made(client.view) as call:
+        assert call.instance == TRIED
+        assert await client.ports(3, gap_s=1.0) == [1, 1, 1]
+
+
+async def test_a_trial_call_that_outlasts_its_lease_is_reported_by_address() -> None:
+    client = Client()
+    await client.ports(1)
+    with suppress(TimeoutError), client.calls.made(client.view, slow_s=60):
+        client.now_s += 10
+        raise TimeoutError
+
+    assert client.reporter.count.call_args.args == ("shop", "shop:2", "timeout")
+
+
+async def test_a_slow_trial_call_is_reported_as_slow() -> None:
+    client = Client()
+    await client.ports(1)
+    client.call(slow_s=-1.0)
+
+    assert client.reporter.count.call_args.args == ("shop", "shop:2", "success")
+    assert client.reporter.count.call_args.kwargs["is_slow"]
+
+
+async def test_a_long_trial_call_within_the_callers_limit_is_not_slow() -> None:
+    client = Client()
+    await client.ports(1)
+    with client.calls.made(client.view, slow_s=30.0) as call:
+        call.began_s -= 3.0
+    await client.trials.send_next()
+
+    (report,) = client.reports
+    latency_ms, settings = report.get("latency_ms", 0), DEFAULT.breaker
+    counts = counts_of("success", status=0, latency_ms=latency_ms, settings=settings)
+    assert (report["outcome"], counts) == ("success", OK)
+
+
+def test_a_call_looks_at_few_of_many_half_open_instances() -> None:
+    client, is_suitable = Client(), Mock(return_value=False)
+    client.view.half_open, client.view.called_s = _retired(100), 0.0
+    for _ in range(50):
+        client.trials.take(client.view, is_suitable)
+
+    assert is_suitable.call_count == 50 * 10
+    assert len({call.args[0].port for call in is_suitable.call_args_list}) > 50
+
+
+def _retired(count: int) -> tuple[Instance, ...]:
+    return tuple(
+        Instance(service_id=f"old-{n}", host="old", port=n) for n in range(count)
+    )
