@@ -134,9 +134,7 @@ class Picker:
         if name not in self._permits:
             return None
         now_s, wanted = self._clock.now_s(), self._addresses(name, instances)
-        found = self._permits.find(
-            name, now_s, lambda one: address_of(key_of(one.registration)) in wanted
-        )
+        found = self._permits.find_at(name, now_s, wanted)
         if found is None:
             return None
         deal, instance = found

@@ -26,8 +26,9 @@ long.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from itertools import islice
 
 from registry.catalog.commands import Counts, Key, Outcomes
 from registry.catalog.machine import Listener
@@ -37,9 +38,13 @@ from registry.replication.context import ReplicaContext
 from registry.routing.breakers.circuit_breaker import LATE_S
 from registry.routing.picks.leases import PickLease
 from registry.routing.picks.permit_exchange import PermitExchange, Transfer, transfers
+from registry.selection.pools import address_of
 
 # How often a replica asks the others for permits.
 ASK_EACH_S = 1.0
+# One pick looks at so many half-open instances, and the next pick at the next ones.
+# Otherwise a large version that was rolled back would slow down every pick.
+MAX_PER_PICK = 10
 
 
 @dataclass(slots=True)
@@ -97,7 +102,25 @@ class TrialPermits(Listener):
         ``is_suitable``: whether the pick could go to an instance. If a suitable one has
         no permit here, the other replicas are asked for theirs.
         """
-        for deal in list(self._deals.get(name, {}).values()):
+        deals = self._deals.get(name, {})
+        some = list(islice(deals.values(), MAX_PER_PICK))
+        if len(deals) > MAX_PER_PICK:
+            for deal in some:
+                deals[deal.key] = deals.pop(deal.key)
+        return self._first(some, now_s, is_suitable)
+
+    def find_at(
+        self, name: str, now_s: float, addresses: Collection[str]
+    ) -> tuple[Deal, Instance] | None:
+        """Like ``find``, for the instances at these addresses."""
+        deals = self._deals.get(name, {}).values()
+        some = [deal for deal in deals if address_of(deal.key) in addresses]
+        return self._first(some, now_s, lambda _: True)
+
+    def _first(
+        self, deals: list[Deal], now_s: float, is_suitable: Callable[[Instance], bool]
+    ) -> tuple[Deal, Instance] | None:
+        for deal in deals:
             if now_s >= deal.until_s:
                 if now_s >= deal.ends_s - deal.quarter_s:
                     self._drop(deal.key)
@@ -117,7 +140,8 @@ class TrialPermits(Listener):
     def use(self, deal: Deal, *, is_ahead: bool = False) -> None:
         """Use one permit that ``find`` returned. ``is_ahead``: see ``PickLease``."""
         deal.left -= 1
-        # Until the report comes, this may be a caller that would waste all permits.
+        # Ask for no more permits until the report comes: a caller that never reports
+        # would waste them all. A permit that was fetched ahead may just stay unused.
         deal.asks_from_s = self._clock.now_s() + ASK_EACH_S if is_ahead else math.inf
 
     def ended(self, lease: PickLease, counts: Counts) -> None:

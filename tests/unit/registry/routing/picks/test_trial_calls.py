@@ -280,6 +280,25 @@ def _with_canary(pct: float, state: BreakerState) -> World:
     return world
 
 
+def test_a_pick_looks_at_few_of_many_half_open_instances() -> None:
+    world, ports = World(), range(1, 31)
+    world.add(*ports)
+    for port in ports:
+        world.breaker(port, HALF_OPEN, permits=(("a", 1),))
+    seen: list[int] = []
+
+    def refuse(instance: Instance) -> bool:
+        seen.append(instance.registration.port)
+        return False
+
+    world.permits.find("web", world.clock.now_s(), refuse)
+    assert len(set(seen)) == 10
+    for _ in range(2):
+        world.permits.find("web", world.clock.now_s(), refuse)
+    assert set(seen) == set(ports)
+    assert world.picker.permit_ahead("web", ["web-30"])
+
+
 def test_a_small_canary_gets_its_trial_calls_at_once() -> None:
     world = _with_canary(0.1, HALF_OPEN)
 
