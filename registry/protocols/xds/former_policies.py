@@ -36,7 +36,7 @@ class FormerPolicy:
 
 
 class FormerPolicies(Listener):
-    """Also says when stable names begin, as that changes routes like a new policy."""
+    """The start of stable names counts as a change of every policy with routes."""
 
     def __init__(self, context: Context, notify: Callable[[str], None]) -> None:
         """``notify`` gets a service whose clusters change without a new policy."""
@@ -49,7 +49,7 @@ class FormerPolicies(Listener):
             for name in catalog.policies()
             if (policy := catalog.policy_in_force(name)).routes
         }
-        # Both have the oldest first.
+        # In both queues, the oldest policy comes first.
         self._all: deque[FormerPolicy] = deque()
         self._by_service: dict[str, deque[FormerPolicy]] = {}
         # All changes after this index are known.
@@ -59,17 +59,20 @@ class FormerPolicies(Listener):
         self.changed_s = float("-inf")
 
     def recent(self, service: str) -> list[FormerPolicy]:
-        """Return those of the last ``RECENT_S``, the newest first."""
+        """Return the policies replaced within ``RECENT_S``, the newest first."""
         newest = islice(reversed(self._by_service.get(service, ())), MAX_RECENT)
         return [each for each in newest if each.is_recent]
 
     def all_recent(self) -> Iterator[FormerPolicy]:
-        """Yield those of all services. The consumer may pause in between."""
+        """Yield the recent policies of all services. The consumer may pause."""
         for service in list(self._by_service):
             yield from self.recent(service)
 
     def in_force_at(self, service: str, index: int) -> FormerPolicy | None:
-        """Return None if the routes of that time still hold, or are not known."""
+        """Return the policy at ``index``.
+
+        None: its routes are still in force, or this replica does not know them.
+        """
         if index < self._known_since:
             return None
         formers = self._by_service.get(service, ())

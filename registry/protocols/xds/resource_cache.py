@@ -81,7 +81,7 @@ class ResourceCache:
         )
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
-        # By whether the names are stable: an outline, and its clusters.
+        # All clusters, with and without stable names, and the outline they belong to.
         self._clusters: dict[bool, tuple[int, Sequence[str]]] = {}
         context.listen(self.former)
         context.listen(self._changes)
@@ -300,7 +300,7 @@ class ResourceCache:
 
 
 def _takes_stable_names(client: Client, caller: Caller) -> bool:
-    """gRPC has no clusters of its own."""
+    """Envoy must ask for them, as its own configuration may name ``shop/0``."""
     return client is Client.GRPC or caller.wants_stable_names
 
 

@@ -104,7 +104,7 @@ def subsets_in_name(cluster: str) -> list[Subset]:
     subsets = []
     for word in cluster.rpartition("/")[2].split(","):
         # A word that a client has made up stands for no instance.
-        with suppress(ValueError, RecursionError):
+        with suppress(ValueError, msgspec.DecodeError, RecursionError):
             subsets.append(_subset(word))
     return subsets
 
