@@ -39,7 +39,7 @@ class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     step_ms: int
     # The shares of the other versions were set by hand, and keep their proportions.
     keeps_proportions: bool = False
-    # After a promotion: the versions that had calls until then.
+    # After a promotion: the versions that had calls until then; "" is no version.
     former: tuple[str, ...] = ()
 
 
@@ -106,17 +106,16 @@ class PolicyHistory:
         return sum(map(len, self._maps()))
 
     def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
-        """Add the newest change. A split that was there before keeps its release.
+        """Add the newest change. A split that stays as it is keeps its release.
 
         ``first``: what it replaces, for a service that has no history yet.
         """
         kept = self.entries.get(name, (first,))
-        if change.release is None and (route := default_route(change.policy)):
-            same = (c for c in reversed(kept) if default_route(c.policy) == route)
-            change = replace(change, release=next((c.release for c in same), None))
+        last, route = kept[-1], default_route(change.policy)
+        if change.release is None and route and route == default_route(last.policy):
+            change = replace(change, release=last.release)
         # Neither a pipeline that sets the same policy again and again, nor a roll-out,
         # may push out what people have set.
-        last = kept[-1]
         if (change.policy, change.release) == (last.policy, last.release):
             change = replace(last, position=change.position, policy=change.policy)
             kept = kept[:-1]

@@ -315,8 +315,9 @@ ADVICE = {
     "service_cut_off": "`registry breakers` says how its calls have failed",
     "service_too_few": "start more instances, or lower the expected number: `registry"
     " expect {service} NUMBER`",
-    "service_worse_version": "`registry canary {service}` compares the versions; with"
-    " a version and `--abort` it takes that version's calls away",
+    "service_worse_version": "`registry canary {service}` compares the versions, and"
+    " `--instances` shows if only one instance fails. Take a version's calls away with"
+    " `--abort` only if the other versions have enough instances for all calls",
     "service_calls_fail": "`registry callers {service}` shows each caller's errors",
     "asked_for": "correct the name in these callers, or `registry dismiss {service}`",
     "none_left": "register it again",

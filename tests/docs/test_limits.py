@@ -215,7 +215,8 @@ BOUNDS = {
     "changes that a stream": f"{MAX_REMEMBERED:,}",
     "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy",
     "time for a stream's": f"{catch_up.SLOW_S:g} s",
-    "services whose versions": f"{comparisons.MAX_SERVICES:,}, and those with a running"
+    "services whose versions": f"{comparisons.MAX_SERVICES:,}, or"
+    f" {comparisons.MAX_WITH_RELEASES:,} with those that have a running"
     f" release; {comparisons.MAX_VERSIONS} versions each",
     "policies of services": f"{limits.MAX_POLICIES:,}",
     "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "

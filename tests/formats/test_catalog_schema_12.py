@@ -147,7 +147,7 @@ AFTER = (
     commands.Expect(name="db", instances=3, at_ms=AT_MS),
     _set_policy("released", SPLIT, by="ci", release=RELEASE),
     _set_policy("released", None, is_automatic=True),
-    _set_policy("released", SPLIT, by="anna", restores=TERM),
+    _set_policy("released", SPLIT, by="anna", release=RELEASE, restores=TERM),
     _set_policy("ruled", None, by="anna"),
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)

@@ -81,11 +81,8 @@ class Planner:
         release, is_going_on = self._release, self._is_running(version)
         if is_going_on and self._pcts.get(version) == pct:
             return None
-        if not is_going_on and self._weights.get(ANY):
-            raise CanaryRefused(
-                f"some instances of {self._name} have no version, so a split cannot"
-                " give them the rest of the calls; register them with a `version`"
-            )
+        if not is_going_on:
+            self._demand_versions()
         retired = self._retired(version) | self._abandoned(version)
         others, keeps = self._others(version, retired)
         if not any(map(self._weights.get, others)):
@@ -115,7 +112,8 @@ class Planner:
                 f"{version} of {self._name} has no healthy instance to take all calls"
             )
         named = {*self._weights, *self._pcts} - {version, ANY}
-        former = tuple(sorted(named - self._retired(version)))
+        unnamed = self._weights.keys() & {ANY}
+        former = tuple(sorted((named | unnamed) - self._retired(version)))
         release = self._ended(version, ReleasePhase.PROMOTED, now_ms)
         return self._plan({version: 100.0}, named, replace(release, former=former))
 
@@ -126,6 +124,8 @@ class Planner:
             return None
         if version not in self._pcts:
             self._demand_known(version)
+        if self._pcts.get(ANY):
+            self._demand_versions()
         retired = self._retired(version) | self._abandoned(version)
         others, keeps = self._others(version, retired)
         if not others:
@@ -141,6 +141,9 @@ class Planner:
         """Divide the calls among the versions that are there now."""
         release = self._release
         assert release is not None
+        if self._would_swamp():
+            # A retired version must not get a share back before its time.
+            return self.without_split() if self._is_running(release.version) else None
         canary = release.version if release.phase is ReleasePhase.RUNNING else ANY
         retired = self._retired(canary)
         others, keeps = self._others(canary, retired)
@@ -161,9 +164,23 @@ class Planner:
         assert release is not None
         if release.phase is ReleasePhase.RUNNING:
             return versions == {release.version}
-        held_back = self._retired(ANY) | {ANY}
-        is_one_sided = held_back.isdisjoint(versions) or held_back.issuperset(versions)
-        return is_one_sided and not release.keeps_proportions
+        held_back = self._retired(ANY) | {*release.former}
+        is_one_sided = held_back.isdisjoint(versions) or versions <= held_back | {ANY}
+        return (is_one_sided or self._would_swamp()) and not release.keeps_proportions
+
+    def _would_swamp(self) -> bool:
+        """True if a few new instances would get the calls that many others have now.
+
+        That is so when the versions with the main share are gone, as after a roll-out
+        that went on without a promotion, and a later version begins to arrive.
+        """
+        release, weights = self._release, self._weights
+        assert release is not None
+        is_running = release.phase is ReleasePhase.RUNNING
+        stand_ins = {release.version} if is_running else self._retired(ANY)
+        named = weights.keys() & self._pcts.keys() - {ANY}
+        later = sum(weights[version] for version in weights.keys() - named - {ANY})
+        return named <= stand_ins and 0 < later < sum(weights[v] for v in named)
 
     def without_split(self) -> Plan:
         """End the release: every version gets calls by its instances."""
@@ -190,6 +207,13 @@ class Planner:
         last = self._release
         step_ms = max(now_ms, last.step_ms + 1 if last else 0)
         return Release(version, phase, last.began_ms if last else 0, step_ms)
+
+    def _demand_versions(self) -> None:
+        if self._weights.get(ANY):
+            raise CanaryRefused(
+                f"some instances of {self._name} have no version, so a split cannot"
+                " give them the rest of the calls; register them with a `version`"
+            )
 
     def _demand_known(self, version: str) -> None:
         if version in self._weights:

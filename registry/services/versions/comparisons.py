@@ -15,6 +15,7 @@ from registry.catalog.setbacks import began_ms
 from registry.catalog.views import Catalog
 from registry.ports import Clock
 from registry.services.versions.judging import (
+    ALONE_REASON,
     NO_EVIDENCE,
     Evidence,
     Judgement,
@@ -33,12 +34,13 @@ RELEASE_MINUTES, USUAL_MINUTES = 60, 10
 STRATUM_CALLS = 100
 # So long after its first call, a version is not blamed for being slow.
 WARM_UP_MS = 30_000
-# Without a release, the youngest version is new for this time.
+# Without a running release, each version but the oldest is new for this time.
 NEW_FOR_MS = 3_600_000
-# A version that has had no call for this time is no problem, whatever its verdict.
+# A version that has had no call for this time is neither good nor a problem.
 CALLED_WITHIN_MS = 70_000
-# Services with a running release are compared beyond the first of these limits.
-MAX_SERVICES, MAX_PERIODS, MAX_VERSIONS = 2_000, 90, 32
+# The services that are compared. The places between the two are for running releases.
+MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
+MAX_PERIODS, MAX_VERSIONS = 90, 32
 # The services of which the version with the last calls is remembered.
 MAX_SINGLE = 50_000
 
@@ -78,7 +80,8 @@ class Comparison:
         if version not in self.last_ms and len(self.last_ms) >= MAX_VERSIONS:
             return False
         self._first_ms.setdefault(version, at_ms)
-        self.last_ms[version] = at_ms
+        # The clocks of the replicas differ.
+        self.last_ms[version] = max(at_ms, self.last_ms.get(version, at_ms))
         return True
 
     def _period(self, at_ms: int, item: ServiceCounts) -> Period:
@@ -115,16 +118,34 @@ class Comparison:
                 del self.last_ms[version], self._first_ms[version]
 
     def judge(
-        self, version: str, *, step_ms: int | None, is_new: Callable[[], bool]
+        self,
+        version: str,
+        now_ms: int,
+        *,
+        step_ms: int | None,
+        is_new: Callable[[], bool],
     ) -> Judgement:
-        """See ``judging.judge``."""
+        """See ``judging.judge``. A version is good only while it can be compared."""
         periods = [
             replace(one, failures=self._with_open(one.failures))
             if one is self._open_period
             else one
             for one in self._periods
         ]
-        return judge(version, periods, step_ms=step_ms, is_new=is_new)
+        judged = judge(version, periods, step_ms=step_ms, is_new=is_new)
+        called = self.called(now_ms)
+        if judged.verdict is not VersionVerdict.GOOD:
+            return judged
+        if version not in called:
+            reason = "it has had no call in the last minute"
+            return Judgement(VersionVerdict.TOO_FEW_CALLS, reason, judged.counts)
+        if called == {version}:
+            return Judgement(VersionVerdict.ALONE, ALONE_REASON, judged.counts)
+        return judged
+
+    def called(self, now_ms: int) -> set[str]:
+        """Return the versions that still get calls."""
+        return {v for v, ms in self.last_ms.items() if ms > now_ms - CALLED_WITHIN_MS}
 
 
 class Comparisons(Listener):
@@ -164,7 +185,7 @@ class Comparisons(Listener):
 
     def _needs_comparison(self, item: ServiceCounts, release: Release | None) -> bool:
         if _is_running(release):
-            return True
+            return len(self._services) < MAX_WITH_RELEASES
         if len(self._single) >= MAX_SINGLE:
             self._single.clear()
         version = item.versions[0].version
@@ -204,12 +225,13 @@ class Comparisons(Listener):
             return {}
         if name not in self._judged:
             release = self._catalog.release(name)
-            new = cache(partial(self._new_version, name))
+            new = cache(partial(self._new_versions, name))
             self._judged[name] = {
                 version: comparison.judge(
                     version,
+                    self._clock.wall_ms(),
                     step_ms=_step_of(version, release),
-                    is_new=partial(lambda v: v == new(), version),
+                    is_new=partial(lambda v: v in new(), version),
                 )
                 for version in comparison.last_ms
             }
@@ -219,12 +241,12 @@ class Comparisons(Listener):
         """Return the versions that do worse and still get calls, with the reasons."""
         if name not in self._services:
             return ()
-        since_ms = self._clock.wall_ms() - CALLED_WITHIN_MS
+        now_ms = self._clock.wall_ms()
         return tuple(
             (version, judged.reason)
             for version, judged in self.of(name).items()
             if judged.verdict is VersionVerdict.WORSE
-            and self._services[name].last_ms[version] > since_ms
+            and version in self._services[name].called(now_ms)
             and not self._is_retired(name, version)
         )
 
@@ -233,16 +255,20 @@ class Comparisons(Listener):
         has_release = self._catalog.release(name) is not None
         return has_release and split is not None and split.pcts.get(version) == 0
 
-    def _new_version(self, name: str) -> str | None:
-        catalog = self._catalog
-        if canary := canary_of(catalog.policy_in_force(name), catalog.release(name)):
-            return canary
+    def _new_versions(self, name: str) -> set[str]:
+        """Return the canary; or else the young versions, and one just rolled back."""
+        catalog, release = self._catalog, self._catalog.release(name)
+        canary = canary_of(catalog.policy_in_force(name), release)
+        if canary and (release is None or _is_running(release)):
+            return {canary}
+        is_back = release is not None and release.phase is ReleasePhase.ROLLED_BACK
+        new = {canary} if canary and is_back else set()
         view, since_ms = catalog.service(name), dict[str, int]()
         for one in view.instances if view else ():
             version, at_ms = one.registration.version, began_ms(one)
             since_ms[version] = min(at_ms, since_ms.get(version, at_ms))
-        at_ms, version = max(((ms, v) for v, ms in since_ms.items()), default=(0, ""))
-        return version if at_ms > self._clock.wall_ms() - NEW_FOR_MS else None
+        later = sorted((ms, version) for version, ms in since_ms.items())[1:]
+        return new | {v for ms, v in later if ms > self._clock.wall_ms() - NEW_FOR_MS}
 
 
 def _is_running(release: Release | None) -> bool:

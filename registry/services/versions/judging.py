@@ -22,9 +22,12 @@ Slow calls are judged like failures. Latencies are samples with weights, so they
 by their effective number (Kish).
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
+from heapq import nlargest
+from itertools import accumulate
 from math import hypot, log, log1p, sqrt
 from typing import NamedTuple
 
@@ -51,6 +54,8 @@ Z = 2.0
 SLOW_FACTOR, SLOW_MS = 2.0, 25.0
 # With this share of failed calls a version is never good.
 FAILING_SHARE = 0.5
+# The failed calls of an instance that is killed fall into so many calendar minutes.
+CRASH_MINUTES = 2
 
 
 class VersionVerdict(StrEnum):
@@ -59,7 +64,7 @@ class VersionVerdict(StrEnum):
     GOOD = auto()
     WORSE = auto()
     TOO_FEW_CALLS = auto()
-    # Half of its calls fail, but those of the others fail, too.
+    # Half of its calls fail, but the others are not proved to be better.
     FAILING = auto()
     # No other version gets calls.
     ALONE = auto()
@@ -140,24 +145,23 @@ def judge(
 
     With ``step_ms``, only the calls of that step make it good. Only a new version is
     judged by its latency: those that have long run side by side may do different work.
+    And only a new one is blamed for a short fault, such as the crash of an instance.
     """
     total = _sum(version, (p.counts[version] for p in periods if version in p.counts))
-    failures = NO_EVIDENCE
-    proof = None
-    for period in reversed(periods):
-        failures = failures.plus(period.failures.get(version, NO_EVIDENCE))
-        if _reaches(failures, PROOF, ERRORS_MARGIN):
-            proof = failures
-    if proof is not None:
+    failures = _since_each([p.failures.get(version, NO_EVIDENCE) for p in periods])
+    proof = _longest(failures, PROOF, ERRORS_MARGIN)
+    if proof and (_is_lasting(version, periods) or is_new()):
         return Judgement(VersionVerdict.WORSE, _of_failures(proof), total)
     slow, limit_ms = _slowness(version, periods)
-    warm = _together(one for period, one in slow if version not in period.cold)
-    if _reaches(warm, PROOF, SLOW_MARGIN) and is_new():
-        return Judgement(VersionVerdict.WORSE, _of_slowness(warm, limit_ms), total)
+    warm = _since_each([one for period, one in slow if version not in period.cold])
+    if (proof := _longest(warm, PROOF, SLOW_MARGIN)) and is_new():
+        return Judgement(VersionVerdict.WORSE, _of_slowness(proof, limit_ms), total)
     # Enough calls after the warm-up speak for themselves.
-    telling = warm if warm.calls >= MIN_CALLS_GOOD else _together(e for _, e in slow)
-    is_suspect = _reaches(failures, SUSPICION, ERRORS_MARGIN) or (
-        _reaches(telling, SUSPICION, SLOW_MARGIN) and is_new()
+    is_warm = warm[-1].calls >= MIN_CALLS_GOOD
+    telling = warm if is_warm else [_together(one for _, one in slow)]
+    is_suspect = bool(
+        _longest(failures, SUSPICION, ERRORS_MARGIN)
+        or (_longest(telling, SUSPICION, SLOW_MARGIN) and is_new())
     )
     of_step = _together(
         period.failures.get(version, NO_EVIDENCE)
@@ -168,7 +172,12 @@ def judge(
     if total.calls and not has_others:
         return Judgement(VersionVerdict.ALONE, ALONE_REASON, total)
     verdict, reason = _without_proof(of_step, is_suspect=is_suspect)
-    has_earlier = of_step.calls < failures.calls
+    if verdict is VersionVerdict.GOOD:
+        calls, errors = _latest(version, periods)
+        if errors >= FAILING_SHARE * calls > 0:
+            reason = f"{_pct(errors / calls)} of its last {calls:,} calls failed"
+            return Judgement(VersionVerdict.FAILING, reason, total)
+    has_earlier = of_step.calls < failures[-1].calls
     return Judgement(
         verdict, f"in this step, {reason}" if has_earlier else reason, total
     )
@@ -192,6 +201,39 @@ def _without_proof(found: Evidence, *, is_suspect: bool) -> tuple[VersionVerdict
         reason = f"after {found.calls:,.0f} calls it may still be worse than the others"
         return VersionVerdict.TOO_FEW_CALLS, reason
     return VersionVerdict.GOOD, _of_failures(found)
+
+
+def _since_each(each: Sequence[Evidence]) -> list[Evidence]:
+    """Return the evidence of no period, of the last one, of the last two, and so on."""
+    return list(accumulate(reversed(each), Evidence.plus, initial=NO_EVIDENCE))
+
+
+def _longest(
+    sums: Sequence[Evidence], e_value: float, margin: float
+) -> Evidence | None:
+    return next((e for e in reversed(sums) if _reaches(e, e_value, margin)), None)
+
+
+def _is_lasting(version: str, periods: Sequence[Period]) -> bool:
+    """True if its failures prove a version worse even without its worst minutes."""
+    minutes: dict[int, Evidence] = defaultdict(Evidence)
+    for one in periods:
+        found = one.failures.get(version, NO_EVIDENCE)
+        minutes[one.minute] = minutes[one.minute].plus(found)
+    worst = nlargest(
+        CRASH_MINUTES, minutes, lambda m: minutes[m].bad - minutes[m].expected
+    )
+    rest = [found for minute, found in minutes.items() if minute not in worst]
+    return _longest(_since_each(rest), PROOF, ERRORS_MARGIN) is not None
+
+
+def _latest(version: str, periods: Sequence[Period]) -> tuple[int, int]:
+    """Return its last calls and errors, also if no other version had calls then."""
+    calls = errors = 0
+    for period in reversed(periods):
+        if calls < MIN_CALLS_WORSE and (own := period.counts.get(version)):
+            calls, errors = calls + own.calls, errors + own.errors
+    return calls, errors
 
 
 def _reaches(found: Evidence, e_value: float, margin: float) -> bool:

@@ -137,7 +137,9 @@ class NaiveRouting(NaiveState):
             own = [PolicyChange(known.position, known.at_ms, known.policy)]
         own = own or [PolicyChange(0, 0)]
         route = default_route(new.policy)
-        alike = [one for one in own if route and default_route(one.policy) == route]
+        alike = [
+            one for one in own[-1:] if route and default_route(one.policy) == route
+        ]
         if alike and not new.release:
             new = replace(new, release=alike[-1].release)
         if own[-1].policy == new.policy and own[-1].release == new.release:

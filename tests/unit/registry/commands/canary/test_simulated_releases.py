@@ -109,9 +109,10 @@ def released(random, service, schedule=SCHEDULE):
             if count
         )
         item = ServiceCounts(ServiceName("shop"), 2_000, step_ms, counts)
-        comparison.add(began_ms + int(now_s * 1000), item)
+        now_ms = began_ms + int(now_s * 1000)
+        comparison.add(now_ms, item)
         verdict, reason, _ = comparison.judge(
-            "v2", step_ms=step_ms, is_new=lambda: True
+            "v2", now_ms, step_ms=step_ms, is_new=lambda: True
         )
         judged = Version("v2", 1, 1, traffic=CALLED, verdict=verdict, reason=reason)
         canary = Canary("v2", "running", pct, "then", now_s - step_s)

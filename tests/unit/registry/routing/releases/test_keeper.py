@@ -2,6 +2,7 @@
 
 import pytest
 
+from registry.routing.policies.document import full
 from tests.unit.registry.routing.releases.release_world import SHOP, shop_with, split
 
 
@@ -101,3 +102,57 @@ async def test_a_large_roll_out_changes_the_policy_seldom():
         positions.add(shop.catalog.policy(SHOP).position)
 
     assert (len(positions) < 60, shop.shares) == (True, {"v3": 100})
+
+
+async def test_a_release_that_was_never_promoted_does_not_swamp_the_next_version():
+    shop = await shop_with("v1", "v2", "v2", "v2")
+    await shop.share("v2", 10)
+    await shop.stop("v1")
+
+    await shop.start("v3")
+    await shop.wait()
+
+    assert shop.shares == {"v2": 75, "v3": 25}
+
+
+@pytest.mark.parametrize(
+    ("more", "seconds", "shares"), [(2, 0, {"v3": 100}), (0, 600, {"v2": 75, "v3": 25})]
+)
+async def test_one_instance_does_not_take_over_from_many_that_stand_in(
+    more, seconds, shares
+):
+    shop = await shop_with("v1", "v2", "v2", "v2")
+    await shop.roll_back("v2")
+    await shop.stop("v1")
+
+    await shop.start("v3")
+    await shop.wait()
+    assert shop.shares == {"v2": 100}
+
+    await shop.start(*["v3"] * more)
+    await shop.wait(seconds)
+    assert shop.shares == shares
+
+
+async def test_instances_without_a_version_are_retired_only_if_they_came_before():
+    earlier, later = await shop_with("", "v2"), await promoted()
+    await earlier.promote("v2")
+    await later.stop("v1")
+    await later.start("")
+
+    await earlier.wait(600)
+    await later.wait(600)
+
+    assert (earlier.shares, later.shares) == ({"v2": 100}, {"v2": 75, "": 25})
+
+
+async def test_a_split_that_people_write_back_is_theirs():
+    shop = await promoted()
+    in_git = full(shop.policy)
+    await shop.start("v3")
+    await shop.wait()
+
+    await shop.write(in_git)
+    await shop.wait(3_600)
+
+    assert full(shop.policy) == in_git

@@ -224,3 +224,10 @@ async def test_any_order_of_steps_and_deployments_keeps_the_promises(seed):
         if others and release.phase is ReleasePhase.RUNNING:
             own = pcts[release.version] * (release.version in present)
             assert shop.shares.get(release.version, 0) == own
+
+
+async def test_a_rollback_does_not_take_the_calls_of_instances_without_a_version():
+    shop = await shop_with("", "", "", "v1", "v2")
+
+    with pytest.raises(CanaryRefused, match="have no version"):
+        await shop.roll_back("v2")

@@ -9,6 +9,7 @@ from registry.services.callers.latencies import add_sample
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.states.survey import survey_of
 from registry.services.states.verdict import verdict_of
+from registry.services.versions import comparisons
 from tests.unit.registry.routing.releases.release_world import SHOP, Shop, split
 
 
@@ -221,3 +222,87 @@ async def test_equal_versions_that_run_side_by_side_for_hours_have_no_problem():
         errors = [sum(random.random() < 0.05 for _ in range(50)) for _ in range(2)]
         await shop.round(v1=(50, errors[0]), v2=(50, errors[1]))
         assert shop.problems() == []
+
+
+@pytest.mark.parametrize("pct", [None, 10])
+async def test_an_older_version_is_blamed_for_a_lasting_fault_but_not_for_a_crash(pct):
+    shop = await called(pct)
+    await shop.round(9, v1=(900, 0), v2=(900, 0))
+
+    await shop.round(4, v1=(900, 200), v2=(900, 0))
+    assert shop.problems() == []
+    await shop.round(12, v1=(900, 0), v2=(900, 0))
+    assert shop.problems() == []
+
+    await shop.round(15, v1=(900, 200), v2=(900, 0))
+    assert shop.problems() == [("worse_version", "v1")]
+
+
+async def test_a_version_after_a_finished_release_is_new():
+    shop = await called(10)
+    await shop.promote()
+    shop.clock.advance(10)
+    await shop.start("v3")
+
+    await shop.round(6, v2=(500, 0, *QUICK), v3=(500, 0, *SLOW))
+
+    assert shop.problems() == [("worse_version", "v3")]
+
+
+async def test_a_long_good_past_does_not_hide_that_a_canary_has_become_slow():
+    shop = await called(50)
+    await shop.round(300, v1=(500, 0, *QUICK), v2=(500, 0, *QUICK))
+
+    await shop.round(6, v1=(500, 0, *QUICK), v2=(500, 0, *SLOW))
+
+    assert shop.verdict() == "worse"
+
+
+async def test_a_canary_that_begins_to_fail_is_not_good_until_that_is_proved():
+    shop = await called(50)
+    await shop.round(119, v1=(30, 0), v2=(30, 0))
+
+    await shop.round(v1=(30, 0), v2=(30, 12))
+
+    assert shop.verdict() == "too_few_calls"
+
+
+@pytest.mark.parametrize(
+    ("times", "calls", "verdict"),
+    [
+        (8, {"v1": (900, 0)}, "too_few_calls"),
+        (8, {"v2": (100, 20)}, "alone"),
+        (1, {"v2": (100, 100)}, "failing"),
+        (1, {"v1": (900, 900), "v2": (100, 100)}, "failing"),
+    ],
+)
+async def test_earlier_calls_do_not_keep_a_canary_good(times, calls, verdict):
+    shop = await called(10)
+    await shop.round(29, v1=(900, 0), v2=(100, 0))
+    assert shop.verdict() == "good"
+
+    await shop.round(times, **calls)
+
+    assert shop.verdict() == verdict
+
+
+async def test_a_replica_whose_clock_is_behind_does_not_end_a_problem():
+    shop = await called()
+    await shop.round(v1=(800, 0), v2=(200, 50))
+    counts = ServiceCounts(SHOP, 10_000, 0, (VersionCounts("v2", 20, 5),))
+    at_ms = shop.clock.wall_ms() - 120_000
+
+    await shop.cases.propose(
+        NoteVersions(versions=(counts,), instances=(), at_ms=at_ms)
+    )
+
+    assert shop.problems() == [("worse_version", "v2")]
+
+
+async def test_running_releases_are_compared_up_to_a_limit(monkeypatch):
+    monkeypatch.setattr(comparisons, "MAX_WITH_RELEASES", 0)
+    shop = await called(10)
+
+    await shop.round(v1=(900, 0), v2=(100, 0))
+
+    assert shop.traffic.comparisons.names() == []
