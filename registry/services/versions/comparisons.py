@@ -112,7 +112,9 @@ class Comparison:
 
     def forget_before(self, minute: int) -> None:
         """Drop the periods before this minute, and the versions that had only those."""
-        self._periods = [one for one in self._periods if one.minute >= minute]
+        # All services do this in one step, so it looks only at the oldest periods.
+        while self._periods and self._periods[0].minute < minute:
+            del self._periods[0]
         for version, at_ms in list(self.last_ms.items()):
             if at_ms // MINUTE_MS < minute:
                 del self.last_ms[version], self._first_ms[version]

@@ -4,7 +4,7 @@ Clients pick an instance at some replica, call it, and report to the same replic
 another, once, twice or never; some know no picks and report in sums. Operators change
 policies, force and reset breakers, drain. What is decided is judged as it is applied
 (``call_judge``), each pick as it is made (``call_flights``), and when all is calm what
-must have come of it (``call_calm``).
+must have come of it (``call_calm``). One more service has releases (``call_releases``).
 """
 
 import asyncio
@@ -19,6 +19,7 @@ from registry.routing.outcomes.reports import Report
 from tests.programs.simulation.call_calm import CallCalm
 from tests.programs.simulation.call_flights import Pick
 from tests.programs.simulation.call_operators import Operators
+from tests.programs.simulation.call_releases import Releases
 from tests.programs.simulation.call_replica import CallReplica
 from tests.programs.simulation.call_targets import Fate, Target, draw_targets
 from tests.programs.simulation.call_trap import DealTrap
@@ -55,6 +56,7 @@ class CallWorkload:
         self.operators = Operators(self.ways, self.targets, self._random)
         self._trap = DealTrap(caller, Random(self._random.getrandbits(64)))
         self.ways.call_judge.on_deal = self._trap.dealt
+        self._releases = Releases(self.ways, Random(self._random.getrandbits(64)))
         self._watchers = Watchers(caller, self.ways.truth, [*self.names])
         # Where clients mostly call just now.
         self._homes = caller.nodes
@@ -85,6 +87,7 @@ class CallWorkload:
         for number in range(CLIENTS):
             self.ways.go_on(self._call_on(f"client-{number}"))
         self.ways.go_on(self._check())
+        self.ways.go_on(self._releases.run())
         for watcher in self._watchers.all:
             self.ways.go_on(watcher.run())
         while self.caller.now_s() < ends_s:
@@ -99,7 +102,9 @@ class CallWorkload:
         """See Workload."""
         self._is_calm = True
         self._watchers.calm_down()
+        self._releases.calm_down()
         await CallCalm(self, nodes, self._random).check()
+        await self._releases.check(nodes)
         await self._watchers.check()
         self.ways.end_all()
 

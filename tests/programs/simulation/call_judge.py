@@ -27,6 +27,7 @@ from registry.routing.picks.permit_exchange import is_transfer
 from tests.programs.simulation.call_flights import Flights
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import Decision, LeaseJudge
+from tests.programs.simulation.release_judge import ReleaseJudge
 from tests.programs.simulation.spellings import stored
 
 # What the causes of operators begin with.
@@ -66,6 +67,7 @@ class CallJudge(LeaseJudge):
     def __init__(self, judge: Judge, now_s: Callable[[], float]) -> None:
         super().__init__(judge, now_s)
         self.flights = Flights(judge, now_s)
+        self._releases = ReleaseJudge(judge)
         # When something of calls or breakers was applied, and what.
         self.written: list[tuple[float, str]] = []
         # Called when permits were dealt.
@@ -93,6 +95,7 @@ class CallJudge(LeaseJudge):
                     self._moved(machine, command, outcome.generation, decision)
             case SetPolicy() if outcome.code is Code.OK:
                 self._note_policy(machine, command.name)
+                self._releases.changed(command)
             case Deregister() | Register() | Respell():
                 self._forget_gone(machine)
             case Outcomes():

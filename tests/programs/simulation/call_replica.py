@@ -91,6 +91,7 @@ class CallReplica(DutyReplica):
             steady_s=self.duties.steady_s,
         )
         self.add_duty("breakers", self.routing.outliers.run)
+        self.add_duty("splits", self.routing.splits.run)
 
     def _check_soon(self, key: Key) -> None:
         self._judge.counts["checks hastened"] += 1
