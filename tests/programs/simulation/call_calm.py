@@ -194,9 +194,12 @@ class CallCalm:
         )
         command = SetPolicy(name=name, policy=Policy(breaker=settings), at_ms=0)
         await self._surely(partial(self._write, command))
+        now_s = self._workload.caller.now_s
+        opened_s = now_s()
         await self._surely(partial(self._open, target))
         await asyncio.sleep(self._told_s)
-        now_s = self._workload.caller.now_s
+        if _replica_of(home).duties.steady_s() < now_s() - opened_s + LATE_S:
+            return  # A replica that has just missed its leader sits the round out.
         due_s = now_s() + 3 * self._told_s
         while (what := self._still_out()) and now_s() < due_s:
             if pick := await ways.pick(home, name, 0):

@@ -56,6 +56,9 @@ class SimLoop(asyncio.BaseEventLoop):
         """Return the virtual time in seconds since the simulation began."""
         return self.now_s
 
+    def _write_to_self(self) -> None:
+        """Called when an unfinished async generator is freed; no thread must wake."""
+
     def time_here(self) -> float:
         """Return the time as the running loop tells it: a node has its own clock."""
         if self.running is None:
