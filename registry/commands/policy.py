@@ -15,6 +15,9 @@ from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
 from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.answer import JsonAnswer
+from registry.commands.canary.asking import Service
+from registry.commands.canary.traffic import RUNNING
+from registry.commands.canary.words import command_line
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import service_names
 from registry.commands.output import (
@@ -243,6 +246,7 @@ def undo(count: int | None, url: str, output: str) -> None:
     said = done.summary[1:] if done else []  # The first one only says "undo".
     print_result(output, answer.body, f"{_name()}: back to {what}", *said)
     _report_shares(urls, wanted.policy or {})
+    _warn_of_canary(urls)
 
 
 @policy.command()
@@ -383,6 +387,17 @@ def _report_shares(urls: list[str], document: Document) -> None:
     if (preview := _preview_if_possible(urls, document)) is not None:
         note(*share_lines(preview, is_compared=False))
         _warn(preview)
+
+
+def _warn_of_canary(urls: list[str]) -> None:
+    """An undo can bring back a canary, but not the command that has watched it."""
+    with suppress(CommandFailed):
+        canary = Service(urls, _name()).read().canary
+        if canary is not None and canary.phase == RUNNING:
+            note(
+                f"registry: {canary.version} is a canary with {canary.pct:g} % of the"
+                f" calls; to judge it: {command_line(_name())}"
+            )
 
 
 def _preview_if_possible(urls: list[str], document: Document) -> PolicyPreview | None:

@@ -86,10 +86,7 @@ class Planner:
         retired = self._retired(version) | self._abandoned(version)
         others, keeps = self._others(version, retired)
         if not any(map(self._weights.get, others)):
-            raise CanaryRefused(
-                f"no other version of {self._name} has a healthy instance to take the"
-                " rest of the calls"
-            )
+            raise self._no_other(retired, "the rest of the calls")
         step_ms = max(now_ms, release.step_ms + 1 if release else 0)
         began_ms = release.began_ms if release and is_going_on else step_ms
         release = Release(version, ReleasePhase.RUNNING, began_ms, step_ms, keeps)
@@ -129,10 +126,7 @@ class Planner:
         retired = self._retired(version) | self._abandoned(version)
         others, keeps = self._others(version, retired)
         if not others:
-            raise CanaryRefused(
-                f"no other version of {self._name} has a healthy instance to take the"
-                f" calls of {version}"
-            )
+            raise self._no_other(retired, f"the calls of {version}")
         release = self._ended(version, ReleasePhase.ROLLED_BACK, now_ms)
         release = replace(release, keeps_proportions=keeps)
         return self._plan(_divided(others, 100), retired | {version}, release)
@@ -207,6 +201,15 @@ class Planner:
         last = self._release
         step_ms = max(now_ms, last.step_ms + 1 if last else 0)
         return Release(version, phase, last.began_ms if last else 0, step_ms)
+
+    def _no_other(self, retired: set[str], calls: str) -> CanaryRefused:
+        text = (
+            f"no other version of {self._name} has a healthy instance to take {calls}"
+        )
+        if healthy := sorted(filter(self._weights.get, retired)):
+            names = listed(healthy, MAX_NAMED)
+            text += f", but for the retired {names}"
+        return CanaryRefused(text)
 
     def _demand_versions(self) -> None:
         if self._weights.get(ANY):

@@ -130,11 +130,19 @@ class Versions:
         shares = shares_of(view, policy, self._strategy)
         rounds = self.last_minute.of_versions(name)
         judged = self._traffic.comparisons.of(name)
-        canary = canary_of(policy, catalog.release(name))
+        release = catalog.release(name)
+        canary = canary_of(policy, release)
+        # The calls before a release do not count for it.
+        is_released = release is not None and release.phase is ReleasePhase.RUNNING
         found = []
         for version in sorted({*every, *rounds, *([canary] if canary else ())}):
             own = rounds.get(version, [])
-            verdict, reason, counts = judged.get(version) or _not_compared(own, rounds)
+            is_alone = bool(own) and len(rounds) == 1 and not is_released
+            verdict, reason, counts = judged.get(version) or (
+                Judgement(VersionVerdict.ALONE, ALONE_REASON, _total(own))
+                if is_alone
+                else Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
+            )
             found.append(
                 VersionTraffic(
                     version,
@@ -182,13 +190,6 @@ class Versions:
         since = datetime.fromtimestamp(release.step_ms // 1000, UTC)
         age_s = max(0, self._clock.wall_ms() - release.step_ms) / 1000
         return Canary(version, release.phase, pct, since, age_s)
-
-
-def _not_compared(own: list[Counted], rounds: dict[str, list[Counted]]) -> Judgement:
-    """A comparison begins with the next calls, or no other version has any."""
-    if own and len(rounds) == 1:
-        return Judgement(VersionVerdict.ALONE, ALONE_REASON, _total(own))
-    return Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
 
 
 def _total(rounds: list[Counted]) -> VersionCounts:

@@ -7,6 +7,7 @@ A replica that has just started knows fewer calls, and says so.
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cache, partial
+from math import inf
 
 from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
 from registry.catalog.machine import Listener
@@ -43,6 +44,13 @@ MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
 MAX_PERIODS, MAX_VERSIONS = 90, 32
 # The services of which the version with the last calls is remembered.
 MAX_SINGLE = 50_000
+# Judging a service takes about a millisecond, and each list of states asks about all.
+# So the states keep an answer for this time per compared service beyond the first ones.
+KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
+
+
+# Versions, each with the reason of its verdict.
+_Worse = tuple[tuple[str, str], ...]
 
 
 class Comparison:
@@ -160,6 +168,8 @@ class Comparisons(Listener):
         # Callers of different versions may report to different replicas.
         self._single: dict[str, str] = {}
         self._judged: dict[str, dict[str, Judgement]] = {}
+        # The worse versions of a service, and the time at which they were found.
+        self._worse: dict[str, tuple[_Worse, float]] = {}
         self._minute = 0
 
     def restored(self) -> None:
@@ -168,6 +178,7 @@ class Comparisons(Listener):
 
     def policy_changed(self, name: str) -> None:
         self._judged.pop(name, None)
+        self._worse.pop(name, None)
 
     def versions_counted(self, command: NoteVersions) -> None:
         self._forget_old()
@@ -215,6 +226,7 @@ class Comparisons(Listener):
             comparison.forget_before(minute - _minutes(release))
             if len(comparison.last_ms) < (1 if _is_running(release) else 2):
                 del self._services[name]
+        self._worse = {n: one for n, one in self._worse.items() if n in self._services}
 
     def names(self) -> list[str]:
         """Return the services that are compared; a copy."""
@@ -239,10 +251,18 @@ class Comparisons(Listener):
             }
         return self._judged[name]
 
-    def worse(self, name: str) -> tuple[tuple[str, str], ...]:
+    def worse(self, name: str) -> _Worse:
         """Return the versions that do worse and still get calls, with the reasons."""
         if name not in self._services:
             return ()
+        now_s = self._clock.now_s()
+        found, at_s = self._worse.get(name, ((), -inf))
+        if now_s - at_s >= KEPT_FOR_S * (len(self._services) - JUDGED_AFRESH):
+            found = self._find_worse(name)
+            self._worse[name] = found, now_s
+        return found
+
+    def _find_worse(self, name: str) -> _Worse:
         now_ms = self._clock.wall_ms()
         return tuple(
             (version, judged.reason)

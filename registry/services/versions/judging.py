@@ -159,10 +159,11 @@ def judge(
     # Enough calls after the warm-up speak for themselves.
     is_warm = warm[-1].calls >= MIN_CALLS_GOOD
     telling = warm if is_warm else [_together(one for _, one in slow)]
-    is_suspect = bool(
-        _longest(failures, SUSPICION, ERRORS_MARGIN)
-        or (_longest(telling, SUSPICION, SLOW_MARGIN) and is_new())
-    )
+    doubt = "it may still fail more often than the others"
+    is_suspect = _longest(failures, SUSPICION, ERRORS_MARGIN) is not None
+    if (hint := _longest(telling, SUSPICION, SLOW_MARGIN)) and is_new():
+        why = "that is no proof yet" if is_warm else "it may still be warming up"
+        doubt, is_suspect = f"{_of_slowness(hint, limit_ms)}, but {why}", True
     of_step = _together(
         period.failures.get(version, NO_EVIDENCE)
         for period in periods
@@ -171,7 +172,7 @@ def judge(
     has_others = any(v != version for period in periods for v in period.counts)
     if total.calls and not has_others:
         return Judgement(VersionVerdict.ALONE, ALONE_REASON, total)
-    verdict, reason = _without_proof(of_step, is_suspect=is_suspect)
+    verdict, reason = _without_proof(of_step, doubt, is_suspect=is_suspect)
     if verdict is VersionVerdict.GOOD:
         calls, errors = _latest(version, periods)
         if errors >= FAILING_SHARE * calls > 0:
@@ -186,7 +187,9 @@ def judge(
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
 
 
-def _without_proof(found: Evidence, *, is_suspect: bool) -> tuple[VersionVerdict, str]:
+def _without_proof(
+    found: Evidence, doubt: str, *, is_suspect: bool
+) -> tuple[VersionVerdict, str]:
     if min(found.calls, found.other_calls) < MIN_CALLS_GOOD:
         whose = "it has" if found.calls < MIN_CALLS_GOOD else "the other versions have"
         count = found.calls if found.calls < MIN_CALLS_GOOD else found.other_calls
@@ -198,8 +201,7 @@ def _without_proof(found: Evidence, *, is_suspect: bool) -> tuple[VersionVerdict
         return VersionVerdict.FAILING, _of_failures(found)
     margin = min(MAX_GOOD_MARGIN, GOOD_MARGIN + found.other_share / 2)
     if is_suspect or _largest_difference(found) >= margin:
-        reason = f"after {found.calls:,.0f} calls it may still be worse than the others"
-        return VersionVerdict.TOO_FEW_CALLS, reason
+        return VersionVerdict.TOO_FEW_CALLS, f"after {found.calls:,.0f} calls {doubt}"
     return VersionVerdict.GOOD, _of_failures(found)
 
 

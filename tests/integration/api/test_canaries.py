@@ -94,6 +94,18 @@ async def test_a_canary_waits_for_the_end_of_the_upgrade():
     assert (refused.status, refused.code) == (503, "upgrade_pending")
 
 
+async def test_the_calls_before_a_release_do_not_count_for_it():
+    async with bed() as at:
+        await start_both(at)
+        report = {"service": "shop", "instance": "10.0.0.2:80", "ok": 500}
+        await at.send("POST", "/report", report)
+        await at.api.cases.routing.counter.report()
+
+        _, canary = (await at.send("PUT", CANARY, TEN)).json["versions"]
+
+        assert (canary["calls"], canary["verdict"]) == (0, "too_few_calls")
+
+
 async def test_why_names_the_worse_version_before_other_problems():
     async with bed() as at:
         await start_both(at)

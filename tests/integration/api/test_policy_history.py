@@ -203,6 +203,7 @@ async def test_undo_takes_back_a_step_of_a_release_and_not_what_the_leader_did()
 
     assert (canary["phase"], canary["pct"]) == ("running", 10)
     assert "Real shares of the calls: v1 90 %, v2 10 %" in done.stderr
+    assert "v2 is a canary with 10 % of the calls" in done.stderr
 
 
 async def test_before_the_upgrade_is_finalized_undo_says_why_it_cannot() -> None:

@@ -185,6 +185,15 @@ async def test_refusals_say_why():
         await shop.share("v3", 10)
 
 
+async def test_a_refusal_names_the_retired_versions_that_could_take_the_calls():
+    shop = await shop_with("v1", "v2", "v3")
+    await shop.promote("v2")
+    await shop.roll_back("v3")
+
+    with pytest.raises(CanaryRefused, match="but for the retired v1, v3"):
+        await shop.roll_back("v2")
+
+
 async def test_more_versions_than_a_split_can_name_are_refused():
     shop = await shop_with(*(f"v{number}" for number in range(16)))
 

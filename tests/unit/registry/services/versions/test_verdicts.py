@@ -160,6 +160,22 @@ async def test_a_worse_version_degrades_its_service_until_it_gets_no_calls():
     assert shop.traffic.comparisons.names() == []
 
 
+async def test_states_lag_by_seconds_while_very_many_services_are_compared():
+    shop = await called()
+    both = (VersionCounts("v1", 10), VersionCounts("v2", 10))
+    many = tuple(ServiceCounts(f"s{number}", 1, 0, both) for number in range(1_600))
+    at_ms = shop.clock.wall_ms()
+    await shop.cases.propose(NoteVersions(versions=many, instances=(), at_ms=at_ms))
+    await shop.round(v1=(800, 0), v2=(200, 0))
+    assert shop.problems() == []
+
+    await shop.round(v1=(800, 0), v2=(200, 50))
+    assert (shop.verdict(), shop.problems()) == ("worse", [])
+
+    shop.clock.advance(6)
+    assert shop.problems() == [("worse_version", "v2")]
+
+
 QUICK, SLOW = [10.0] * 32, [100.0] * 32
 
 
@@ -168,6 +184,7 @@ async def test_a_slow_canary_is_worse_but_not_while_it_warms_up():
 
     await shop.round(3, v1=(800, 0, *QUICK), v2=(200, 0, *SLOW))
     assert shop.verdict() == "too_few_calls"
+    assert "may still be warming up" in shop.traffic.comparisons.of(SHOP)["v2"].reason
 
     await shop.round(v1=(800, 0, *QUICK), v2=(200, 0, *SLOW))
     reason = shop.traffic.comparisons.of(SHOP)["v2"].reason
