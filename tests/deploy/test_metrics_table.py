@@ -17,7 +17,7 @@ BOUNDED = {
     "cause", "code", "from", "issuer", "kind", "method", "outcome", "owner", "peer",
     "percentile", "policy", "problem", "purpose", "python", "rcode", "reason", "result",
     "route", "runbook", "runbook_url", "schema", "service", "service_name", "state",
-    "status", "sync", "task", "to", "type", "version",
+    "status", "sync", "task", "to", "type", "verdict", "version",
 }  # fmt: skip
 
 
