@@ -160,7 +160,7 @@ def successor_in(cause: str) -> tuple[str, str] | None:
 
 
 def author_in(cause: str) -> str | None:
-    """Return who has changed a policy, if the cause says so."""
+    """Return the author of a policy's change, if the cause names one."""
     found = _AUTHOR.match(cause)
     return None if found is None else found[1]
 

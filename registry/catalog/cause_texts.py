@@ -117,7 +117,7 @@ def reported(status: Status, note: str) -> str:
 
 
 def policy_changed(cause: str, change: PolicyChange, before: Policy | None) -> str:
-    """Add to the cause of a policy who has changed it, and what."""
+    """Add the author of a change, and what it does, to the cause of a policy."""
     if change.is_automatic:
         cause += " automatically"
     elif change.by:

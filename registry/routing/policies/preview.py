@@ -24,7 +24,7 @@ from registry.texts.spelling import Names
 if TYPE_CHECKING:  # The command line reads the structs, and starts without the server.
     from registry.replication.context import ReplicaContext
 
-# Of one route; those with the largest shares are kept.
+# The versions that one route shows. The largest shares are kept.
 MAX_VERSIONS = 100
 MAX_WARNINGS = 20
 
@@ -111,7 +111,7 @@ class Previewer:
         return PolicyPreview(self._name, changes, routes, warnings[:MAX_WARNINGS])
 
     async def _shares(self, name: str, policy: Policy, call: Conditions) -> RouteShares:
-        """Of the route that takes a call with exactly these attributes."""
+        """Return the shares of the route that takes a call with these attributes."""
         taking = (n for n, r in enumerate(policy.routes) if conditions_of(r) <= call)
         view = self._view if name == self._name else self._catalog.service(name)
         shares = RouteShares(view, policy, self._strategy, next(taking, None))

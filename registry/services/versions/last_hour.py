@@ -267,7 +267,7 @@ class LastHour(Listener):
         rounds = self._last_minute.of_versions(name)
         kept = self._services.get(name, {})
         versions = {k: v for k, v in kept.items() if v.last_minute() >= minutes.start}
-        # Those that have come since the last look.
+        # Add the versions that have come since the last look.
         canary, room = self._canary(name), MAX_VERSIONS - len(versions)
         for place, label in enumerate(sorted(present.keys() - versions.keys())):
             if place < room or label == canary:

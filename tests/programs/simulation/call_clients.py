@@ -37,7 +37,7 @@ RETRY_S = 0.2
 CHECKS_EACH_S = 0.5
 # Of the calls: by clients that read lists.
 BY_SUM = 0.15
-# Of the picks: by clients that fetch the permit for a trial call ahead.
+# The share of picks by clients that fetch the permit for a trial call ahead.
 AHEAD = 0.15
 # Of the reports.
 ELSEWHERE, NEVER, TWICE = 0.3, 0.1, 0.05

@@ -64,7 +64,7 @@ class NaiveState(ABC):
         self._drains: dict[Address, Drain] = {}
         self._breakers: dict[Address, Breaker] = {}
         self._policies: list[tuple[str, PolicyRecord]] = []
-        # Of all services, oldest first.
+        # The changes of all services, oldest first.
         self.policy_changes: list[tuple[str, PolicyChange]] = []
         self._diary = Diary(
             most=limits.history, max_of_service=limits.history_of_service

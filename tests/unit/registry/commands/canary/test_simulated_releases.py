@@ -30,7 +30,7 @@ class Service:
     calls_per_s: float
     error_share: float
     median_ms: float
-    # Of the logarithm of the latency. At 1.5, the p99 is 33 times the median.
+    # The spread of the latency's logarithm. At 1.5, the p99 is 33 times the median.
     sigma: float
     # Meanwhile all versions fail more often, and are slower.
     incident_s: tuple[float, float] = (0.0, 0.0)
