@@ -167,6 +167,8 @@ def _change(
     service: Service, write: Callable[[], ServiceTraffic], goal: Canary, output: str
 ) -> None:
     traffic = _written(service, write, goal)
+    if goal.phase == ROLLED_BACK and (failure := words.failed_rollback(traffic)):
+        raise CommandFailed(failure, code="not_rolled_back", traffic=service.document)
     print_result(output, service.document, words.release_line(traffic))
     if goal.phase == ROLLED_BACK:
         note(f"registry: {words.shares_line(traffic)}")

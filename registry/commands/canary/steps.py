@@ -147,7 +147,7 @@ class Steps:
         self._say(f"{minutes:2}:{seconds:02}  {text}")
 
     def _warn(self) -> None:
-        for text in words.ignoring_callers(self._seen):
+        for text in words.unsteered_calls(self._seen):
             if (effect := text.partition(":")[0]) not in self._warned:
                 self._warned.add(effect)
                 self._say(f"registry: {text}", err=True)
@@ -167,11 +167,14 @@ class Steps:
 
     def _failure(self, decision: Decision) -> CommandFailed:
         kind, subject, reason = CommandFailed, self._subject, decision.reason
-        if decision.what is End.ROLLED_BACK:
+        end = decision.what
+        if end is End.ROLLED_BACK and (text := words.failed_rollback(self._seen)):
+            end, text = End.NOT_ROLLED_BACK, f"{text}\n  it was retired, as {reason}"
+        elif end is End.ROLLED_BACK:
             text = f"{subject} is rolled back: {reason}"
-        elif decision.what is End.NOT_BEGUN:
+        elif end is End.NOT_BEGUN:
             text = f"{subject} was not released, and nothing was changed: {reason}"
-        elif decision.what is End.TAKEN_OVER:
+        elif end is End.TAKEN_OVER:
             text = f"{subject} is no longer watched, and stays as it is: {reason}"
         else:
             assert self._error is not None
@@ -186,8 +189,7 @@ class Steps:
                 f"\n  that failed: {_summary(self._error)}"
                 f"\n  run this as soon as you can: {undo}"
             )
-        code = decision.what.name.lower()
-        return kind(text, code=code, traffic=self._service.document)
+        return kind(text, code=end.name.lower(), traffic=self._service.document)
 
     def _say(self, line: str, *, err: bool = False, colour: str = "") -> None:
         if not self._as_json:

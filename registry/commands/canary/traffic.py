@@ -24,6 +24,7 @@ class Version(Struct, frozen=True):
     p95_ms: float | None = None
     verdict: str = TOO_FEW_CALLS
     reason: str = ""
+    has_only_matched_calls: bool = False
 
 
 class Instance(Struct, frozen=True):

@@ -100,7 +100,7 @@ def warnings(traffic: ServiceTraffic) -> Iterator[str]:
             yield f"{own.version} does worse than the others; to roll back: {undo}"
         if canary.phase == PROMOTED and own.listed:
             yield from _later_versions(traffic, own)
-    yield from ignoring_callers(traffic)
+    yield from unsteered_calls(traffic)
 
 
 def _later_versions(traffic: ServiceTraffic, promoted: Version) -> Iterator[str]:
@@ -123,7 +123,32 @@ def shares_line(traffic: ServiceTraffic) -> str:
     return f"calls go to {listed(shares, MAX_NAMED) if shares else 'no version'}"
 
 
-def ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
+def failed_rollback(traffic: ServiceTraffic) -> str:
+    """Say that a retired canary stands in for the others; empty if it does not."""
+    canary, name = traffic.canary, traffic.service_name
+    if canary is None or not (own := traffic.of(canary.version)).share_pct:
+        return ""
+    return (
+        f"{name} {own.version} is retired, but still gets {_pct(own)} % of the calls,"
+        " as no other version can take them"
+        "\n  it loses them once another one is listed; see:"
+        f" registry why {shlex.quote(name)}"
+    )
+
+
+def unsteered_calls(traffic: ServiceTraffic) -> Iterator[str]:
+    """Name the calls that the split does not decide."""
+    if matched := [
+        _name(v.version) for v in traffic.versions if v.has_only_matched_calls
+    ]:
+        yield (
+            f"routes with a match still send calls to {listed(matched, MAX_NAMED)}; to"
+            f" change that: registry policy {shlex.quote(traffic.service_name)} edit"
+        )
+    yield from _ignoring_callers(traffic)
+
+
+def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
     """Name the callers that a split does not steer, and say what they get."""
     if not (count := traffic.callers_without_policies_count):
         return

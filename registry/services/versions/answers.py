@@ -1,7 +1,7 @@
 """The versions of a service as clients see them. The structs are the API's answers."""
 
 from collections import Counter
-from datetime import UTC, datetime
+from datetime import datetime
 from heapq import nlargest
 
 from msgspec import Struct
@@ -10,6 +10,7 @@ from registry.catalog.commands import VersionCounts
 from registry.catalog.policy_history import ReleasePhase
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import shares_of
+from registry.selection.steps import is_in, subsets_of
 from registry.services.callers.dependencies import CallerWithoutPolicies
 from registry.services.callers.latencies import add_latencies, percentile_ms
 from registry.services.callers.traffic import Counted, Traffic, TrafficMeter, summed
@@ -20,6 +21,7 @@ from registry.services.versions.last_minute import (
     InstanceTraffic,
     LastMinute,
 )
+from registry.services.versions.marks import time_of
 from registry.services.versions.splits import canary_of, split_of
 
 # The versions in an answer.
@@ -33,6 +35,7 @@ class VersionTraffic(Struct):
     `share_pct` is what it really gets of the calls that match no route's condition.
     `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
     behind the verdict: since its release began, or of the last ten minutes.
+    `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
     """
 
     version: str
@@ -45,6 +48,7 @@ class VersionTraffic(Struct):
     p95_ms: float | None
     verdict: VersionVerdict
     reason: str
+    has_only_matched_calls: bool
 
 
 class Canary(Struct):
@@ -128,6 +132,15 @@ class Versions:
         every = Counter(i.registration.version for i in view.instances) if view else {}
         listed = Counter(i.registration.version for i in view.listed) if view else {}
         shares = shares_of(view, policy, self._strategy)
+        subsets = [
+            s for route in policy.routes if route.match for s in subsets_of(route)
+        ]
+        matched = {
+            one.registration.version
+            for one in (view.listed if view and subsets else ())
+            if one.registration.version not in shares
+            and any(is_in(one.registration, subset) for subset in subsets)
+        }
         rounds = self.last_minute.of_versions(name)
         judged = self._traffic.comparisons.of(name)
         release = catalog.release(name)
@@ -155,6 +168,7 @@ class Versions:
                     percentile_ms(counts.latencies, 0.95),
                     verdict,
                     reason,
+                    version in matched,
                 )
             )
         return found
@@ -187,9 +201,8 @@ class Versions:
         pct = split.pcts.get(version, 0.0)
         if release is None:
             return Canary(version, ReleasePhase.RUNNING, pct, None, None)
-        since = datetime.fromtimestamp(release.step_ms // 1000, UTC)
         age_s = max(0, self._clock.wall_ms() - release.step_ms) / 1000
-        return Canary(version, release.phase, pct, since, age_s)
+        return Canary(version, release.phase, pct, time_of(release.step_ms), age_s)
 
 
 def _total(rounds: list[Counted]) -> VersionCounts:

@@ -39,6 +39,8 @@ WARM_UP_MS = 30_000
 NEW_FOR_MS = 3_600_000
 # A version that has had no call for this time is neither good nor a problem.
 CALLED_WITHIN_MS = 70_000
+# The counts of a call have reached the log after this time.
+REPORTED_WITHIN_MS = 30_000
 # The services that are compared. The places between the two are for running releases.
 MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
 MAX_PERIODS, MAX_VERSIONS = 90, 32
@@ -273,9 +275,14 @@ class Comparisons(Listener):
         )
 
     def _is_retired(self, name: str, version: str) -> bool:
+        """True if the end of a release has really taken the version's calls away."""
+        release = self._catalog.release(name)
         split = split_of(self._catalog.policy_in_force(name))
-        has_release = self._catalog.release(name) is not None
-        return has_release and split is not None and split.pcts.get(version) == 0
+        if release is None or split is None or split.pcts.get(version) != 0:
+            return False
+        return (
+            self._services[name].last_ms[version] < release.step_ms + REPORTED_WITHIN_MS
+        )
 
     def _new_versions(self, name: str) -> set[str]:
         """Return the canary; or else the young versions, and one just rolled back."""

@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import Future
 
 import pytest
@@ -43,6 +42,11 @@ class Shop:
     def add(self, number, version):
         self._do(self._harness.add("shop", number, version=version))
 
+    def lose(self, version):
+        for one in ask(self.url, "/services/shop")["instances"]:
+            if one["version"] == version:
+                ask(self.url, f"/deregister/{one['service_id']}", method="DELETE")
+
     def _do(self, work):
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(PATIENCE_S)
 
@@ -63,9 +67,11 @@ class Shop:
             now_ms = self._harness.cases.clock.wall_ms()
             noted = NoteVersions(versions=(item,), instances=(), at_ms=now_ms)
             await self._harness.cases.propose(noted)
+            # A step is old enough once its age in milliseconds is above 0.
+            while self._harness.cases.clock.wall_ms() <= max(now_ms, step_ms):
+                await asyncio.sleep(0)
 
         self._do(note())
-        time.sleep(0.002)  # The age of a step is in milliseconds.
 
     def put(self, path, body):
         assert ask(self.url, path, method="PUT", body=body).status == 200
@@ -140,6 +146,37 @@ def test_a_share_is_set_shown_and_ended_and_the_rest_of_the_policy_stays(shop):
     assert shop.run("shop v2 --promote").stdout == "shop v2 is promoted\n"
     assert [row[2] for row in rows(shop.run("shop"))[1:]] == ["0%", "100%"]
     assert ask(shop.url, POLICY)["retry"]["attempts"] == 4
+
+
+def test_a_rollback_is_no_success_while_the_canary_has_to_take_the_calls(shop):
+    shop.run("shop v2 10")
+    shop.lose("v1")
+
+    done = shop.run("shop --abort")
+
+    assert (done.exit_code, done.stdout) == (1, "")
+    assert "v2 is retired, but still gets 100 % of the calls" in done.stderr
+    shop.add(4, "v1")
+    assert shop.run("shop --abort").exit_code == 0
+
+
+def test_steps_do_not_call_a_canary_rolled_back_that_still_gets_calls(shop, capsys):
+    def fail():
+        shop.called(errors=50)
+        shop.lose("v1")
+
+    assert shop.steps(fail) == 1
+    said = capsys.readouterr().err
+    assert "still gets 100 % of the calls" in said
+    assert "it was retired, as it does worse" in said
+
+
+def test_a_rollback_names_a_route_that_still_leads_to_the_version(shop):
+    route = {"match": {"header.x-canary": "1"}, "subset": {"version": "v2"}}
+    shop.put(POLICY, {"routes": [route]})
+    assert "routes with a match" not in shop.run("shop v2 10").stderr
+
+    assert "still send calls to v2" in shop.run("shop --abort").stderr
 
 
 def test_a_rollback_says_where_calls_go_and_a_refusal_says_the_way_back(shop):

@@ -72,6 +72,10 @@ async def test_a_worse_canary_shows_in_table_rows_and_charts_and_is_rolled_back(
         assert len(page.complaints) == 1
         assert "412" in page.complaints[0]
 
+        first = (await harness.get(f"{SHOP}?version=v1")).json["instances"][0]
+        await harness.request("DELETE", f"/deregister/{first['service_id']}")
+        await page.until(_has(".versions", "<b>v2 is retired, but still gets calls"))
+
 
 async def test_promoting_warns_of_too_few_calls_and_stops_at_another_step():
     async with running() as harness, browsing() as page:

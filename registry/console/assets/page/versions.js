@@ -51,9 +51,12 @@ export function useLineStyles(name, versions) {
   return (version) => styles.get(version);
 }
 
-function releaseText({ version, phase, pct, step_age_seconds: age }) {
+function releaseText({ version, phase, pct, step_age_seconds: age }, versions) {
   const ago = age === null ? "" : ` ${duration(age)} ago`;
   if (phase === "promoted") return `${version} was promoted${ago}.`;
+  const own = versions.find((one) => one.version === version);
+  if (phase === "rolled_back" && own?.share_pct) return `${version} is retired, but still gets calls, as no other version can take them.`;
+  if (phase === "rolled_back" && own?.has_only_matched_calls) return `${version} was rolled back${ago}, but routes with a match still send calls to it.`;
   if (phase === "rolled_back") return `${version} was rolled back${ago}.`;
   return `${version} is the canary at ${percent(pct / 100)}${ago && `, a step that began${ago}`}.`;
 }
@@ -103,7 +106,7 @@ export function Versions({ told: { traffic, trouble }, styleOf }) {
       </table>
       ${folded > 0 && html`<button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show ${folded} more`}</button>`}
       <div class="release">
-        ${canary && html`<p>${releaseText(canary)}</p>`}
+        ${canary && html`<p>${releaseText(canary, traffic.versions)}</p>`}
         <${ReleaseButtons} traffic=${traffic} />
       </div>
       <p class="usage-notes">${notes.filter(Boolean).join(" ")}</p>

@@ -147,6 +147,18 @@ async def test_a_rollback_ends_the_problem_and_a_new_attempt_forgets_the_verdict
     assert shop.verdict() == "good"
 
 
+async def test_a_retired_version_is_a_problem_if_its_calls_go_on():
+    shop = await called(20)
+    await shop.round(v1=(800, 0), v2=(200, 50))
+    await shop.roll_back()
+
+    await shop.round(2, v1=(800, 0), v2=(200, 50))
+    assert shop.problems() == []
+
+    await shop.round(v1=(800, 0), v2=(200, 50))
+    assert shop.problems() == [("worse_version", "v2")]
+
+
 async def test_a_worse_version_degrades_its_service_until_it_gets_no_calls():
     shop = await called()
     await shop.round(v1=(800, 0), v2=(200, 20))
