@@ -55,8 +55,10 @@ function releaseText({ version, phase, pct, step_age_seconds: age }, versions) {
   const ago = age === null ? "" : ` ${duration(age)} ago`;
   if (phase === "promoted") return `${version} was promoted${ago}.`;
   const own = versions.find((one) => one.version === version);
-  if (phase === "rolled_back" && own?.share_pct) return `${version} is retired, but still gets calls, as no other version can take them.`;
-  if (phase === "rolled_back" && own?.has_only_matched_calls) return `${version} was rolled back${ago}, but routes with a match still send calls to it.`;
+  if (phase === "rolled_back" && own?.share_pct)
+    return `${version} is retired, but still gets calls, as no other version can take them.`;
+  if (phase === "rolled_back" && own?.has_only_matched_calls)
+    return `${version} was rolled back${ago}, but routes with a match still send calls to it.`;
   if (phase === "rolled_back") return `${version} was rolled back${ago}.`;
   return `${version} is the canary at ${percent(pct / 100)}${ago && `, a step that began${ago}`}.`;
 }
