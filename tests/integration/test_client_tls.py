@@ -32,6 +32,7 @@ from registry.telemetry.sinks.sink import Destination, SinkError
 from tests.e2e.strict_tls import strict_by_default
 from tests.integration.links.certificates import Authority
 from tests.support.processes.ports import LOOPBACK
+from tests.support.processes.waiting import PATIENCE_S
 
 
 class Refusing(BaseHTTPRequestHandler):
@@ -79,7 +80,7 @@ def site(
 
 
 def library(site: Site) -> None:
-    with Registry(site.url, timeout_s=2) as registry, suppress(RegistryError):
+    with Registry(site.url, timeout_s=PATIENCE_S) as registry, suppress(RegistryError):
         registry.services()
 
 
