@@ -58,7 +58,7 @@ class Limits:
     entry_commands: int = 128
     entry_bytes: int = 256 * KIB
     # A larger command is refused with TooLarge.
-    command_bytes: int = 128 * KIB
+    command_bytes: int = 640 * KIB
     waiting_commands: int = 16_384
     # More waiting proposals are refused with Overloaded.
     waiting_bytes: int = 64 * MIB

@@ -7,6 +7,7 @@
     |  +- InvalidPolicy       400  the policy breaks rules; ``mistakes`` lists them
     |  +- AddressDenied       400  health checks may not go to this address
     |  +- NotOffered          400  a write to a feature of Consul that we lack
+    |  +- SessionRefused      400  a session cannot be made or used; Consul's API: 500
     |  +- MalformedRequest    400  not valid HTTP, or the body broke off
     |  +- ClientGone          400  the client disconnected while waiting for a leader
     |  +- BodyTimeout         408  the body arrived too slowly
@@ -30,6 +31,7 @@
     +- UnknownMember          404  the cluster has no such member
     +- UnknownMachine         404  no machine has this name or address
     +- UnknownSync            404  no sync has this name
+    +- UnknownSession         404  the session has ended: create another one
     +- SyncHeld               409  only the process that holds a sync changes its copies
     +- SyncNameTaken          409  the name belongs to the sync of another source
     +- SelfRegistered         409  the instance has registered itself: it needs no copy
@@ -51,6 +53,10 @@
     |  +- TooManyPolicies
     |  +- TooManyExpectations
     |  +- TooManySyncs
+    |  +- TooManyKeys
+    |  +- TooManyKeyBytes
+    |  +- TooManySessions
+    |  +- TooManyHeldKeys
     +- NotReplicated          503  certainly not in the log; a retry is safe
     |  +- NoLeader                 the cluster had no leader until the deadline
     |  +- Overloaded               too many requests are waiting
@@ -140,6 +146,13 @@ class NotOffered(BadRequest):
 
     code = "not_offered"
     title = "The registry lacks this feature"
+
+
+class SessionRefused(BadRequest):
+    """A session cannot be made like this, or a write names one that has ended."""
+
+    code = "session_refused"
+    title = "The session is not valid"
 
 
 class MalformedRequest(BadRequest):
@@ -327,6 +340,15 @@ class UnknownMachine(RegistryError):
     retry_safe = True
 
 
+class UnknownSession(RegistryError):
+    """The session has ended, or has never existed."""
+
+    status = 404
+    code = "unknown_session"
+    title = "There is no such session"
+    retry_safe = True
+
+
 class UnknownSync(RegistryError):
     """No sync has this name; a repeated removal gets this, too."""
 
@@ -498,6 +520,30 @@ class TooManySyncs(CatalogFull):
     """Too many syncs have a record."""
 
     code = "too_many_syncs"
+
+
+class TooManyKeys(CatalogFull):
+    """The store holds as many keys as it may."""
+
+    code = "too_many_keys"
+
+
+class TooManyKeyBytes(CatalogFull):
+    """Keys and values are as large together as they may be."""
+
+    code = "too_many_key_bytes"
+
+
+class TooManySessions(CatalogFull):
+    """There are as many sessions as there may be."""
+
+    code = "too_many_sessions"
+
+
+class TooManyHeldKeys(CatalogFull):
+    """The session holds as many keys as it may."""
+
+    code = "too_many_held_keys"
 
 
 class NotReplicated(RegistryError):

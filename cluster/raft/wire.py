@@ -22,8 +22,8 @@ MAX_CODES = 16
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
 INCARNATION_BYTES = 8
-# Well above what a batch may hold (256 KiB, or one command of 128 KiB).
-MAX_COMMAND_BYTES = 512 * 1024
+# Well above what a batch may hold (256 KiB, or one command of 640 KiB).
+MAX_COMMAND_BYTES = 768 * 1024
 
 
 class Message(

@@ -7,7 +7,10 @@ ignores until its schema is agreed. Wall times are for people. They only decide
 how many instances count as lost; see ``setbacks``.
 """
 
-from typing import get_args
+from collections.abc import Callable, Collection, Sequence
+from functools import reduce
+from operator import or_
+from typing import Any, get_args
 
 import msgspec
 
@@ -42,7 +45,8 @@ BRINGS = {
     " a check fails whatever its note says; an incomplete snapshot is refused;"
     " `registry expect`, lost instances, services that keep crashing, no outage by a"
     " maintenance or by one look-up; copies that die with their sync leave the lists;"
-    " `registry canary`, the calls of each version, the history of policies",
+    " `registry canary`, the calls of each version, the history of policies;"
+    " Consul's keys, sessions and transactions",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -61,6 +65,7 @@ SYNC_RIGHTS = 12
 SYNC_PARTS = 12
 SERVICE_STATES = 12
 RELEASES = 12
+KEYS = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -731,26 +736,38 @@ class _Header(msgspec.Struct, frozen=True, gc=False):
     schema: int
 
 
-_decoder: msgspec.msgpack.Decoder[AnyCommand] = msgspec.msgpack.Decoder(AnyCommand)
 _header_decoder = msgspec.msgpack.Decoder(_Header)
-_KNOWN = frozenset(c.__struct_config__.tag for c in get_args(AnyCommand))
 
 
-def decode(command: bytes) -> AnyCommand:
-    """Return the command. Raises UnknownCommandError, or ValidationError of msgspec."""
-    try:
-        decoded = _decoder.decode(command)
-    except msgspec.ValidationError as error:
-        _demand_known(command, error)
-        raise
-    if decoded.schema > SCHEMA:
-        raise UnknownCommandError(
-            f"a command needs schema {decoded.schema}; this version knows {SCHEMA}"
-        )
-    return decoded
+def decoder_of(types: Sequence[Any]) -> Callable[[bytes], Any]:
+    """Return a function that decodes commands of these types.
+
+    It raises UnknownCommandError, or ValidationError of msgspec.
+    """
+    decode_known = msgspec.msgpack.Decoder(reduce(or_, types)).decode
+    known = frozenset(each.__struct_config__.tag for each in types)
+
+    def decode(command: bytes) -> Any:
+        try:
+            decoded = decode_known(command)
+        except msgspec.ValidationError as error:
+            _demand_known(command, known, error)
+            raise
+        if decoded.schema > SCHEMA:
+            raise UnknownCommandError(
+                f"a command needs schema {decoded.schema}; this version knows {SCHEMA}"
+            )
+        return decoded
+
+    return decode
 
 
-def _demand_known(command: bytes, error: msgspec.ValidationError) -> None:
+decode: Callable[[bytes], AnyCommand] = decoder_of(get_args(AnyCommand))
+
+
+def _demand_known(
+    command: bytes, known: Collection[str], error: msgspec.ValidationError
+) -> None:
     """Tell a newer version's command, which stops us, from a malformed one of ours.
 
     A malformed one is refused by every version that knows its schema; stopping
@@ -760,13 +777,13 @@ def _demand_known(command: bytes, error: msgspec.ValidationError) -> None:
         header = _header_decoder.decode(command)
     except msgspec.DecodeError:
         return
-    if header.schema > SCHEMA or header.type not in _KNOWN:
+    if header.schema > SCHEMA or header.type not in known:
         raise UnknownCommandError(
             f"a command {header.type!r} of schema {header.schema} is not known here"
         ) from error
 
 
-def needing(command: AnyCommand) -> int:
+def needing(command: Register | Command) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
     if type(command) is Register:
         if command.copy is not None:

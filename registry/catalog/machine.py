@@ -345,7 +345,9 @@ class CatalogMachine:
         for chunk in chunks:
             reader.take(chunk)
             yield
-        restored = reader.finish()
+        self._adopt(reader.finish())
+
+    def _adopt(self, restored: State) -> None:
         # Listeners read the catalog before ``agreed`` is called again.
         if restored.rules.schema < self._state.rules.schema:
             restored.rules = self._state.rules

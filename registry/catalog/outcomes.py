@@ -43,6 +43,28 @@ class Code(IntEnum):
     TOO_MANY_SYNCS = 19
     TOO_MANY_EXPECTATIONS = 20
 
+    # The other codes are those of `registry/keys/`.
+    UNKNOWN_KEY = 21
+    KEY_EXISTS = 22
+    # The key was not last modified at the position that the client has named.
+    KEY_CHANGED = 23
+    # Another session holds the key.
+    KEY_LOCKED = 24
+    # The key's last holder has ended, and its lock-delay has not.
+    LOCK_DELAYED = 25
+    # This session does not hold the key.
+    NOT_HELD = 26
+    UNKNOWN_SESSION = 27
+    # The session belongs to a token with another name.
+    FOREIGN_SESSION = 28
+    SESSION_ID_TAKEN = 29
+    TOO_MANY_KEYS = 30
+    TOO_MANY_KEY_BYTES = 31
+    TOO_MANY_SESSIONS = 32
+    TOO_MANY_HELD_KEYS = 33
+    # The trees of a transaction have too many keys.
+    TOO_MANY_TOUCHED = 34
+
 
 class Outcome(
     msgspec.Struct, frozen=True, gc=False, array_like=True, omit_defaults=True

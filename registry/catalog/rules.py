@@ -81,6 +81,8 @@ class SchemaRules:
         # Routes of xDS can name a cluster by its subsets. An older replica would not
         # know such a name.
         self.stable_cluster_names: Final = schema >= 12
+        # Keys and sessions can be written, so a read of them must be current.
+        self.keys: Final = schema >= 12
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

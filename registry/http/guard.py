@@ -14,13 +14,19 @@ from math import ceil
 import msgspec
 from aiohttp import web
 
-from registry.errors import RegistryError, SentByPage, TooManyRequests, UnknownServiceId
+from registry.errors import (
+    RegistryError,
+    SentByPage,
+    TooManyRequests,
+    Unauthenticated,
+    UnknownServiceId,
+)
 from registry.http.access import pages
 from registry.http.access.audit import Audit
 from registry.http.access.certificates import caller_at
 from registry.http.access.forwarded import FORWARDED
 from registry.http.access.gate import Gate, demand, demand_for_found
-from registry.http.access.grants import Grant, Right
+from registry.http.access.grants import STRANGER, Grant, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Held, route_template
 from registry.http.context import ServerContext
@@ -69,8 +75,10 @@ class Guard:
                 assert isinstance(request, web.Request)
                 if why := pages.foreign(request) or page_obstacle(request, gate):
                     raise SentByPage(why)
-            grant = grant_of(request, gate, owner.authorization(request))
-            if grant is not None:
+            grant = _grant_under(rule, request, gate, owner.authorization(request))
+            if grant is STRANGER:
+                is_logged = False
+            elif grant is not None:
                 client = grant.name
                 if WAS_HELD not in request:  # Else it was counted before its wait.
                     self._check_rate(grant)
@@ -172,6 +180,21 @@ def grant_of(request: Request, gate: Gate, authorization: str | None) -> Grant |
     """Return what the client of a request may do. Raises like ``Gate.admit``."""
     token = request.headers.get(TOKEN_HEADER) or authorization
     return gate.admit(caller_of(request), token)
+
+
+def _grant_under(
+    rule: Rule, request: Request, gate: Gate, authorization: str | None
+) -> Grant | None:
+    """Like ``grant_of``, but it lets strangers pass an optional rule."""
+    try:
+        grant = grant_of(request, gate, authorization)
+    except Unauthenticated:
+        if rule.is_optional:
+            return STRANGER
+        raise
+    if not rule.is_optional or grant is None or grant.is_admin:
+        return grant
+    return grant if rule.right and grant.services.get(rule.right) else STRANGER
 
 
 def admit_again(request: Request, gate: Gate, authorization: str | None) -> None:

@@ -2,9 +2,9 @@
 
     on every replica   apply times, lease clock, heartbeats, opinions about instances,
                        which ports of copies are open
-    while leading      lease expiry (also ends drains), lapses, health monitor, probes
-                       of silent syncs' copies, and once after an upgrade the merging of
-                       spellings of one address
+    while leading      lease expiry (also ends drains), lapses, ends of sessions, health
+                       monitor, probes of silent syncs' copies, and once after an
+                       upgrade the merging of spellings of one address
 
 This module does not know the cluster, so the simulation uses it, too.
 """
@@ -20,6 +20,7 @@ from registry.health.leases.clock_feed import EACH_S, LeaseClockFeed
 from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.leases.lapses import Lapses
+from registry.health.leases.sessions import SessionExpiry
 from registry.health.monitor import HealthMonitor
 from registry.health.open_ports import OpenPorts
 from registry.health.plan import CheckSettings
@@ -58,6 +59,7 @@ class Duties(Listener):
         self._clock_feed = LeaseClockFeed(lease_clock, context.clock, context.view)
         self._expiry = LeaseExpiry(context, lease_clock, self._apply_times, settings)
         self._lapses = Lapses(context, self._apply_times, self._lease_time_s)
+        self._sessions = SessionExpiry(context, self._apply_times, self._sure_time_s)
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
         self.monitor = HealthMonitor(
             context, prober, settings, max_probes, self.heartbeats
@@ -85,6 +87,9 @@ class Duties(Listener):
     def _lease_time_s(self) -> float:
         return self._lease_clock.read(self._clock.now_s())
 
+    def _sure_time_s(self) -> float:
+        return self._lease_clock.sure(self._clock.now_s())
+
     def steady_s(self) -> float:
         """Return how long this replica has kept up with the log without a break."""
         return self._lease_clock.steady_s(self._clock.now_s())
@@ -93,6 +98,7 @@ class Duties(Listener):
         """Register the duties that run while this replica leads."""
         add_duty("leases", self._end_leases)
         add_duty("lapses", self._lapses.run)
+        add_duty("sessions", self._end_sessions)
         add_duty("health", self.monitor.run)
         add_duty("silent syncs", self._silent_syncs.run)
         add_duty("addresses", self._respelling.run)
@@ -106,6 +112,10 @@ class Duties(Listener):
         except asyncio.CancelledError:  # This replica no longer leads.
             self.heartbeats.flush()
             raise
+
+    async def _end_sessions(self) -> None:
+        await asyncio.sleep(2 * EACH_S)  # As for leases.
+        await self._sessions.run()
 
     async def run(self) -> None:
         """Run what every replica does, until cancelled."""

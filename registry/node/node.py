@@ -220,6 +220,7 @@ class RegistryNode:
         shared = ReplicaContext(
             catalog=machine.catalog,
             listen=machine.listen,
+            keys=machine.keys,
             proposals=Proposals(self.consensus, clock, self._metrics),
             clock=clock,
             pacer=Pacer(),

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 
 from registry.http.access.certificates import Certificates
 from registry.http.context import ServerContext
@@ -15,6 +16,9 @@ from registry.routing.picks.slow_start import SlowStart
 from registry.routing.policies.policies import Policies
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.drains import Drains
+from registry.services.keys.barriers import SharedBarriers
+from registry.services.keys.watches import KeyWatches
+from registry.services.keys.writes import KeyWrites
 from registry.services.versions.answers import Versions
 from registry.services.watch import Watch
 from registry.services.why import Why
@@ -43,6 +47,21 @@ class Context(ServerContext):
     problems: Callable[[], tuple[str, ...]]
     # For a port of a protocol's own. Paths on the HTTP port are protected already.
     certificates: Certificates | None
+
+    @cached_property
+    def key_writes(self) -> KeyWrites:
+        """Changes keys and sessions."""
+        return KeyWrites(self)
+
+    @cached_property
+    def key_watches(self) -> KeyWatches:
+        """Wakes the blocking reads of keys and sessions."""
+        return KeyWatches(self.keys, self.discovery.is_fresh)
+
+    @cached_property
+    def barriers(self) -> SharedBarriers:
+        """Makes reads of keys and sessions linearizable."""
+        return SharedBarriers(self.consensus)
 
 
 class Frontend:

@@ -4,13 +4,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from registry.catalog.commands import AnyCommand
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Outcome
 from registry.catalog.views import Catalog
+from registry.keys.machine import KeysMachine
 from registry.pacer import Pacer
 from registry.ports import Clock, ClusterView, DutyObserver, RoutingObserver
-from registry.replication.proposals import Proposals
+from registry.replication.proposals import Proposable, Proposals
 
 # The deadline of a command that no client waits for.
 DEADLINE_S = 5.0
@@ -26,6 +26,7 @@ class ReplicaContext:
 
     catalog: Catalog
     listen: Callable[[Listener], None]
+    keys: KeysMachine
     proposals: Proposals
     clock: Clock
     pacer: Pacer
@@ -35,7 +36,7 @@ class ReplicaContext:
     random: Callable[[], float]
 
     async def propose(
-        self, command: AnyCommand, within_s: float = DEADLINE_S
+        self, command: Proposable, within_s: float = DEADLINE_S
     ) -> Outcome:
         """Replicate a command of a background task. Raises like ``Proposals``."""
         deadline_s = self.clock.now_s() + within_s

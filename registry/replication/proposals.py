@@ -14,6 +14,7 @@ from registry.catalog.commands import SCHEMA, AnyCommand, needing
 from registry.catalog.outcomes import Code, Outcome, decode
 from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import RegistryError
+from registry.keys.commands import AnyKeyCommand
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
 from registry.replication.readiness import is_leader_silent
 
@@ -22,7 +23,8 @@ TOOK_EFFECT = frozenset((Code.OK, Code.REVIVED, Code.UNCHANGED))
 encode = msgspec.msgpack.Encoder().encode
 
 
-Command = TypeVar("Command", bound=AnyCommand)
+Proposable = AnyCommand | AnyKeyCommand
+Command = TypeVar("Command", bound=Proposable)
 
 
 def with_schema(command: Command) -> Command:
@@ -63,7 +65,7 @@ class Proposals:
         return rules_of(view.written_schema if view.caught_up else SCHEMA)
 
     async def propose(
-        self, command: AnyCommand, *, deadline_s: float, alone: bool = True
+        self, command: Proposable, *, deadline_s: float, alone: bool = True
     ) -> Applied[Outcome]:
         """Replicate one command. Raises a leaf of NotReplicated, or OutcomeUnknown.
 

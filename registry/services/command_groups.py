@@ -5,11 +5,10 @@ from collections.abc import Callable
 
 import msgspec
 
-from registry.catalog.commands import AnyCommand
 from registry.catalog.outcomes import Code
-from registry.replication.proposals import Proposals, encode
+from registry.replication.proposals import Proposable, Proposals, encode
 from registry.replication.shared import Shared
-from registry.services.registration_queue import RegistrationQueue
+from registry.services.write_queue import WriteQueue
 
 # The commands of a group together stay below the largest entry that the log takes.
 MAX_IN_GROUP = 64
@@ -37,8 +36,14 @@ class CommandGroups:
     """The commands of two turns of the loop share a task and a proposal."""
 
     def __init__(
-        self, proposals: Proposals, queue: RegistrationQueue | None = None
+        self,
+        proposals: Proposals,
+        queue: WriteQueue | None = None,
+        *,
+        counts_bytes: bool = False,
     ) -> None:
+        """A group takes a place in ``queue`` for each command, or for each byte."""
+        self._counts_bytes = counts_bytes
         self._proposals = proposals
         self._queue = queue
         # By schema, since one that is not agreed yet refuses a whole group.
@@ -51,14 +56,22 @@ class CommandGroups:
         return bool(self._open)
 
     def add(
-        self, command: AnyCommand, is_abandoned: Callable[[], bool], deadline_s: float
+        self,
+        command: Proposable,
+        is_abandoned: Callable[[], bool],
+        deadline_s: float,
+        extra_bytes: int = 0,
     ) -> tuple[Outcomes, int]:
-        """Propose a command, unless it is abandoned by then. Also return its place."""
+        """Propose a command, unless it is abandoned by then. Also return its place.
+
+        A command that takes long to apply counts as ``extra_bytes`` larger.
+        """
         group, encoded = self._open.get(command.schema), encode(command)
+        size_bytes = len(encoded) + extra_bytes
         if (
             group is None
             or len(group.commands) == MAX_IN_GROUP
-            or group.size_bytes + len(encoded) > MAX_GROUP_BYTES
+            or group.size_bytes + size_bytes > MAX_GROUP_BYTES
             or abs(deadline_s - group.deadline_s) > SAME_DEADLINE_S
         ):
             group = _Group(deadline_s, command.schema, [], [], Shared())
@@ -66,7 +79,7 @@ class CommandGroups:
             self._open[command.schema] = group
         group.commands.append(encoded)
         group.are_abandoned.append(is_abandoned)
-        group.size_bytes += len(encoded)
+        group.size_bytes += size_bytes
         return group.answer, len(group.commands) - 1
 
     async def _propose(self, group: _Group) -> None:
@@ -77,6 +90,8 @@ class CommandGroups:
         count, deadline_s = len(group.commands), group.deadline_s
         try:
             if self._queue is not None:
+                if self._counts_bytes:
+                    count = min(group.size_bytes, self._queue.max_under_way)
                 await self._queue.enter(deadline_s, count)
             try:
                 applied = await self._proposals.propose_all(

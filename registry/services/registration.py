@@ -71,7 +71,7 @@ from registry.ports import Clock
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import TOOK_EFFECT, with_schema
 from registry.services.command_groups import CommandGroups
-from registry.services.registration_queue import RegistrationQueue
+from registry.services.write_queue import WriteQueue
 
 # The kind of check of a registration that names a health endpoint only.
 DEFAULT_KIND = "http"
@@ -285,7 +285,7 @@ class Registrar:
         self.settings = settings
         self._checks = checks
         self._shared = SharedAddresses(context.catalog, context.clock)
-        queue = RegistrationQueue(context.clock, self.has_leader)
+        queue = WriteQueue(context.clock, self.has_leader)
         self._registrations = CommandGroups(context.proposals, queue)
         self._others = CommandGroups(context.proposals)
 

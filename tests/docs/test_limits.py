@@ -98,7 +98,7 @@ from registry.services import (
     client_troubles,
     machine_list,
     refusals,
-    registration_queue,
+    write_queue,
 )
 from registry.services.callers import lookups
 from registry.services.callers.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
@@ -164,7 +164,7 @@ BOUNDS = {
     "writes that wait": f"{Limits().waiting_commands:,}",
     "addresses whose": f"{patience.MAX_ADDRESSES:,}",
     "heartbeats that wait": f"{heartbeats.MAX_WAITING:,}",
-    "registrations that wait": f"{registration_queue.MAX_WAITING:,}",
+    "registrations that wait": f"{write_queue.MAX_WAITING:,}",
     "lists of `GET": f"{prometheus.MAX_AT_ONCE}",
     # Requests and connections
     "open HTTP": "open files allowed, less "

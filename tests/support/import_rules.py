@@ -29,6 +29,7 @@ ROOMS = (
     ("health",),
     ("replication",),
     ("cache", "fields", "pacer", "selection"),
+    ("keys",),
     ("catalog",),
     (
         "addresses",
@@ -75,6 +76,7 @@ PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 # Replicated state must be the same everywhere, so these compute and do nothing else.
 PURE = (
     "registry/catalog/",
+    "registry/keys/",
     "registry/balancing/",
     "registry/selection/",
     "registry/labels.py",
@@ -86,7 +88,8 @@ PURE_LIBRARIES = (
     "functools", "hashlib", "heapq", "ipaddress", "itertools", "math", "msgspec",
     "operator", "re", "string", "struct", "sys.intern", "types", "typing",
     "urllib.parse", "zlib", "registry.addresses", "registry.balancing",
-    "registry.catalog", "registry.model", "registry.selection",
+    "registry.catalog", "registry.keys", "registry.model", "registry.selection",
+    "os.path.commonprefix", "sortedcontainers",
 )  # fmt: skip
 
 CLUSTER_USERS = (

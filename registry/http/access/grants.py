@@ -20,6 +20,10 @@ class Right(StrEnum):
     REPORT = "report"
     # Set policies.
     POLICY = "policy"
+    # Read keys, and see all sessions.
+    READ_KEYS = "read_keys"
+    # Write and lock keys, and have sessions. It includes reading those keys.
+    WRITE_KEYS = "write_keys"
     # Snapshots, which hold all services and the secrets of their checks.
     BACKUP = "backup"
     # All of these, and changes to the cluster.
@@ -28,6 +32,8 @@ class Right(StrEnum):
 
 # An entry grants these rights per service. The other rights are true or false.
 PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
+# The same per key.
+PER_KEY = (Right.READ_KEYS, Right.WRITE_KEYS)
 
 
 class RateLimit:
@@ -80,3 +86,7 @@ class Grant:
             if pattern[-1:] == EVERY and service.startswith(pattern[:-1]):
                 return True
         return False
+
+
+# The grant of a client that passes an optional rule without its right.
+STRANGER = Grant("", {})

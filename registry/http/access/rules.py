@@ -30,6 +30,9 @@ class Rule:
     is_local: bool = False
     # Frequent requests: the audit log has only those that were refused.
     is_routine: bool = False
+    # A client that has the right for nothing, or no valid token, is not refused. The
+    # handler finds the grant ``STRANGER``, and must show and change nothing.
+    is_optional: bool = False
 
 
 OPEN = Rule()

@@ -101,6 +101,8 @@ class _TokenEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     discover: tuple[str, ...] = ()
     report: tuple[str, ...] | None = None
     policy: tuple[str, ...] = ()
+    read_keys: tuple[str, ...] = ()
+    write_keys: tuple[str, ...] = ()
     backup: bool = False
     admin: bool = False
     per_second: float | None = None
@@ -453,6 +455,8 @@ def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
         Right.DISCOVER: of.discover,
         Right.REPORT: report,
         Right.POLICY: of.policy,
+        Right.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
+        Right.WRITE_KEYS: of.write_keys,
         Right.BACKUP: (EVERY,) if may_back_up else (),
     }
     rate_limit = None if of.per_second is None else RateLimit(of.per_second)

@@ -13,6 +13,7 @@ from registry.errors import (
     NotOffered,
     NotPermitted,
     RegistryError,
+    SessionRefused,
     Unauthenticated,
     UnknownToken,
 )
@@ -42,11 +43,10 @@ _NOT_OFFERED = {
     "coordinate": "network coordinates",
     "discovery-chain": "service mesh",
     "event": "user events",
-    "kv": "key-value store",
     "query": "prepared queries",
-    "session": "sessions",
-    "txn": "transactions",
 }
+# The same for the paths of keys, which not every client gets.
+_OF_KEYS = {"kv": "key-value store", "session": "sessions", "txn": "transactions"}
 
 
 def authorization(request: Request) -> str | None:
@@ -114,6 +114,12 @@ def error_response(
         status, text = 403, f"ACL not found: {text}"
     elif isinstance(error, Unauthenticated | NotPermitted):
         status, text = 403, f"Permission denied: {text}"
+    elif isinstance(error, SessionRefused) or (
+        status in (503, 504) and _first_part(request.path) in _OF_KEYS
+    ):
+        # After a 503 `consul lock` kills its child, and Patroni demotes its primary.
+        # After a 500 both try again.
+        status = 500
     elif isinstance(error, MethodNotAllowed):
         text = f"method {request.method} not allowed: {text}"
     elif isinstance(error, NotFound) and not error.detail:
@@ -129,7 +135,16 @@ def error_response(
 
 def missing_feature(path: str) -> str:
     """Return the feature of Consul that a path needs, if this registry lacks it."""
-    return _NOT_OFFERED.get(path.removeprefix(PREFIX).partition("/")[0], "")
+    return _NOT_OFFERED.get(_first_part(path), "")
+
+
+def feature_of(path: str) -> str:
+    """Like ``missing_feature``, but also for the paths of keys."""
+    return _OF_KEYS.get(_first_part(path)) or missing_feature(path)
+
+
+def _first_part(path: str) -> str:
+    return path.removeprefix(PREFIX).partition("/")[0]
 
 
 def not_offered(path: str) -> str:
@@ -141,5 +156,5 @@ def not_offered(path: str) -> str:
         return f"This registry has no {missing}. It is for service discovery."
     return (
         "This registry has no such path. It offers only Consul's paths"
-        " for the registration, health checks and discovery of services."
+        " for services, health checks, keys and sessions."
     )

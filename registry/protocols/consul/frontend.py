@@ -2,6 +2,7 @@
 
 from registry.http.mounts import Mount
 from registry.protocols.consul import conventions
+from registry.protocols.consul.keys.paths import KeyPaths
 from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.consul.reading.agent_paths import AgentPaths
 from registry.protocols.consul.reading.catalog_paths import CatalogPaths
@@ -38,7 +39,7 @@ class ConsulFrontend(Frontend):
         ]
         return Mount(
             prefix=conventions.PREFIX,
-            routes=routes + missing.routes(),
+            routes=routes + KeyPaths(context, missing).routes() + missing.routes(),
             authorization=conventions.authorization,
             error_response=lambda request, error: conventions.error_response(
                 request, error, context.view()

@@ -1,4 +1,4 @@
-"""What the registry lacks: key-value store, sessions, events, mesh, peers.
+"""What the registry lacks: events, mesh, peers, and for some clients keys.
 
 Reads find nothing, and a watch waits as it would for a key that never comes. Writes are
 refused with 400: clients take a 404 for "false", and go on without a word. After
@@ -25,13 +25,13 @@ from registry.protocols.consul.reading import options
 from registry.protocols.consul.reading.live_query import FIRST_INDEX
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
+from registry.protocols.plain_errors import plain_error
 from registry.services.client_troubles import NOT_OFFERED, ClientTrouble
 
 # A client without a valid token must not take the place of a watcher, so it waits only
 # long enough to slow it down.
 STRANGERS_WAIT_S = 5.0
 
-_KEY, _SESSION = "/v1/kv/{key:.*}", "/v1/session/{path:.*}"
 _EMPTY_LISTS = (
     "/v1/event/list",
     "/v1/catalog/connect/{name}",
@@ -50,21 +50,14 @@ class MissingFeatures:
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
-        writes = (
-            ("PUT", _KEY),
-            ("DELETE", _KEY),
-            ("PUT", _SESSION),
-            ("PUT", "/v1/event/fire/{name:.*}"),
-            ("PUT", "/v1/txn"),
-        )
         return [
-            Route("GET", _KEY, self._find_nothing, OPEN, Priority.COSTLY),
-            Route("GET", _SESSION, self._find_nothing, OPEN, Priority.COSTLY),
             *[
                 Route("GET", path, self._list_nothing, OPEN, Priority.COSTLY)
                 for path in _EMPTY_LISTS
             ],
-            *[Route(*write, self._refuse, OPEN, Priority.COSTLY) for write in writes],
+            Route(
+                "PUT", "/v1/event/fire/{name:.*}", self._refuse, OPEN, Priority.COSTLY
+            ),
         ]
 
     def without_peers(self, route: Route) -> Route:
@@ -79,10 +72,14 @@ class MissingFeatures:
         is_list = route.path.startswith(_OF_PEERS)
         return replace(route, handler=handle) if is_list else route
 
-    async def _find_nothing(self, request: Request) -> Answer:
+    async def find_nothing(self, request: Request, text: str) -> Answer:
+        """Answer a read with "no such key"."""
         if held := await self._held(request):
             return held
-        raise NotFound
+        headers = conventions.query_headers(FIRST_INDEX, self._context.view())
+        response = plain_error(NotFound(), NotFound.status, text)
+        response.headers.update(headers)
+        return response
 
     async def _list_nothing(self, request: Request) -> Answer:
         if held := await self._held(request):
@@ -104,9 +101,13 @@ class MissingFeatures:
         return Held(self, asyncio.Future, blocking.wait_s)
 
     async def _refuse(self, request: Request) -> Answer:
-        context, feature = self._context, conventions.missing_feature(request.path)
+        raise self.refusal(request, conventions.not_offered(request.path))
+
+    def refusal(self, request: Request, text: str) -> NotOffered:
+        """Return the error for a write, and note its client for the doctor."""
+        context, feature = self._context, conventions.feature_of(request.path)
         trouble = ClientTrouble(
             NOT_OFFERED, origin_of(request, context.config), feature
         )
         context.refusals.troubles.note(trouble, context.clock.now_s())
-        raise NotOffered(conventions.not_offered(request.path))
+        return NotOffered(text)

@@ -4,17 +4,23 @@ from collections.abc import Iterator
 
 from registry.catalog.commands import SCHEMA
 from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.machine import CatalogMachine
+from registry.keys.limits import KEY_LIMITS, KeyLimits
+from registry.replication.state_machine import ReplicatedCatalog
 
 
-class AgreedMachine(CatalogMachine):
+class AgreedMachine(ReplicatedCatalog):
     """Follows today's rules, like a new cluster, unless a test names an older schema.
 
     A bare ``CatalogMachine`` follows the oldest rules until its ledger names a schema.
     """
 
-    def __init__(self, limits: Limits = LIMITS, schema: int = SCHEMA) -> None:
-        super().__init__(limits)
+    def __init__(
+        self,
+        limits: Limits = LIMITS,
+        schema: int = SCHEMA,
+        key_limits: KeyLimits = KEY_LIMITS,
+    ) -> None:
+        super().__init__(limits, key_limits)
         self.agreed(schema)
 
     def agreed(self, schema: int) -> None:

@@ -3,6 +3,7 @@
 from typing import Any
 
 from registry.catalog.machine import CatalogMachine
+from registry.keys.machine import KeysMachine
 from registry.ports import Clock, Consensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
@@ -20,6 +21,7 @@ def replica_context(
     usual: dict[str, Any] = {
         "catalog": machine.catalog,
         "listen": machine.listen,
+        "keys": getattr(machine, "keys", None) or KeysMachine(),
         "proposals": Proposals(consensus, clock, observer),
         "pacer": stepping_pacer(),
         "view": consensus.view,

@@ -1,7 +1,7 @@
-"""Lets a bounded number of registrations into the log at a time, in their order.
+"""Lets a bounded amount of writes into the log at a time, in their order.
 
-The log takes commands in order, so a heartbeat behind thousands of registrations would
-wait for all of them.
+The log takes commands in order, so a heartbeat behind thousands of registrations, or
+behind large values, would wait for all of them.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ MAX_UNDER_WAY = 256
 MAX_WAITING = 16_384
 
 
-class RegistrationQueue:
+class WriteQueue:
     """Each ``enter`` that returns is followed by a ``leave`` with the same count.
 
     Invariant: while any wait, the first of them needs more places than are free.
@@ -29,7 +29,11 @@ class RegistrationQueue:
         has_leader: Callable[[], bool],
         max_under_way: int = MAX_UNDER_WAY,
         max_waiting: int = MAX_WAITING,
+        unit: str = "registrations",
     ) -> None:
+        """``unit`` is what the places count, for the text of a refusal."""
+        self.max_under_way = max_under_way
+        self._unit = unit
         self._clock = clock
         self._has_leader = has_leader
         self._free = max_under_way
@@ -39,7 +43,7 @@ class RegistrationQueue:
         self._waiting = 0
 
     async def enter(self, deadline_s: float, count: int = 1) -> None:
-        """Wait for a turn for ``count`` registrations, at most MAX_UNDER_WAY.
+        """Wait for a turn for ``count`` places, at most ``max_under_way``.
 
         Raises Overloaded, or NoLeader if that is the reason.
         """
@@ -47,7 +51,7 @@ class RegistrationQueue:
             self._free -= count
             return
         if self._waiting + count > self._max_waiting:
-            raise self._refusal(f"{self._waiting} registrations are waiting already")
+            raise self._refusal(f"{self._waiting} {self._unit} are waiting already")
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._turns[turn] = count
         self._waiting += count

@@ -5,14 +5,14 @@ import asyncio
 import pytest
 
 from registry.errors import NoLeader, Overloaded
-from registry.services.registration_queue import RegistrationQueue
+from registry.services.write_queue import WriteQueue
 from tests.support.fakes.clock import LoopClock
 from tests.support.simulation.virtual import virtually
 
 
 @virtually
 async def test_registrations_enter_in_their_order() -> None:
-    queue, order = RegistrationQueue(LoopClock(), lambda: True, max_under_way=1), []
+    queue, order = WriteQueue(LoopClock(), lambda: True, max_under_way=1), []
 
     async def take_turn(number: int) -> None:
         await queue.enter(deadline_s=60.0)
@@ -28,7 +28,7 @@ async def test_registrations_enter_in_their_order() -> None:
 
 @virtually
 async def test_registration_without_a_turn_by_its_deadline_is_refused() -> None:
-    queue = RegistrationQueue(LoopClock(), lambda: True, max_under_way=1)
+    queue = WriteQueue(LoopClock(), lambda: True, max_under_way=1)
     await queue.enter(deadline_s=1.0)
     with pytest.raises(Overloaded, match="still on their way"):
         await queue.enter(deadline_s=1.0)
@@ -39,7 +39,7 @@ async def test_registration_without_a_turn_by_its_deadline_is_refused() -> None:
 
 @virtually
 async def test_queue_is_bounded_and_drops_cancelled_registrations() -> None:
-    queue = RegistrationQueue(LoopClock(), lambda: True, max_under_way=1, max_waiting=1)
+    queue = WriteQueue(LoopClock(), lambda: True, max_under_way=1, max_waiting=1)
     await queue.enter(deadline_s=9.0)
     waiting = asyncio.create_task(queue.enter(deadline_s=9.0))
     await asyncio.sleep(0)
@@ -56,9 +56,7 @@ async def test_queue_is_bounded_and_drops_cancelled_registrations() -> None:
 
 @virtually
 async def test_error_says_that_there_is_no_leader() -> None:
-    queue = RegistrationQueue(
-        LoopClock(), lambda: False, max_under_way=1, max_waiting=1
-    )
+    queue = WriteQueue(LoopClock(), lambda: False, max_under_way=1, max_waiting=1)
     await queue.enter(deadline_s=1.0)
     first = asyncio.create_task(queue.enter(deadline_s=1.0))
     await asyncio.sleep(0)
@@ -71,7 +69,7 @@ async def test_error_says_that_there_is_no_leader() -> None:
 
 @virtually
 async def test_a_group_waits_for_all_its_places_and_is_not_overtaken() -> None:
-    queue = RegistrationQueue(LoopClock(), lambda: True, max_under_way=4)
+    queue = WriteQueue(LoopClock(), lambda: True, max_under_way=4)
     await queue.enter(9.0, 2)
     group = asyncio.create_task(queue.enter(1.0, 3))
     single = asyncio.create_task(queue.enter(9.0))
@@ -85,7 +83,7 @@ async def test_a_group_waits_for_all_its_places_and_is_not_overtaken() -> None:
 
 @virtually
 async def test_places_of_a_registration_cancelled_at_its_turn_are_free_again() -> None:
-    queue = RegistrationQueue(LoopClock(), lambda: True, max_under_way=2)
+    queue = WriteQueue(LoopClock(), lambda: True, max_under_way=2)
     await queue.enter(9.0, 2)
     waiting = asyncio.create_task(queue.enter(9.0, 2))
     await asyncio.sleep(0)

@@ -1,0 +1,37 @@
+"""The bounds of keys and sessions. They decide outcomes, so they are no settings."""
+
+from dataclasses import dataclass
+
+KIB = 1024
+MIB = 1024 * KIB
+
+# The proposer checks these three.
+MAX_KEY_BYTES = KIB
+MAX_VALUE_BYTES = 512 * KIB
+MAX_OPERATIONS = 128
+
+# A shorter lock-delay counts as none. Patroni asks for 1 ms, and its successor would be
+# refused while the leader still removes the delay.
+NO_DELAY_UP_TO_S = 0.01
+
+
+@dataclass(frozen=True, slots=True)
+class KeyLimits:
+    """Tests use smaller ones."""
+
+    keys: int = 500_000
+    # Keys, values and the stamps of folders together.
+    size_bytes: int = 512 * MIB
+    # Ended sessions count until their lock-delay is over.
+    sessions: int = 100_000
+    keys_per_session: int = 1_000
+    # The keys that the operations on trees of one command read or delete.
+    touched_keys: int = 10_000
+    # Locks still change hands in a full store. A transaction may use this reserve if it
+    # adds only keys that it locks, and at most ``small_growth_bytes``.
+    reserve_keys: int = 10_000
+    reserve_bytes: int = 16 * MIB
+    small_growth_bytes: int = 4 * KIB
+
+
+KEY_LIMITS = KeyLimits()

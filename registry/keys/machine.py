@@ -1,0 +1,92 @@
+"""Keys and sessions as a state machine. Same log, same state (I1).
+
+bytes -> commands -> transactions, sessions -> store -> listeners, readers
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Any
+
+from registry.catalog import outcomes
+from registry.catalog.outcomes import Code, Outcome
+from registry.keys import sessions
+from registry.keys.commands import (
+    DestroySession,
+    ExpireSessions,
+    OpenSession,
+    RenewSession,
+    Transact,
+    decode,
+)
+from registry.keys.limits import KEY_LIMITS, KeyLimits
+from registry.keys.store import Store
+from registry.keys.transactions import Report, transact
+
+_HANDLERS: dict[type, Callable[[Store, int, Any], Code]] = {
+    OpenSession: sessions.open_session,
+    RenewSession: sessions.renew,
+    DestroySession: sessions.destroy,
+    ExpireSessions: sessions.expire,
+}
+_ENCODED = {code: outcomes.encode(Outcome(code)) for code in Code}
+
+
+class KeysListener(ABC):
+    """Follows keys and sessions, under the rules of the catalog's ``Listener``."""
+
+    @abstractmethod
+    def keys_restored(self) -> None:
+        """A snapshot has replaced the store. No other call says what differs now."""
+
+    def keys_changed(self, keys: list[str]) -> None:
+        """After an entry: these keys came, changed or went. Keys may repeat."""
+        return
+
+    def sessions_changed(self, session_ids: list[str]) -> None:
+        """After an entry: these sessions began or ended, or their lock-delay ended."""
+        return
+
+    def transacted(self, ticket: bytes, report: Report) -> None:
+        """Within an entry: a transaction with a ticket has succeeded or failed."""
+        return
+
+
+class KeysMachine:
+    """Applies commands to ``store``, which is another object after a snapshot."""
+
+    def __init__(self, limits: KeyLimits = KEY_LIMITS) -> None:
+        self.store = Store(limits)
+        self._listeners: list[KeysListener] = []
+
+    def listen(self, listener: KeysListener) -> None:
+        """Tell a listener of all that happens from now on."""
+        self._listeners.append(listener)
+
+    def apply(self, position: int, encoded: bytes) -> bytes:
+        """Carry out one command. Returns and raises like ``CatalogMachine.apply``."""
+        command = decode(encoded)
+        if not isinstance(command, Transact):
+            return _ENCODED[_HANDLERS[type(command)](self.store, position, command)]
+        report = transact(self.store, position, command.operations, command.client)
+        if command.ticket:
+            for listener in self._listeners:
+                listener.transacted(command.ticket, report)
+        return _ENCODED[report.code]
+
+    def applied(self) -> None:
+        """Announce the changes of an entry that is applied completely."""
+        store = self.store
+        if keys := store.changed_keys:
+            store.changed_keys = []
+            for listener in self._listeners:
+                listener.keys_changed(keys)
+        if session_ids := store.changed_sessions:
+            store.changed_sessions = []
+            for listener in self._listeners:
+                listener.sessions_changed(session_ids)
+
+    def adopt(self, store: Store) -> None:
+        """Replace the store by that of a snapshot."""
+        self.store = store
+        for listener in self._listeners:
+            listener.keys_restored()

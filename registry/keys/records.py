@@ -1,0 +1,96 @@
+"""What the store holds. These types are a stored format: new fields go to the end."""
+
+import msgspec
+
+from registry.model import ServiceId
+
+
+class Record(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """The base of all records."""
+
+
+class Pair(Record, frozen=True, gc=False):
+    """A key with its value."""
+
+    key: str
+    value: bytes
+    # A number of 64 bits that only clients interpret.
+    flags: int
+    # How often it was locked since its last plain write.
+    lock_count: int
+    # The session that holds it; empty: none.
+    session_id: str
+    # Positions in the log.
+    created_at: int
+    modified_at: int
+
+    def __repr__(self) -> str:
+        """Leave out the value, which must never reach a log line or an error."""
+        return f"Pair({self.key!r}, modified_at={self.modified_at})"
+
+    @property
+    def size_bytes(self) -> int:
+        """What it counts towards the limit of the store."""
+        return len(self.key.encode()) + len(self.value)
+
+
+class Tie(Record, frozen=True, gc=False):
+    """A session ends when this registration, or this check of it, fails or goes."""
+
+    # It may also be the record of a machine.
+    service_id: ServiceId
+    # A named check; empty: the registration must be healthy.
+    check_id: str = ""
+
+
+class Terms(Record, frozen=True, gc=False):
+    """What a client has asked of its session."""
+
+    # It ends so long after its last renewal; 0: never.
+    lasts_s: float = 0.0
+    # After its end, its keys cannot be locked for so long.
+    lock_delay_s: float = 0.0
+    # At its end, its keys are deleted instead of released.
+    deletes_keys: bool = False
+    ties: tuple[Tie, ...] = ()
+    # The name of the client's token. Empty: every client may use the session.
+    owner: str = ""
+    # The other fields are only shown.
+    name: str = ""
+    node: str = ""
+    ttl_text: str = ""
+    node_checks: tuple[str, ...] = ()
+    service_checks: tuple[str, ...] = ()
+
+
+class Session(Record, frozen=True, gc=False):
+    """A session that has not ended."""
+
+    id: str
+    terms: Terms
+    # Positions in the log.
+    created_at: int
+    renewed_at: int
+    # Wall time, for people.
+    created_ms: int
+
+    @property
+    def can_end(self) -> bool:
+        """False if it outlives its client, as it has neither a time nor a check."""
+        return bool(self.terms.lasts_s or self.terms.ties)
+
+    def may_be_used_by(self, client: str) -> bool:
+        """``client`` is the name of a token; empty: a client with all rights."""
+        return not client or self.terms.owner in ("", client)
+
+
+class LockDelay(Record, frozen=True, gc=False):
+    """The keys of an ended session, which cannot be locked yet."""
+
+    session_id: str
+    # The position of the session's end.
+    ended_at: int
+    lasts_s: float
+    keys: tuple[str, ...]

@@ -1,0 +1,176 @@
+"""How keys and sessions stand in a snapshot, behind the chunks of the catalog.
+
+    chunk 1   the header: positions, and how many items follow
+    then      pairs, stamps, sessions and lock-delays, each in as many chunks as needed
+
+A store that was never used has no chunks, so older versions can read such a snapshot.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+import msgspec
+
+from registry.keys.limits import KIB, KeyLimits
+from registry.keys.records import LockDelay, Pair, Session
+from registry.keys.store import Store
+
+# A chunk ends before the item that would take it beyond this size. Restoring one takes
+# about a millisecond.
+CHUNK_BYTES = 256 * KIB
+ITEMS_PER_CHUNK = 250
+
+T = TypeVar("T")
+
+
+class _Chunk(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    pass
+
+
+class _Header(_Chunk, frozen=True, tag="keys"):
+    keys_changed_at: int
+    sessions_changed_at: int
+    counts: tuple[int, int, int, int]
+
+
+class _Pairs(_Chunk, frozen=True, tag="pairs"):
+    items: list[Pair]
+
+
+class _Stamps(_Chunk, frozen=True, tag="stamps"):
+    items: list[tuple[str, int]]
+
+
+class _Sessions(_Chunk, frozen=True, tag="sessions"):
+    items: list[Session]
+
+
+class _Delays(_Chunk, frozen=True, tag="lock_delays"):
+    # A delay with many keys is cut into several items, which follow each other.
+    items: list[LockDelay]
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(
+    _Header | _Pairs | _Stamps | _Sessions | _Delays
+).decode
+_HEADER_TAG = _encode("keys")
+
+
+def is_first(chunk: bytes) -> bool:
+    """True if the keys begin with this chunk of a snapshot."""
+    return chunk.startswith(_HEADER_TAG, 1)
+
+
+def write(store: Store) -> Iterator[bytes]:
+    """Copy the store now, and return an iterator that any thread may use."""
+    if not store.was_used:
+        return iter(())
+    header = _Header(store.keys_changed_at, store.sessions_changed_at, _counts(store))
+    folders = list(store.stamps)
+    return _chunks(
+        header,
+        list(store.walk("")),
+        zip(folders, list(map(store.stamps.__getitem__, folders)), strict=True),
+        list(store.sessions.values()),
+        list(store.delays.values()),
+    )
+
+
+def _counts(store: Store) -> tuple[int, int, int, int]:
+    return len(store.pairs), len(store.stamps), len(store.sessions), len(store.delayed)
+
+
+def _chunks(
+    header: _Header,
+    pairs: list[Pair],
+    stamps: Iterator[tuple[str, int]],
+    sessions: list[Session],
+    delays: list[LockDelay],
+) -> Iterator[bytes]:
+    yield _encode(header)
+    yield from _cut(_Pairs, iter(pairs), lambda pair: pair.size_bytes)
+    yield from _cut(_Stamps, stamps, _encoded_bytes)
+    yield from _cut(_Sessions, iter(sessions), _encoded_bytes)
+    parts = (
+        msgspec.structs.replace(delay, keys=delay.keys[at : at + ITEMS_PER_CHUNK])
+        for delay in delays
+        for at in range(0, len(delay.keys), ITEMS_PER_CHUNK)
+    )
+    yield from _cut(_Delays, parts, _encoded_bytes)
+
+
+def _encoded_bytes(item: object) -> int:
+    return len(_encode(item))
+
+
+def _cut(
+    chunk_of: Callable[[list[T]], _Chunk], items: Iterator[T], size: Callable[[T], int]
+) -> Iterator[bytes]:
+    """Yield chunks. They are cut before the encoding, as values may be large."""
+    some: list[T] = []
+    size_bytes = 0
+    for item in items:
+        item_bytes = size(item)
+        if len(some) == ITEMS_PER_CHUNK or (
+            some and size_bytes + item_bytes > CHUNK_BYTES
+        ):
+            yield _encode(chunk_of(some))
+            some, size_bytes = [], 0
+        some.append(item)
+        size_bytes += item_bytes
+    if some:
+        yield _encode(chunk_of(some))
+
+
+class Reader:
+    """Builds a new store from chunks. Raises ValueError like the catalog's reader."""
+
+    def __init__(self, limits: KeyLimits) -> None:
+        self._store = Store(limits)
+        self._header: _Header | None = None
+
+    def take(self, data: bytes) -> None:
+        """Add the next chunk."""
+        try:
+            chunk = _decode(data)
+        except msgspec.DecodeError as error:
+            raise ValueError(f"a chunk of keys is not understood: {error}") from error
+        if isinstance(chunk, _Header) != (self._header is None):
+            raise ValueError("the keys of a snapshot need one header, at the beginning")
+        store = self._store
+        match chunk:
+            case _Header():
+                self._header = chunk
+                store.keys_changed_at = chunk.keys_changed_at
+                store.sessions_changed_at = chunk.sessions_changed_at
+            case _Pairs():
+                for pair in chunk.items:
+                    if pair.key in store.pairs:
+                        raise ValueError("a snapshot holds a key twice")
+                    store.load_pair(pair)
+            case _Stamps():
+                for folder, position in chunk.items:
+                    store.load_stamp(folder, position)
+            case _Sessions():
+                store.sessions.update({each.id: each for each in chunk.items})
+            case _Delays():
+                for part in chunk.items:
+                    self._take_delay(part)
+
+    def _take_delay(self, part: LockDelay) -> None:
+        if (earlier := self._store.delays.get(part.session_id)) is not None:
+            part = msgspec.structs.replace(part, keys=earlier.keys + part.keys)
+        self._store.load_delay(part)
+
+    def finish(self) -> Store:
+        """Return the complete store; an unused one if there was no chunk."""
+        store = self._store
+        if self._header is not None and self._header.counts != _counts(store):
+            raise ValueError(
+                f"a snapshot promises {self._header.counts} keys, stamps, sessions and"
+                f" delayed keys, but holds {_counts(store)}"
+            )
+        if not store.held.keys() <= store.sessions.keys():
+            raise ValueError("a snapshot holds a locked key without its session")
+        return store

@@ -1,0 +1,1 @@
+"""Consul's keys, sessions and transactions."""

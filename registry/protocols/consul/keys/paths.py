@@ -1,0 +1,116 @@
+"""The routes of keys and sessions, and which clients get the answers of 0.3.0.
+
+Released programs read optional keys without any right, and also while the cluster has
+no leader. So a client without rights for keys, and every client until the upgrade is
+finalized, finds nothing and cannot write. That answer needs no leader.
+"""
+
+from collections.abc import Awaitable
+from contextlib import suppress
+from dataclasses import replace
+
+from registry.errors import RegistryError
+from registry.http.access.grants import STRANGER, Right
+from registry.http.access.rules import Rule
+from registry.http.answers import Answer
+from registry.http.connections.request_queue import Priority
+from registry.http.guard import judged_grant
+from registry.http.mounts import Route, RouteHandler
+from registry.http.request import Request
+from registry.http.warnings import warn
+from registry.protocols.consul import conventions
+from registry.protocols.consul.keys.key_reads import KeyReads
+from registry.protocols.consul.keys.key_writes import KeyWritePaths
+from registry.protocols.consul.keys.queries import Queries
+from registry.protocols.consul.keys.sessions import SessionPaths
+from registry.protocols.consul.keys.transactions import TransactionPath
+from registry.protocols.consul.missing_features import MissingFeatures
+from registry.protocols.frontend import Context
+from registry.replication.readiness import is_leader_silent
+from registry.replication.upgrade import FINALIZE
+
+# The handlers check the rights for each key.
+_RULE = Rule(Right.READ_KEYS, is_optional=True)
+_RENEWAL = replace(_RULE, is_routine=True)
+_KEY = "/v1/kv/{key:(?s:.*)}"
+# The schema of a new cluster before its members have agreed on one.
+_NONE_YET = 1
+# How long to look for a finalized upgrade that this replica has not applied yet.
+CATCH_UP_S = 1.0
+
+
+class KeyPaths:
+    def __init__(self, context: Context, missing: MissingFeatures) -> None:
+        self._context = context
+        self._missing = missing
+
+    def routes(self) -> list[Route]:
+        """Return the paths of keys, sessions and transactions."""
+        context = self._context
+        queries = Queries(context)
+        writes, sessions = KeyWritePaths(context), SessionPaths(context, queries)
+        first, write = Priority.FIRST, Priority.REGISTRATION
+        table: tuple[tuple[str, str, RouteHandler, Priority], ...] = (
+            ("GET", _KEY, KeyReads(context, queries).get, first),
+            ("PUT", _KEY, writes.put, write),
+            ("DELETE", _KEY, writes.delete, write),
+            ("PUT", "/v1/txn", TransactionPath(context, queries).put, write),
+            ("PUT", "/v1/session/create", sessions.create, write),
+            ("PUT", "/v1/session/renew/{id:.*}", sessions.renew, first),
+            ("PUT", "/v1/session/destroy/{id:.*}", sessions.destroy, first),
+            ("PUT", "/v1/session/{path:.*}", sessions.unknown, Priority.COSTLY),
+            ("GET", "/v1/session/info/{id:.*}", sessions.info, first),
+            ("GET", "/v1/session/list", sessions.of_all, Priority.WATCH),
+            ("GET", "/v1/session/node/{node:.*}", sessions.of_node, Priority.WATCH),
+            ("GET", "/v1/session/{path:.*}", sessions.unknown, Priority.COSTLY),
+        )
+        return [
+            self._if_offered(
+                conventions.in_datacenter(
+                    Route(
+                        method,
+                        path,
+                        handler,
+                        _RENEWAL if "/renew/" in path else _RULE,
+                        priority,
+                        is_fast=True,
+                    ),
+                    context.config.consul.datacenter,
+                )
+            )
+            for method, path, handler, priority in table
+        ]
+
+    def _if_offered(self, route: Route) -> Route:
+        catalog = self._context.catalog
+
+        def handle(request: Request) -> Awaitable[Answer]:
+            if judged_grant(request) is STRANGER:
+                return self._without_keys(
+                    request, "for a client without rights for keys"
+                )
+            if not catalog.rules.keys:
+                return self._before_finalize(route, request)
+            return route.handler(request)
+
+        return replace(route, handler=handle)
+
+    async def _before_finalize(self, route: Route, request: Request) -> Answer:
+        context, view = self._context, self._context.view()
+        if not view.caught_up:  # The part of the log that is not applied may have keys.
+            await context.barriers.barrier(context.deadline_s())
+        elif not is_leader_silent(view):
+            with suppress(RegistryError):
+                deadline_s = context.clock.now_s() + CATCH_UP_S
+                await context.consensus.barrier(deadline_s=deadline_s)
+        rules = context.catalog.rules
+        if rules.keys or rules.schema == _NONE_YET:
+            return await route.handler(request)
+        return await self._without_keys(request, f"until `{FINALIZE}`")
+
+    async def _without_keys(self, request: Request, when: str) -> Answer:
+        text = f"This registry has no {conventions.feature_of(request.path)} {when}."
+        if request.method in ("GET", "HEAD"):
+            warn(request, text)
+            return await self._missing.find_nothing(request, text)
+        raise self._missing.refusal(request, text)

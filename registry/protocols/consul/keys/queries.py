@@ -1,0 +1,69 @@
+"""What all reads of keys and sessions share: how current they are, and their waiting.
+
+A read takes a barrier unless it says ``stale``. Consul asks its leader for each plain
+read, so Patroni, Vault and OpenTofu rely on that without saying ``consistent``.
+"""
+
+from functools import partial
+
+from aiohttp import web
+
+from registry.catalog.records import POSITION_BITS
+from registry.http.answers import Headers, Held
+from registry.http.request import Request
+from registry.http.watchers import HAS_WAITED
+from registry.protocols.consul import conventions
+from registry.protocols.consul.reading import options
+from registry.protocols.frontend import Context
+from registry.services.keys.watches import Subject
+
+# Set once a request has passed a barrier. Every later state is current enough for it.
+_HAS_PASSED = web.RequestKey("has_passed_barrier", bool)
+
+
+class Queries:
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def is_stale(self, request: Request) -> bool:
+        """True if the request accepts the state of this replica as it is now."""
+        query = request.query
+        if not query or options.is_consistent(request):
+            return False
+        if max_age_s := options.duration_s(request, "max_stale"):
+            return self._context.view().age_s <= max_age_s
+        return "stale" in query
+
+    async def reach(self, request: Request) -> None:
+        """Wait until this replica may answer. Raises subclasses of RegistryError."""
+        context = self._context
+        if self.is_stale(request):
+            await context.reach()
+        elif _HAS_PASSED not in request or not context.discovery.is_fresh():
+            await context.barriers.barrier(context.deadline_s())
+            request[_HAS_PASSED] = True
+
+    def held(self, request: Request, subject: Subject, position: int) -> Held | None:
+        """Return the wait of a client that knows the answer at ``position`` already.
+
+        An index beyond this replica's comes from another cluster, or from a replica
+        that is ahead. Such a client gets the answer at once, with its true index.
+        """
+        if not request.query:
+            return None
+        context, blocking = self._context, options.blocking(request)
+        is_known = blocking.index >> POSITION_BITS <= context.catalog.index
+        if blocking.index < position or not is_known or HAS_WAITED in request:
+            return None
+        if "stale" not in request.query or "max_stale" in request.query:
+            context.key_watches.wake_when_cut_off()
+        change = partial(context.key_watches.change, subject)
+        return Held(subject, change, blocking.wait_s)
+
+    def headers(self, position: int) -> Headers:
+        """Return the headers of an answer. Go's client fails if one is missing."""
+        return ((conventions.INDEX_HEADER, str(position)), *self.contact())
+
+    def contact(self) -> Headers:
+        """Return the headers that tell of the contact with the leader."""
+        return conventions.contact_headers(self._context.view())

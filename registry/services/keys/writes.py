@@ -1,0 +1,213 @@
+"""Puts the writes of keys and sessions into the log, and explains their refusals.
+
+Writes of keys wait in a queue that counts bytes, so that heartbeats and renewals never
+stand behind more than one large value of each replica.
+"""
+
+import secrets
+from collections.abc import Callable, Sequence
+from uuid import UUID
+
+from registry.catalog.outcomes import Code
+from registry.errors import (
+    BodyTooLarge,
+    InternalRefusal,
+    NotPermitted,
+    OutcomeUnknown,
+    RegistryError,
+    TooManyHeldKeys,
+    TooManyKeyBytes,
+    TooManyKeys,
+    TooManySessions,
+)
+from registry.keys.commands import (
+    ON_TREES,
+    AnyKeyCommand,
+    DestroySession,
+    OpenSession,
+    Operation,
+    RenewSession,
+    Transact,
+    Verb,
+)
+from registry.keys.limits import KIB, MIB, KeyLimits
+from registry.keys.machine import KeysListener
+from registry.keys.records import Session, Terms
+from registry.keys.transactions import Report
+from registry.replication.context import ReplicaContext
+from registry.services.command_groups import CommandGroups
+from registry.services.write_queue import WriteQueue
+
+# The writes of keys that one replica has on their way into the log, and that wait.
+MAX_UNDER_WAY_BYTES = 512 * KIB
+MAX_WAITING_BYTES = 64 * MIB
+# In the queue, each command counts as so much larger than it is, and each key of a tree
+# or of a session as this much. That bounds the time which an entry takes to apply.
+COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
+# A tree that others fill as fast as it is deleted is given up after so many commands.
+MAX_DELETE_ROUNDS = 100
+
+
+class KeyWrites(KeysListener):
+    """Each method raises like ``Proposals.propose``, and ``CatalogFull`` at a limit.
+
+    ``client`` is as in ``Session.may_be_used_by``.
+    """
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._keys = context.keys
+        queue = WriteQueue(
+            context.clock,
+            context.proposals.has_leader,
+            MAX_UNDER_WAY_BYTES,
+            MAX_WAITING_BYTES,
+            unit="bytes of keys",
+        )
+        self._queued = CommandGroups(context.proposals, queue, counts_bytes=True)
+        self._urgent = CommandGroups(context.proposals)
+        # By ticket, while the transaction is on its way.
+        self._reports: dict[bytes, Report | None] = {}
+        context.keys.listen(self)
+
+    def keys_restored(self) -> None:
+        """A transaction that came within a snapshot has no report."""
+
+    def transacted(self, ticket: bytes, report: Report) -> None:
+        if ticket in self._reports:
+            self._reports[ticket] = report
+
+    async def write(self, operation: Operation, client: str, deadline_s: float) -> Code:
+        """Carry out one operation. Return OK, or the condition that it has missed."""
+        command = Transact(operations=(operation,), client=client)
+        return self.within_limits(await self._transact(command, deadline_s))
+
+    async def transact(
+        self, operations: Sequence[Operation], client: str, deadline_s: float
+    ) -> Report:
+        """Carry out all operations or none, and report on each."""
+        ticket = secrets.token_bytes(12)
+        command = Transact(operations=tuple(operations), client=client, ticket=ticket)
+        self._reports[ticket] = None
+        try:
+            code = await self._transact(command, deadline_s)
+        finally:
+            report = self._reports.pop(ticket)
+        if report is not None and report.failures:
+            return report
+        self.within_limits(code)
+        if report is None:
+            raise OutcomeUnknown(
+                "this replica has caught up by a snapshot, and lacks the results of the"
+                " transaction: read the keys"
+            )
+        return report
+
+    async def delete_tree(self, prefix: str, deadline_s: Callable[[], float]) -> None:
+        """Delete a tree. A large one takes several commands, each with a deadline."""
+        whole = Transact(operations=(Operation(Verb.DELETE_TREE, prefix),))
+        some = Transact(operations=(Operation(Verb.DELETE_SOME, prefix),))
+        for _ in range(MAX_DELETE_ROUNDS):
+            code = await self._transact(whole, deadline_s())
+            if code is not Code.TOO_MANY_TOUCHED:
+                self.within_limits(code)
+                return
+            self.within_limits(await self._transact(some, deadline_s()))
+        raise OutcomeUnknown(
+            "only a part of the tree is deleted, as other clients keep adding keys"
+        )
+
+    async def open_session(self, terms: Terms, deadline_s: float) -> str:
+        """Begin a session, and return its id."""
+        session_id = str(UUID(bytes=secrets.token_bytes(16)))
+        at_ms = self._context.clock.wall_ms()
+        command = OpenSession(session_id=session_id, terms=terms, at_ms=at_ms)
+        self.within_limits(await self._propose(self._queued, command, deadline_s))
+        return session_id
+
+    async def renew(
+        self, session_id: str, client: str, deadline_s: float
+    ) -> Session | None:
+        """Renew a session, and return it; None if it has ended."""
+        command = RenewSession(session_id=session_id, client=client)
+        code = await self._propose(self._urgent, command, deadline_s)
+        if self.within_limits(code) is not Code.OK:
+            return None
+        return self._keys.store.sessions.get(session_id)
+
+    async def destroy(
+        self, session_id: str, client: str, writable: Sequence[str], deadline_s: float
+    ) -> None:
+        """End a session if it exists; see ``DestroySession``."""
+        command = DestroySession(
+            session_id=session_id, client=client, writable=tuple(writable)
+        )
+        held = len(self._keys.store.held.get(session_id, ()))
+        code = await self._propose(self._queued, command, deadline_s, held)
+        if code is Code.FOREIGN_SESSION:
+            raise NotPermitted(
+                f"the client {client!r} may end the session of another client only if"
+                " that session holds keys, and it has all of them in write_keys"
+            )
+        self.within_limits(code)
+
+    def within_limits(self, code: Code) -> Code:
+        """Return a code, unless it stands for an error."""
+        if code is not Code.OK and (error := _error(code, self._keys.store.limits)):
+            raise error
+        return code
+
+    async def _transact(self, command: Transact, deadline_s: float) -> Code:
+        count = self._keys.store.count
+        trees = [count(op.key) for op in command.operations if op.verb in ON_TREES]
+        touched = sum(trees) + len(command.operations)
+        return await self._propose(self._queued, command, deadline_s, touched)
+
+    async def _propose(
+        self,
+        groups: CommandGroups,
+        command: AnyKeyCommand,
+        deadline_s: float,
+        touched_keys: int = 0,
+    ) -> Code:
+        extra_bytes = 0
+        if groups is self._queued:
+            extra_bytes = COMMAND_BYTES + TOUCHED_KEY_BYTES * touched_keys
+        answer, place = groups.add(command, _is_abandoned, deadline_s, extra_bytes)
+        _, failed = await answer
+        return failed.get(place) or Code.OK
+
+
+def _is_abandoned() -> bool:
+    return False
+
+
+def _error(code: Code, limits: KeyLimits) -> RegistryError | None:
+    match code:
+        case Code.TOO_MANY_KEYS:
+            return TooManyKeys(f"there may be {limits.keys} keys: delete some")
+        case Code.TOO_MANY_KEY_BYTES:
+            return TooManyKeyBytes(
+                f"all keys and values may have {limits.size_bytes // MIB} MiB together:"
+                " delete some"
+            )
+        case Code.TOO_MANY_SESSIONS:
+            return TooManySessions(
+                f"there may be {limits.sessions} sessions: destroy some"
+            )
+        case Code.TOO_MANY_HELD_KEYS:
+            return TooManyHeldKeys(
+                f"a session may hold {limits.keys_per_session} keys: use another one"
+            )
+        case Code.TOO_MANY_TOUCHED:
+            return BodyTooLarge(
+                f"the trees of a transaction may have {limits.touched_keys} keys"
+                " together: read or delete them with ?recurse"
+            )
+        case Code.FOREIGN_SESSION:
+            return NotPermitted(
+                "the session belongs to a token with another name: create a session"
+            )
+        case Code.INTERNAL_REFUSAL | Code.SESSION_ID_TAKEN:
+            return InternalRefusal("the write was refused")
+    return None
