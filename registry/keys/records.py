@@ -63,6 +63,7 @@ class Terms(Record, frozen=True, gc=False):
     ttl_text: str = ""
     node_checks: tuple[str, ...] = ()
     service_checks: tuple[str, ...] = ()
+    checks: tuple[str, ...] = ()
 
 
 class Session(Record, frozen=True, gc=False):

@@ -13,6 +13,7 @@ import structlog
 
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
+from registry.catalog.named_checks import shown_status
 from registry.catalog.records import POSITION_BITS, instance_key
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
@@ -39,14 +40,15 @@ def is_intact(catalog: Catalog, tie: Tie) -> bool:
     lease = catalog.lease(tie.service_id)
     if lease is None or lease.expired:
         return False
+    registration, results = lease.registration, catalog.results(tie.service_id)
+    slot = catalog.slot_of(registration)
+    status = shown_status(slot, registration, results)[0] if results else slot.status
     if not tie.check_id:
-        return catalog.slot_of(lease.registration).status is Status.HEALTHY
-    results = zip(
-        lease.registration.checks, catalog.results(tie.service_id), strict=True
-    )
-    return any(
-        check.id == tie.check_id and result.state is not CheckState.FAILING
-        for check, result in results
+        return status is Status.HEALTHY
+    states = [result.state for result in results if result.check_id == tie.check_id]
+    # A service's own report outranks its probes.
+    return bool(states) and (
+        status is Status.HEALTHY or CheckState.FAILING not in states
     )
 
 

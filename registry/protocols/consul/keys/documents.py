@@ -39,8 +39,9 @@ def session_document(session: Session) -> Document:
         "LockDelay": round(terms.lock_delay_s * 1e9),
         "Behavior": "delete" if terms.deletes_keys else "release",
         "TTL": terms.ttl_text,
-        "NodeChecks": terms.node_checks or None,
+        "NodeChecks": terms.node_checks,
         "ServiceChecks": service_checks or None,
+        **({"Checks": terms.checks} if terms.checks else {}),
         "CreateIndex": session.created_at,
         "ModifyIndex": session.created_at,
     }

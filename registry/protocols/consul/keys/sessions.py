@@ -3,15 +3,16 @@
 from collections.abc import Iterable
 
 import orjson
+from msgspec.structs import replace
 
-from registry.errors import InvalidField, NotFound, SessionRefused, UnknownSession
+from registry.errors import InvalidField, NotFound, UnknownSession
 from registry.http.access.grants import Right
 from registry.http.answers import JSON_TYPE, Answer, Reply, body_of
 from registry.http.guard import judged_grant
 from registry.http.reading.json_body import optional_object
 from registry.http.request import Request
-from registry.http.warnings import warn
-from registry.keys.records import Session, Terms
+from registry.http.warnings import bounded, header_of
+from registry.keys.records import Session, Tie
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import (
     boolean_reply,
@@ -19,20 +20,16 @@ from registry.protocols.consul.keys.documents import (
     session_document,
 )
 from registry.protocols.consul.keys.queries import Queries
-from registry.protocols.consul.writing.document import Document, go_seconds
+from registry.protocols.consul.keys.session_checks import tie_to
+from registry.protocols.consul.keys.session_terms import check_ids, terms_of
+from registry.protocols.consul.writing.document import Document
+from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.services.keys.watches import ALL_SESSIONS, Kind
 
-# As in Consul, a session lives for twice its TTL. Patroni counts on that: with less,
-# its primary would still take writes when the next one is promoted.
-TTL_FACTOR = 2
-MIN_TTL_S, MAX_TTL_S = 1.0, 86_400.0
-DEFAULT_LOCK_DELAY_S, MAX_LOCK_DELAY_S = 15.0, 60.0
-MAX_TEXT_CHARS = 512
-# Consul's check of a node's agent. There are no agents here, so it always passes.
-AGENT_CHECK = "serfHealth"
+_NEVER_ENDS = "this session outlives its client: give it a TTL or a check"
 
 
 class SessionPaths:
@@ -45,33 +42,36 @@ class SessionPaths:
         """Begin a session."""
         context = self._context
         rights.permit_sessions(request)
-        document = Document(optional_object(await context.read_body(request)))
-        terms = self._terms(request, document)
-        if not terms.lasts_s and not terms.ties:
-            warn(request, "this session outlives its client: give it a TTL or a check")
-        session_id = await context.key_writes.open_session(terms, context.deadline_s())
-        return json_reply(request, {"ID": session_id})
-
-    def _terms(self, request: Request, document: Document) -> Terms:
-        behavior = document.text("Behavior", MAX_TEXT_CHARS)
-        if behavior not in ("", "release", "delete"):
-            raise SessionRefused(f"Invalid Behavior setting {shown(behavior)}")
-        grant, client = judged_grant(request), client_of(request, self._context.config)
-        agent = client.machine if client.has_own_agent else self._context.node_id
-        ttl_text = document.text("TTL", MAX_TEXT_CHARS)
-        for field in ("Checks", "NodeChecks", "ServiceChecks"):
-            if document.get(field) not in (None, [AGENT_CHECK]):
-                raise SessionRefused(f"Missing check in {field}")
-        return Terms(
-            lasts_s=TTL_FACTOR * _ttl_s(ttl_text),
-            lock_delay_s=_lock_delay_s(document),
-            deletes_keys=behavior == "delete",
+        warnings: list[str] = []
+        sent = optional_object(await context.read_body(request))
+        grant, client = judged_grant(request), client_of(request, context.config)
+        terms = terms_of(
+            Document(sent, warn=warnings.append),
             owner="" if grant is None else grant.name,
-            name=document.text("Name", MAX_TEXT_CHARS),
-            node=document.text("Node", MAX_TEXT_CHARS) or agent,
-            ttl_text=ttl_text,
-            node_checks=(AGENT_CHECK,),
+            usual_node=client.machine if client.has_own_agent else context.node_id,
         )
+        if named := check_ids(terms):
+            await context.barriers.barrier(context.deadline_s())
+            terms = replace(terms, ties=self._ties(request, named, terms.node, client))
+        elif not terms.lasts_s:
+            warnings.append(_NEVER_ENDS)
+        session_id = await context.key_writes.open_session(terms, context.deadline_s())
+        # Only in a header, as clients expect no further field in the body.
+        context.refusal_log.note_warnings(request, texts := bounded(warnings))
+        return json_reply(request, {"ID": session_id}, tuple(header_of(texts).items()))
+
+    def _ties(
+        self, request: Request, named: list[str], node: str, client: Client
+    ) -> tuple[Tie, ...]:
+        """Look on the named node first, and then on the client's machine."""
+        catalog, clients = self._context.catalog, [client]
+        if node != self._context.node_id:
+            clients.insert(0, Client(node=node))
+        known = (
+            *rights.patterns(request, Right.REGISTER),
+            *rights.patterns(request, Right.DISCOVER),
+        )
+        return tuple([tie_to(each, catalog, clients, known) for each in named])
 
     async def renew(self, request: Request) -> Answer:
         """Let the time of a session begin again."""
@@ -145,24 +145,3 @@ def _id_of(request: Request) -> str:
     if session_id := request.match_info["id"]:
         return session_id[: options.MAX_SESSION_ID_CHARS]
     raise InvalidField("Missing session", field="id")
-
-
-def _ttl_s(text: str) -> float:
-    """Return a TTL; 0 if there is none. Patroni matches the first words of an error."""
-    if (ttl_s := go_seconds(text or "0")) is None:
-        raise SessionRefused(f"Session TTL {shown(text)} invalid: write it as 30s")
-    if ttl_s and not MIN_TTL_S <= ttl_s <= MAX_TTL_S:
-        raise SessionRefused(
-            f"Invalid Session TTL '{round(ttl_s * 1e9)}', must be between [1s=24h0m0s]"
-        )
-    return ttl_s
-
-
-def _lock_delay_s(document: Document) -> float:
-    if not document.has("LockDelay"):
-        return DEFAULT_LOCK_DELAY_S
-    if (delay_s := go_seconds(document.get("LockDelay") or 0)) is None:
-        raise document.invalid("LockDelay", 'must be a duration, such as "15s"')
-    if 0 < delay_s < 1e-6:  # Consul takes a number below 1,000 for seconds.
-        delay_s = round(delay_s * 1e9)
-    return min(max(0.0, delay_s), MAX_LOCK_DELAY_S)

@@ -1,0 +1,64 @@
+"""Finds the checks that a new session names, so that the session can end with them.
+
+A session only gets a check of its own node or machine. With another machine's check of
+the same id, it would outlive its client.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from registry.addresses import canonical_host
+from registry.catalog.machines import matches
+from registry.catalog.views import Catalog
+from registry.errors import SessionRefused
+from registry.health.leases.sessions import is_intact
+from registry.keys.records import Tie
+from registry.model import Registration
+from registry.protocols.consul import nodes
+from registry.protocols.consul.writing import ids
+from registry.protocols.consul.writing.checks import ID_PREFIX
+from registry.protocols.consul.writing.ids import Client, Found, has_check
+from registry.protocols.scope import Scope
+from registry.texts.visible import visible
+
+
+def tie_to(
+    check_id: str, catalog: Catalog, clients: Sequence[Client], known: Sequence[str]
+) -> Tie:
+    """Return the tie to a check of the first of these clients that has it.
+
+    ``known`` has the services whose checks the session may use. Raises SessionRefused.
+    """
+    scope = Scope(catalog, lambda name: matches(known, name))
+    ties = (tie for client in clients for tie in _ties(check_id, scope, client, known))
+    if (tie := next(ties, None)) is None:
+        raise SessionRefused(
+            f"Missing check '{visible(check_id)}' registration: only the checks of this"
+            " machine count, and of services that the token may register or discover"
+        )
+    if not is_intact(catalog, tie):
+        raise SessionRefused(f"Check '{visible(check_id)}' is in critical state")
+    return tie
+
+
+def _ties(
+    check_id: str, scope: Scope, client: Client, known: Sequence[str]
+) -> Iterator[Tie]:
+    if owner := _own(ids.find_check(scope, check_id, client), client):
+        yield Tie(owner.service_id, check_id)
+    for record in scope.catalog.machine_records(client.machine):
+        owner = record.registration
+        if has_check(owner, check_id) and nodes.overlaps(owner, known):
+            yield Tie(owner.service_id, check_id)
+    # An instance without named checks shows its status as the check `service:ID`.
+    if check_id.startswith(ID_PREFIX):
+        found = ids.find_service(scope, check_id.removeprefix(ID_PREFIX), client)
+        if (owner := _own(found, client)) and not owner.checks:
+            yield Tie(owner.service_id)
+
+
+def _own(found: Found, client: Client) -> Registration | None:
+    """Return what was found, if the client has registered it, or runs at its host."""
+    owner = found.registration
+    if owner is None or client.owns(owner):
+        return owner
+    return owner if canonical_host(owner.host) == client.machine else None

@@ -1,0 +1,1 @@
+"""Keys and sessions, through Consul's paths."""
