@@ -9,6 +9,7 @@ from cluster.raft.hello import REFUSALS
 from cluster.raft.high_water import HIGH_WATER_DAMAGED
 from cluster.raft.missing_files import FILES_MISSING
 from cluster.raft.node import RaftNode
+from cluster.ledger import raises_schema
 from cluster.status import (
     HELLO_REFUSED,
     LAGGING,
@@ -28,6 +29,8 @@ from cluster.status import (
 LEADER_SILENT_S = 1.0
 # A write to the disk that takes so long is reported; later it ends the process.
 HANG_REPORTED_S = 3.0
+# How many unapplied entries the status searches for an agreement on a schema.
+MAX_SEARCHED_ENTRIES = 64
 
 
 def before_start(config: ClusterConfig, *, stopping: bool) -> ClusterView:
@@ -99,9 +102,20 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         degraded=_degraded(node),
         members=tuple(members),
         written_schema=node.ledger.min_schema,
+        may_schema_rise=_may_schema_rise(node),
         lag_s=lag_s if lag_s > node.config.timing.near_s else 0.0,
         lags_behind_majority=nearness.is_lagging and nearness.is_majority_near(),
         began_empty_s=_began_empty_s(node),
+    )
+
+
+def _may_schema_rise(node: RaftNode) -> bool:
+    if node.ledger.min_schema >= node.config.schema:
+        return False
+    unapplied = node.journal.last_index - node.ledger.index
+    return unapplied > MAX_SEARCHED_ENTRIES or (
+        unapplied > 0
+        and any(raises_schema(entry[0]) for entry in node.journal.log[-unapplied:])
     )
 
 

@@ -80,6 +80,11 @@ def encode_batch(batch: Batch) -> bytes:
     return _encoder.encode(batch)
 
 
+def raises_schema(entry: bytes) -> bool:
+    """True if a log entry agrees on a newer schema."""
+    return entry[:1] == REGULAR and _batch_decoder.decode(entry[1:]).raise_to > 0
+
+
 class Ledger:
     """Applies batches to the user's state machine.
 

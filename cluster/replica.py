@@ -15,7 +15,7 @@ from typing import NoReturn
 from cluster.batcher import Batcher
 from cluster.config import ClusterConfig
 from cluster.describe import LEADER_SILENT_S, before_start, counters, describe, glance
-from cluster.errors import DiskLow, NoLeader, Refused, Removed, Stopping
+from cluster.errors import DiskLow, NoLeader, Refused, Removed, SchemaNotAgreed, Stopping
 from cluster.fail_stop import FailStopWorker
 from cluster.ledger import Ledger
 from cluster.member_changes import MemberChanges
@@ -242,8 +242,23 @@ class Replica:
         """End an upgrade: see `SchemaAgreement`. Raises as ``propose`` does."""
         await self.barrier(deadline_s=deadline_s)
         node = self._running()
+        if self._ledger.min_schema < self._config.schema:
+            await self._hear_from_all(node, deadline_s)
         node.wake()
         return await self._agreement.finalize(node.peers, deadline_s=deadline_s)
+
+    async def _hear_from_all(self, node: RaftNode, deadline_s: float) -> None:
+        """Wait for a frame from each connected member. Raises SchemaNotAgreed.
+
+        A link stays open for seconds after its peer was cut off. Such a member would
+        miss the agreement, and go on answering by the former rules.
+        """
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
+        while silent := node.peers.silent_for(loop.time() - began_s):
+            if loop.time() >= deadline_s:
+                raise SchemaNotAgreed(f"{', '.join(silent)} did not answer in time")
+            await asyncio.sleep(self._config.timing.tick_s)
 
     async def add_member(self, node_id: str, *, deadline_s: float) -> Members:
         """Add a replica: see `MemberChanges`."""

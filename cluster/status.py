@@ -136,6 +136,8 @@ class ClusterView:
     recovered: bool = True
     # The newest schema that may be written: see `upgrade`.
     written_schema: int = 1
+    # True if entries that are not applied here yet may raise that schema.
+    may_schema_rise: bool = False
     # How far its state may be behind the leader's; 0.0 while it is near, or unknown.
     lag_s: float = 0.0
     # True if it reports LAGGING, while a majority is known to be near the leader.

@@ -213,6 +213,15 @@ class Peers:
         """Return the members that cannot be reached, sorted."""
         return sorted(self.members - self.connected())
 
+    def silent_for(self, span_s: float) -> list[str]:
+        """Return the connected members that were not heard within this time, sorted."""
+        since_s = self._now_s() - span_s
+        return sorted(
+            name
+            for name, peer in self._of_members()
+            if peer.is_connected and (peer.heard_s is None or peer.heard_s <= since_s)
+        )
+
     def schemas(self) -> dict[str, int]:
         """Return the newest schema that each member understands."""
         return {name: peer.schema for name, peer in self._of_members()}

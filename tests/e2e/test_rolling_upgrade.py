@@ -143,7 +143,10 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 if old_schema < OUTAGES:
                     assert sync()["code"] == "upgrade_pending"
                     assert ask(urls[0], "/outages")["code"] == "upgrade_pending"
+                set_key = partial(ask, urls[1], "/v1/kv/a", method="PUT", body=1)
+                assert (set_key().status, ask(urls[2], "/v1/kv/a").status) == (400, 404)
                 finalize(cluster)
+                assert (set_key().status, ask(urls[2], "/v1/kv/a").status) == (200, 200)
                 assert sync()["term"] > 0
                 assert ask(urls[0], "/outages").status == 200
                 assert stored_check_of_another_port(urls[0])["lenient"]

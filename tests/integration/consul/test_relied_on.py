@@ -46,8 +46,8 @@ async def test_fabio_obeys_drains_and_breakers(
     ("path", "status"),
     [
         ("kv/fabio/config?recurse", 404),
-        ("kv/?keys", 404),
-        ("session/list?", 404),
+        ("kv/?keys", 200),
+        ("session/list?", 200),
         ("event/list?name=a", 200),
         ("health/connect/web?", 200),
         ("health/service/web?peer=other", 200),
@@ -74,7 +74,7 @@ async def test_a_key_is_missing_also_for_a_client_without_a_token() -> None:
 
 async def test_every_write_to_a_missing_feature_is_an_error() -> None:
     async with reader() as consul:
-        for sent in ("DELETE kv/a", "PUT txn", "PUT event/fire/a", "POST query"):
+        for sent in ("PUT event/fire/a", "POST query"):
             method, path = sent.split()
             answer = await consul.api.request(method, f"/v1/{path}")
             assert answer.status == 400

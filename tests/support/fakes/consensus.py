@@ -122,6 +122,10 @@ class FakeConsensus:
         self.has_leader = False
         self._view = replace(self._view, role="follower", contact_age_s=age_s)
 
+    def see(self, **fields: object) -> None:
+        """Change these fields of the view."""
+        self._view = replace(self._view, **fields)
+
     def stop(self) -> None:
         """Begin to shut down."""
         self.refuses = Stopping

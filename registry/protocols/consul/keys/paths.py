@@ -8,16 +8,18 @@ finalized, finds nothing and cannot write. That answer needs no leader.
 from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from registry.errors import RegistryError
 from registry.http.access.grants import STRANGER, Right
 from registry.http.access.rules import Rule
-from registry.http.answers import Answer
+from registry.http.answers import Answer, Held
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant
 from registry.http.mounts import Route, RouteHandler
 from registry.http.request import Request
 from registry.http.warnings import warn
+from registry.ports import ClusterView
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys.key_reads import KeyReads
 from registry.protocols.consul.keys.key_writes import KeyWritePaths
@@ -28,11 +30,13 @@ from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.frontend import Context
 from registry.replication.readiness import is_leader_silent
 from registry.replication.upgrade import FINALIZE
+from registry.services.keys.watches import Kind
 
 # The handlers check the rights for each key.
 _RULE = Rule(Right.READ_KEYS, is_optional=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
+_ALL_KEYS = (Kind.TREE, "")
 # The schema of a new cluster before its members have agreed on one.
 _NONE_YET = 1
 # How long to look for a finalized upgrade that this replica has not applied yet.
@@ -96,17 +100,22 @@ class KeyPaths:
         return replace(route, handler=handle)
 
     async def _before_finalize(self, route: Route, request: Request) -> Answer:
-        context, view = self._context, self._context.view()
-        if not view.caught_up:  # The part of the log that is not applied may have keys.
+        """This replica may only lack the entry that has finalized the upgrade."""
+        context = self._context
+        if not _is_sure_of_schema(context.view()):
             await context.barriers.barrier(context.deadline_s())
-        elif not is_leader_silent(view):
+        elif not is_leader_silent(context.view()):
             with suppress(RegistryError):
                 deadline_s = context.clock.now_s() + CATCH_UP_S
                 await context.consensus.barrier(deadline_s=deadline_s)
         rules = context.catalog.rules
         if rules.keys or rules.schema == _NONE_YET:
             return await route.handler(request)
-        return await self._without_keys(request, f"until `{FINALIZE}`")
+        answer = await self._without_keys(request, f"until `{FINALIZE}`")
+        if isinstance(answer, Held):  # The first key may come while it waits.
+            change = partial(context.key_watches.change, _ALL_KEYS)
+            return Held(_ALL_KEYS, change, answer.wait_s)
+        return answer
 
     async def _without_keys(self, request: Request, when: str) -> Answer:
         text = f"This registry has no {conventions.feature_of(request.path)} {when}."
@@ -114,3 +123,10 @@ class KeyPaths:
             warn(request, text)
             return await self._missing.find_nothing(request, text)
         raise self._missing.refusal(request, text)
+
+
+def _is_sure_of_schema(view: ClusterView) -> bool:
+    """False if this replica knows of a part of the log that may raise the schema."""
+    if not view.recovered or view.may_schema_rise:
+        return False
+    return is_leader_silent(view) or (view.caught_up and not view.lag_s)
