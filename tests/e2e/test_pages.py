@@ -33,6 +33,7 @@ RUN_AS_THEY_ARE = (
     "docs/consul.md",
     "docs/eureka.md",
     "docs/health.md",
+    "docs/keys.md",
     "docs/machines.md",
 )
 WITH_TESTS_OF_THEIR_OWN = {
