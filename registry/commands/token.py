@@ -2,6 +2,7 @@
 
 import os
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -10,9 +11,10 @@ from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.output import print_table, say
 from registry.config.parsers import items
 from registry.http.access import token_file
-from registry.http.access.grants import EVERY, PER_SERVICE, Grant, Right
+from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Grant, Right
 from registry.http.access.token_file import Tokens, read_tokens
 from registry.texts.enumerations import listed
+from registry.texts.text_files import toml_texts
 
 TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path))
 MAX_NAMED = 10
@@ -21,6 +23,14 @@ FILE_IN_FOLDER = "tokens.toml"
 FIRST_BACKUP = (
     "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
     " it: upgrade all of them first. See docs/backups.md#the-token-for-backups"
+)
+FIRST_KEYS = (
+    "Replicas before version 0.4.0 refuse a file with `read_keys` or `write_keys`, and"
+    " do not start with it: upgrade all of them first"
+)
+NO_BACKUP = (
+    "No key can be written while no entry has `backup`. See"
+    " docs/backups.md#the-token-for-backups"
 )
 
 
@@ -42,6 +52,14 @@ def token() -> None:
     help="Services for which it may report calls; default: those of --discover.",
 )
 @click.option("--policy", multiple=True, help="Services for which it may set policies.")
+@click.option(
+    "--read-keys",
+    multiple=True,
+    help="A key it may read: KEY, 'PREFIX*' or '*'. Repeat the option for more.",
+)
+@click.option(
+    "--write-keys", multiple=True, help="A key it may write, lock and read; likewise."
+)
 @click.option(
     "--backup",
     is_flag=True,
@@ -72,8 +90,8 @@ def create(
     given = {word for words in rights.values() for word in words}
     if strange := click.get_current_context().args or given & {tokens_file.name}:
         raise WrongSetting(
-            f"{next(iter(strange))!r} is no service: write '*' with its quotes, and"
-            " commas between services"
+            f"{next(iter(strange))!r} is no service: write '*' with its quotes, commas"
+            " between services, and an option of its own for each key"
         )
     if not (admin or backup or any(rights.values())):
         raise WrongSetting(
@@ -82,10 +100,13 @@ def create(
     if sys.stdout is None:
         raise WrongSetting("stdout is closed, and the token would be lost")
     made, digest = token_file.mint()
+    patterns = {right: items(",".join(rights[right])) for right in PER_SERVICE}
+    # A comma may be part of a key, as in Spring's config/shop,prod/.
+    of_keys = {right: rights[right] for right in PER_KEY}
     try:
         entry = token_file.entry(
             name,
-            {Right(word): items(",".join(given)) for word, given in rights.items()},
+            {**patterns, **of_keys},
             admin=admin,
             backup=backup,
             per_second=per_second,
@@ -110,11 +131,20 @@ def create(
                 err=True,
             )
         say(FIRST_BACKUP, err=True)
+    if any(of_keys.values()) and not _is_given(former, Right.READ_KEYS):
+        say(FIRST_KEYS, err=True)
+    if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
+        say(NO_BACKUP, err=True)
+
+
+def _is_given(tokens: Tokens, right: Right) -> bool:
+    """True if an entry lists something for a right."""
+    return any(grant.services[right] for grant in tokens.grants)
 
 
 def _snapshot_readers(tokens: Tokens) -> str:
     """Name the clients that get snapshots and are no administrators."""
-    grants = (g for g in tokens.grants if g.services[Right.BACKUP] and not g.is_admin)
+    grants = (g for g in tokens.grants if g.backs_up_by_discover)
     return listed(list(dict.fromkeys(grant.name for grant in grants)), MAX_NAMED)
 
 
@@ -158,16 +188,25 @@ def list_tokens(tokens_file: Path) -> None:
         (e.grant, f"{e.issuer}: {' '.join(e.patterns)}") for e in found.by_account
     ]
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
-    print_table(columns, [_row(grant, by, found) for grant, by in known])
+    of_keys = PER_KEY if _is_given(found, Right.READ_KEYS) else ()
+    columns += [right.replace("_", " ") for right in of_keys]
+    print_table(columns, [_row(grant, by, of_keys) for grant, by in known])
 
 
-def _row(grant: Grant, known_by: str, tokens: Tokens) -> tuple[object, ...]:
+def _row(grant: Grant, known_by: str, of_keys: Sequence[Right]) -> tuple[object, ...]:
     services = (" ".join(grant.services[right]) for right in PER_SERVICE)
     per_second = grant.rate_limit and grant.rate_limit.per_second
     backup: object = grant.allows(Right.BACKUP, EVERY)
-    if grant.services[Right.BACKUP] and not (tokens.has_backup_entry or grant.is_admin):
+    if grant.backs_up_by_discover:
         backup = "by discover"
-    return grant.name, known_by, *services, grant.is_admin, per_second, backup
+    keys = (" ".join(map(_word, grant.services[right])) for right in of_keys)
+    return grant.name, known_by, *services, grant.is_admin, per_second, backup, *keys
+
+
+def _word(pattern: str) -> str:
+    """Return a pattern of keys, in quotes if it would not read as one word."""
+    quoted = toml_texts([pattern])
+    return pattern if quoted[1:-1] == pattern and " " not in pattern else quoted
 
 
 @token.command()
@@ -197,6 +236,8 @@ def remove(tokens_file: Path, name: str) -> None:
             f" of all checks: {readers}",
             err=True,
         )
+    if is_opened and _is_given(left, Right.WRITE_KEYS):
+        say(NO_BACKUP, err=True)
 
 
 def _replace(file: Path, text: str) -> None:

@@ -15,10 +15,10 @@ import msgspec
 from aiohttp import web
 
 from registry.errors import (
+    NotPermitted,
     RegistryError,
     SentByPage,
     TooManyRequests,
-    Unauthenticated,
     UnknownServiceId,
 )
 from registry.http.access import pages
@@ -65,17 +65,23 @@ class Guard:
     ) -> Answer:
         """Call ``handler`` if the request is permitted."""
         gate, rule, client = self._context.gate, route.rule, ""
-        # No request of a page is plain.
-        by_page = type(request) is not PlainRequest and pages.is_by_page(request)
+        # No request of a browser is plain.
+        by_page = type(request) is not PlainRequest and (
+            pages.is_by_page(request)
+            or (rule.is_secret and pages.is_by_browser(request.headers))
+        )
         if rule.right is None or (gate.is_open and not rule.is_local and not by_page):
             return await handler(request)
         is_logged = not rule.is_routine and request.method not in pages.READS
         try:
-            if by_page:
-                assert isinstance(request, web.Request)
-                if why := pages.foreign(request) or page_obstacle(request, gate):
-                    raise SentByPage(why)
-            grant = _grant_under(rule, request, gate, owner.authorization(request))
+            token = _token(request, owner.authorization(request))
+            why = _against_page(request, gate) if by_page else ""
+            if rule.is_optional:
+                grant = self._admit_optional(request, rule.right, token, why)
+            elif why:
+                raise SentByPage(why)
+            else:
+                grant = gate.admit(caller_of(request), token)
             if grant is STRANGER:
                 is_logged = False
             elif grant is not None:
@@ -96,6 +102,23 @@ class Guard:
         if is_logged:
             self._audit.done(request, route_template(request), client, answer.status)
         return answer
+
+    def _admit_optional(
+        self, request: Request, right: Right, token: str | None, against_page: str
+    ) -> Grant | None:
+        """Like ``Gate.admit_optional``, but it also judges pages and held queries."""
+        gate, caller = self._context.gate, caller_of(request)
+        grant = gate.admit_optional(caller, token, right)
+        if grant is STRANGER:
+            if (former := judged_grant(request)) is not None and former is not STRANGER:
+                # The client of a held query would take "not found" for a change.
+                gate.admit(caller, token)
+                raise NotPermitted(f"the client {former.name!r} has lost its {right}")
+        elif against_page:
+            if not self._context.catalog.rules.keys:  # Nothing is refused anew yet.
+                return STRANGER
+            raise SentByPage(against_page)
+        return grant
 
     def _check_rate(self, grant: Grant) -> None:
         """Raise TooManyRequests if the client has sent too many."""
@@ -178,23 +201,19 @@ async def _meant(
 
 def grant_of(request: Request, gate: Gate, authorization: str | None) -> Grant | None:
     """Return what the client of a request may do. Raises like ``Gate.admit``."""
-    token = request.headers.get(TOKEN_HEADER) or authorization
-    return gate.admit(caller_of(request), token)
+    return gate.admit(caller_of(request), _token(request, authorization))
 
 
-def _grant_under(
-    rule: Rule, request: Request, gate: Gate, authorization: str | None
-) -> Grant | None:
-    """Like ``grant_of``, but it lets strangers pass an optional rule."""
-    try:
-        grant = grant_of(request, gate, authorization)
-    except Unauthenticated:
-        if rule.is_optional:
-            return STRANGER
-        raise
-    if not rule.is_optional or grant is None or grant.is_admin:
-        return grant
-    return grant if rule.right and grant.services.get(rule.right) else STRANGER
+def _token(request: Request, authorization: str | None) -> str | None:
+    return request.headers.get(TOKEN_HEADER) or authorization
+
+
+def _against_page(request: Request, gate: Gate) -> str:
+    """Return why a browser's request is refused; empty: it is not."""
+    assert isinstance(request, web.Request)
+    if request.method in pages.READS:
+        return secrets_obstacle(request, gate)
+    return pages.foreign(request) or page_obstacle(request, gate)
 
 
 def admit_again(request: Request, gate: Gate, authorization: str | None) -> None:
@@ -212,8 +231,19 @@ def page_obstacle(request: web.Request, gate: Gate) -> str:
 
     Empty: the console may write, within the rights of its client.
     """
-    is_known_by_token = not gate.is_open and not caller_of(request).is_by_socket
-    return "" if is_known_by_token else pages.unsafe_address(request)
+    return "" if _is_known_by_token(request, gate) else pages.unsafe_address(request)
+
+
+def secrets_obstacle(request: web.Request, gate: Gate) -> str:
+    """Return why a read gets no secrets: a foreign page may send it. Empty: it may."""
+    if not pages.is_by_browser(request.headers):
+        return ""
+    is_known = _is_known_by_token(request, gate)
+    return pages.foreign_reader(request, is_known_by_token=is_known)
+
+
+def _is_known_by_token(request: Request, gate: Gate) -> bool:
+    return not gate.is_open and not caller_of(request).is_by_socket
 
 
 def permit(request: Request, right: Right, *services: str) -> None:

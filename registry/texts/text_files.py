@@ -7,6 +7,7 @@ content of the file, which may be secret.
 
 import json
 import re
+from collections.abc import Iterable
 
 # Tried in this order; the first one that makes letters of all unusual bytes.
 _OLD_ENCODINGS = {
@@ -201,3 +202,18 @@ def _other_format(text: str, wanted: str) -> str:
     first = next((line for line in lines if line and not line.startswith("#")), "")
     found = next((n for n, look in _FORMATS.items() if look.match(first)), wanted)
     return "" if found == wanted else f"is {found}, and must be {wanted}"
+
+
+def toml_texts(texts: Iterable[str]) -> str:
+    """Return the items of a list in TOML, as one printable line.
+
+    >>> print(toml_texts(["a", 'b"']))
+    "a", "b\\""
+    """
+    return ", ".join(f'"{"".join(map(_in_toml, text))}"' for text in texts)
+
+
+def _in_toml(character: str) -> str:
+    if character in '"\\':
+        return f"\\{character}"
+    return character if character.isprintable() else f"\\U{ord(character):08X}"

@@ -8,7 +8,8 @@ except on the socket in the data directory: the directory's permissions protect 
 import base64
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
+from contextlib import suppress
 from copy import copy
 from itertools import islice
 
@@ -17,12 +18,15 @@ from registry.errors import (
     LocalOnly,
     NotPermitted,
     TokenRequired,
+    Unauthenticated,
     UnknownToken,
 )
-from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.access.grants import EVERY, PER_KEY, STRANGER, Grant, Right
+from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
 from registry.http.access.token_file import Tokens
 from registry.http.request import Caller
+from registry.texts.text_files import toml_texts
 
 LOCAL = Grant("this machine", {}, is_admin=True)
 MAX_TOKEN_CHARS = 4_096
@@ -85,7 +89,7 @@ class Gate:
             return found
         # The header may be meant for a proxy, and the certificate for the registry.
         found = tokens.of_certificate(caller.names)
-        if tokens.issuers and len(token) <= MAX_TOKEN_CHARS and is_signed(token):
+        if _may_be_of_account(token, tokens):
             try:
                 return self.logins.admit(token, tokens, self.wall_s())
             except (UnknownToken, KeysMissing):
@@ -116,6 +120,33 @@ class Gate:
             )
         raise TokenRequired(SEND_ONE)
 
+    def admit_optional(
+        self, caller: Caller, authorization: str | None, right: Right
+    ) -> Grant | None:
+        """Like ``admit``, but a client that has the right for nothing is ``STRANGER``.
+
+        It raises only for a signed token whose account has the right. That client
+        counts on a true answer, even if its token has expired or cannot be checked.
+        """
+        with suppress(Unauthenticated, KeysMissing):
+            grant = self.admit(caller, authorization)
+            if grant is None or grant.patterns(right):
+                return grant
+            if grant.expires_s is not None:  # Its signed token is valid.
+                return STRANGER
+        tokens, token = self.tokens, token_of(authorization or "")
+        if (
+            tokens is not None
+            and _may_be_of_account(token, tokens)
+            and self.logins.claims_right(token, tokens, right)
+        ):
+            return self.logins.admit(token, tokens, self.wall_s())
+        return STRANGER
+
+
+def _may_be_of_account(token: str, tokens: Tokens) -> bool:
+    return bool(tokens.issuers) and len(token) <= MAX_TOKEN_CHARS and is_signed(token)
+
 
 def demand(
     grant: Grant | None, right: Right, *services: str, is_local: bool = False
@@ -135,6 +166,16 @@ def demand(
     if refused:
         detail = _missing(grant, right, list(dict.fromkeys(refused)))
         raise NotPermitted(f"the client {grant.name!r} {detail}")
+
+
+def demand_tree(grant: Grant | None, right: Right, prefix: str) -> None:
+    """Raise NotPermitted unless this is permitted for all keys with a prefix."""
+    if grant is not None and not grant.allows_tree(right, prefix):
+        entry = _line(grant, right, [covering(prefix, is_tree=True)])
+        raise NotPermitted(
+            f"the client {grant.name!r} may not do this for all keys that begin with"
+            f" {toml_texts([prefix])}: it needs {entry} in the tokens file"
+        )
 
 
 def demand_for_found(grant: Grant | None, right: Right, *services: str) -> None:
@@ -160,21 +201,24 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
             "needs backup = true in the tokens file; `registry token create --backup`"
             " makes a token for backups"
         )
-    missing, present = services[:MAX_ADVISED], grant.services.get(right, ())
+    missing = services[:MAX_ADVISED]
     what = " and ".join(missing)
-    if EVERY in services:
-        missing, present, what = [EVERY], (), "all services"
-    # The advised line replaces the present one, so it repeats its services.
-    entry = f"{right} = [{_quoted([*present, *missing])}]"
-    if grant.expires_s is not None:  # Its entry may hold for other accounts, too.
-        entry = f"an entry of its own with {right} = [{_quoted(missing)}]"
-    elif len(present) > MAX_ADVISED:
-        entry = f"also {_quoted(missing)} in {right}"
+    if right in PER_KEY:
+        missing, what = list(map(covering, missing)), f"the key {toml_texts(missing)}"
+    elif EVERY in services:
+        missing, what = [EVERY], "all services"
+    entry = _line(grant, right, missing)
     return f"may not do this for {what}: it needs {entry} in the tokens file"
 
 
-def _quoted(names: Iterable[str]) -> str:
-    return ", ".join(f'"{name}"' for name in names)
+def _line(grant: Grant, right: Right, missing: list[str]) -> str:
+    present = () if EVERY in missing else grant.services.get(right, ())
+    if grant.expires_s is not None:  # Its entry may hold for other accounts, too.
+        return f"an entry of its own with {right} = [{toml_texts(missing)}]"
+    if len(present) > MAX_ADVISED:
+        return f"also {toml_texts(missing)} in {right}"
+    # The advised line replaces the present one, so it repeats its patterns.
+    return f"{right} = [{toml_texts([*present, *missing])}]"
 
 
 def token_of(authorization: str) -> str:

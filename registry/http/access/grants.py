@@ -24,7 +24,7 @@ class Right(StrEnum):
     READ_KEYS = "read_keys"
     # Write and lock keys, and have sessions. It includes reading those keys.
     WRITE_KEYS = "write_keys"
-    # Snapshots, which hold all services and the secrets of their checks.
+    # Snapshots, which hold all services, the secrets of their checks, and all keys.
     BACKUP = "backup"
     # All of these, and changes to the cluster.
     ADMIN = "admin"
@@ -76,6 +76,13 @@ class Grant:
     rate_limit: RateLimit | None = None
     # When its token expires, in seconds since the epoch; None: never.
     expires_s: float | None = None
+    # It has ``BACKUP`` only because it may discover all services, while no entry has
+    # ``backup``. Its snapshots hold no keys.
+    backs_up_by_discover: bool = False
+
+    def patterns(self, right: Right) -> tuple[str, ...]:
+        """Return the services or keys for which it has a right."""
+        return (EVERY,) if self.is_admin else self.services.get(right, ())
 
     def allows(self, right: Right, service: str) -> bool:
         """Return True if it permits this for a service; ``EVERY`` stands for all."""
@@ -86,6 +93,13 @@ class Grant:
             if pattern[-1:] == EVERY and service.startswith(pattern[:-1]):
                 return True
         return False
+
+    def allows_tree(self, right: Right, prefix: str) -> bool:
+        """Return True if it permits this for every key that could have a prefix."""
+        return any(
+            pattern.endswith(EVERY) and prefix.startswith(pattern[:-1])
+            for pattern in self.patterns(right)
+        )
 
 
 # The grant of a client that passes an optional rule without its right.

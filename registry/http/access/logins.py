@@ -20,7 +20,7 @@ import msgspec
 from registry.cache import Cache
 from registry.errors import KeysMissing, UnknownToken
 from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource, joined
-from registry.http.access.grants import Grant
+from registry.http.access.grants import Grant, Right
 from registry.http.access.token_file import Tokens
 
 RSA_ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
@@ -161,6 +161,26 @@ class Logins:
             login.generation = self._generation
         return login.grant
 
+    def claims_right(self, token: str, tokens: Tokens, right: Right) -> bool:
+        """True if a token, unverified, names an account that has a right for something.
+
+        If it names no known issuer, all count: the tokens file may have a wrong url.
+        """
+        try:
+            claims = jwt.decode(token, options={"verify_signature": False})
+        except (jwt.PyJWTError, ValueError, RecursionError):
+            return False
+        if not isinstance(subject := claims.get("sub"), str):
+            return False
+        named = [one for one in tokens.issuers if self._may_be(one, claims.get("iss"))]
+        issuers = [issuer.name for issuer in named or tokens.issuers]
+        grants = tokens.account_index.grants(issuers, Account.of(subject))
+        return any(grant.patterns(right) for grant in grants)
+
+    def _may_be(self, issuer: Issuer, url: object) -> bool:
+        """True if an issuer has this claim `iss`, or has not told its own yet."""
+        return (issuer.url or self.keys_of(issuer).url) in ("", url)
+
     def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[str]:
         """Return the names of the issuers that accept a token, at least one.
 
@@ -171,9 +191,9 @@ class Logins:
         lacking: list[Issuer] = []
         refusal = ""
         for issuer in tokens.issuers:
-            known = self.keys_of(issuer)
-            if (issuer.url or known.url) not in ("", url):
+            if not self._may_be(issuer, url):
                 continue
+            known = self.keys_of(issuer)
             keys = [key for key in known.keys if key_id in ("", key.jwk.key_id)]
             if not keys:
                 lacking.append(issuer)

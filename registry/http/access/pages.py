@@ -11,9 +11,14 @@ change:
 A site can make its own name point to a replica (DNS rebinding). Its page then has the
 right origin, but no token. Without tokens, a page therefore needs a name that no site
 can have.
+
+Such a page can also read, and by http its reads have neither header. So reads of
+secrets count as a page's if any browser sends them.
 """
 
 import re
+from collections.abc import Container
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from aiohttp import web
@@ -47,6 +52,45 @@ def is_by_page(request: Request) -> bool:
         return False
     headers = request.headers
     return "Origin" in headers or headers.get("Sec-Fetch-Site", _NO_PAGE) != _NO_PAGE
+
+
+def is_by_browser(headers: Container[str]) -> bool:
+    """Return True if a browser sends these headers, whose names are in lower case.
+
+    Browsers add ``Accept-Language`` to each request. So does the ``fetch`` of Node.js,
+    but with ``Sec-Fetch-Mode``, which a browser sends only with ``Sec-Fetch-Site``.
+    """
+    return (
+        "origin" in headers
+        or "sec-fetch-site" in headers
+        or ("accept-language" in headers and "sec-fetch-mode" not in headers)
+    )
+
+
+def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
+    """Return why a browser's read may come from a foreign page; empty: it does not."""
+    if request.headers.get("Sec-Fetch-Site", _OWN) not in (_OWN, _NO_PAGE):
+        return "another web page asked for this, and only the registry's own may"
+    here = _address(request.host)
+    if is_known_by_token or (here and (_is_own(here.host) or _is_ip(here.host))):
+        return ""
+    return (
+        "without tokens, a browser may read keys only at localhost or an IP address, as"
+        " a foreign site could point any name of its own to this replica. A program"
+        " counts as a browser if it sends the header Accept-Language"
+    )
+
+
+def _is_own(host: str) -> bool:
+    return is_loopback(host) or _LOCALHOST.fullmatch(host) is not None
+
+
+def _is_ip(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
 
 
 def page_of(request: Request) -> str:
@@ -90,7 +134,7 @@ def unsafe_address(request: web.Request) -> str:
     was sent to; empty: they may.
     """
     here = _address(request.host)
-    if here is not None and (is_loopback(here.host) or _LOCALHOST.fullmatch(here.host)):
+    if here is not None and _is_own(here.host):
         return ""
     port = (here and here.port) or _own_port(request)
     url = f"{request.scheme}://localhost:{port}"

@@ -33,6 +33,8 @@ class Rule:
     # A client that has the right for nothing, or no valid token, is not refused. The
     # handler finds the grant ``STRANGER``, and must show and change nothing.
     is_optional: bool = False
+    # Its answers hold secrets, so a foreign web page may not even read.
+    is_secret: bool = False
 
 
 OPEN = Rule()

@@ -5,6 +5,7 @@
     sha256 = "2cf24dba5fb0a30e26e83b2ac5…"  # of the token, which is stored nowhere
     register = ["billing", "billing-*"]
     discover = ["*"]
+    write_keys = ["locks/billing/*"]        # see `key_patterns.py`
 
     [[token]]
     name = "ops"
@@ -23,7 +24,8 @@ client that may discover a service may also report calls to it, unless there is 
 ``report``.
 
 ``backup = true`` permits snapshots. While no entry has it, ``discover = ["*"]`` permits
-them, too: backup jobs that were set up with an earlier version have such a token.
+them, too, but without keys: backup jobs that were set up with an earlier version have
+such a token.
 """
 
 import hashlib
@@ -38,7 +40,7 @@ from typing import TypeVar
 import msgspec
 
 from registry.catalog.limits import NAME_PATTERN
-from registry.http.access import accounts
+from registry.http.access import accounts, key_patterns
 from registry.http.access.accounts import (
     KUBERNETES,
     Account,
@@ -46,10 +48,17 @@ from registry.http.access.accounts import (
     AccountIndex,
     Issuer,
 )
-from registry.http.access.grants import EVERY, PER_SERVICE, Grant, RateLimit, Right
+from registry.http.access.grants import (
+    EVERY,
+    PER_KEY,
+    PER_SERVICE,
+    Grant,
+    RateLimit,
+    Right,
+)
 from registry.texts.redaction import HIDDEN, redact
 from registry.texts.spelling import Names
-from registry.texts.text_files import decode, parse_toml
+from registry.texts.text_files import decode, parse_toml, toml_texts
 
 MAX_HOLDERS = 10_000
 MAX_PER_SECOND = 1_000_000
@@ -76,6 +85,7 @@ _KIND = re.compile(r"^(DNS|URI):\s*", re.IGNORECASE)
 _EACH = re.compile(r"^(?=[ \t]*\[\[[ \t]*(token|issuer)[ \t]*\]\])", re.MULTILINE)
 _NAME = re.compile(r"[^\x00-\x1f\x7f\"\\]{1,100}")
 _ONE_BRACKET = re.compile(r"^[ \t]*\[[ \t]*(token|issuer)[ \t]*\]", re.MULTILINE)
+_BETWEEN = re.compile(r"[,\s]+")
 _FIELD = re.compile(r"`\$\.(\w+)")
 _EXAMPLES = {
     "admin": "true",
@@ -87,6 +97,8 @@ _EXAMPLES = {
     "service_account": '"NAMESPACE/NAME"',
     "subject": '"repo:example/shop:*"',
     "issuer": '"NAME"',
+    "read_keys": '["config/shop/*", "config/common"]',
+    "write_keys": '["service/pg/*", "locks/nightly"]',
 }
 
 
@@ -303,8 +315,11 @@ def _convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
             raise ValueError(f"has {meant} twice")
         if meant == "subject" and isinstance(value, str):
             value = [value]
+        # A comma or a space may be part of a key, so such a text needs its brackets.
+        if meant in PER_KEY and isinstance(value, str) and not _BETWEEN.search(value):
+            value = [value]
         if meant in (*PER_SERVICE, "service_account") and isinstance(value, str):
-            value = [part for part in re.split(r"[,\s]+", value) if part]
+            value = [part for part in _BETWEEN.split(value) if part]
         if meant == "sha256" and isinstance(value, str):
             digests = _DIGEST_SOMEWHERE.findall(value)
             value = digests[0].lower() if len(digests) == 1 else value
@@ -337,8 +352,7 @@ def entry(
     lines = ["", "[[token]]", f'name = "{name}"'.replace("%", "%%"), 'sha256 = "%s"']
     for right, patterns in rights.items():
         if patterns:
-            quoted = ", ".join(f'"{pattern}"' for pattern in patterns)
-            lines.append(f"{right} = [{quoted}]")
+            lines.append(f"{right} = [{toml_texts(patterns)}]".replace("%", "%%"))
     if backup:
         lines.append("backup = true")
     if admin:
@@ -406,6 +420,10 @@ def _mistakes(of: _TokenEntry) -> list[str]:
                 if "{" in name:
                     rule += "; with service_account also {name} and {namespace}"
                 found.append(f"has {right} = {pattern!r}: {rule}")
+    for right in PER_KEY:
+        found += key_patterns.mistakes(
+            right, getattr(of, right), has_placeholders=bool(of.service_account)
+        )
     return found
 
 
@@ -431,6 +449,12 @@ def _account_mistakes(of: _TokenEntry, issuers: Mapping[str, Issuer]) -> Iterato
     for right in (Right.ADMIN, Right.BACKUP):
         if getattr(of, right):
             yield f"gives {right} to {who}: {advice}"
+    for right, pattern in key_patterns.unconfined(of.read_keys, of.write_keys):
+        own = ', or give each its own folder, as in "apps/{namespace}/*"'
+        yield (
+            f"gives {right} = {pattern!r} to {who}, so one of them could reach the keys"
+            f" of another: {advice}{own if of.service_account else ''}"
+        )
     if of.service_account:
         advice += (
             ', or set {namespace} apart by a dot, as in "{name}.{namespace}" or'
@@ -446,7 +470,7 @@ def _account_mistakes(of: _TokenEntry, issuers: Mapping[str, Issuer]) -> Iterato
 
 
 def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
-    may_back_up = of.backup if has_backup_entry or of.accounts else EVERY in of.discover
+    by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
     report = of.discover if of.report is None else of.report
     if of.report is None and of.is_for_strangers:  # Reports can open breakers.
         report = tuple(filter(accounts.is_confined, report))
@@ -457,10 +481,16 @@ def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
         Right.POLICY: of.policy,
         Right.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
         Right.WRITE_KEYS: of.write_keys,
-        Right.BACKUP: (EVERY,) if may_back_up else (),
+        Right.BACKUP: (EVERY,) if of.backup or by_discover else (),
     }
     rate_limit = None if of.per_second is None else RateLimit(of.per_second)
-    return Grant(of.name, services, is_admin=of.admin, rate_limit=rate_limit)
+    return Grant(
+        of.name,
+        services,
+        is_admin=of.admin,
+        rate_limit=rate_limit,
+        backs_up_by_discover=by_discover and not of.admin,
+    )
 
 
 def files_in(folder: Path) -> list[Path]:

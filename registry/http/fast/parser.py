@@ -13,6 +13,7 @@ import httptools
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from registry.http.access.forwarded import FORWARDED
+from registry.http.access.pages import is_by_browser
 from registry.http.callers import origin_in, said_in
 from registry.http.problems import MAX_BODY_BYTES
 from registry.http.request import Head, Sent
@@ -31,9 +32,7 @@ _DECISIVE = frozenset(
     (
         "content-encoding",
         "expect",
-        "origin",  # From a web page: see `access/pages.py`.
         "proxy-connection",
-        "sec-fetch-site",  # Likewise.
         "sec-websocket-key1",
         "te",
         "trailer",
@@ -130,6 +129,7 @@ class Parser:
             len(names) + repeated == text.count("\r\n") <= MAX_HEADERS
             and "host" in names
             and names.isdisjoint(_DECISIVE)
+            and not is_by_browser(names)
             and _LENGTH(length)
             and int(length) < MAX_BODY_BYTES
             and (connection <= _KEEPS or connection == {"close"})

@@ -198,12 +198,15 @@ def test_entries_of_a_secret_that_is_named_twice_count_once(other):
 
 def test_replicas_understand_the_entries_and_settings():
     entries = [{"name": "it's: #1", "sha256": "a" * 64, "per_second": 1_000_000}]
+    keys = ("config/shop,prod/*", 'a"\\ü')
+    entries[0]["write_keys"] = list(keys)
     settings = {"SERVICE_TTL": 2_000_000, "HANA_USERNAME": "a$$: $(SERVICE_TTL)"}
     values = EVERYTHING | {"tokens": {"entries": entries}, "settings": settings}
     manifests = rendered(values)
     text = manifests.find("ConfigMap", f"{NAME}-tokens")["data"]["values.toml"]
     grant, _ = token_file.read(text).grants
     assert (grant.name, grant.rate_limit.per_second) == ("it's: #1", 1_000_000)
+    assert grant.services["write_keys"] == keys
     (pods,) = manifests.servers()
     environment = pods.environment(f"{NAME}-0", NAME)
     assert environment["SERVICE_TTL"] == "2000000"

@@ -10,6 +10,7 @@ from registry.http.answers import JSON_TYPE, Answer, Reply, Source, body_of
 from registry.http.guard import permit
 from registry.http.request import Request
 from registry.keys.records import Pair
+from registry.keys.store import NEVER_CHANGED
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import pair_document
 from registry.protocols.consul.keys.queries import Queries
@@ -72,8 +73,11 @@ class KeyReads:
         queries, query = self._queries, request.query
         await queries.reach(request)
         store = self._keys.store
-        pairs = list(store.walk(prefix))
-        if pairs:
+        is_hidden = rights.is_hidden(request, prefix)
+        pairs = [] if is_hidden else list(store.walk(prefix))
+        if is_hidden:
+            position = NEVER_CHANGED
+        elif pairs:
             newest = max([pair.modified_at for pair in pairs])
             position = max(newest, store.last_delete_in(prefix))
         else:

@@ -33,7 +33,7 @@ from registry.replication.upgrade import FINALIZE
 from registry.services.keys.watches import Kind
 
 # The handlers check the rights for each key.
-_RULE = Rule(Right.READ_KEYS, is_optional=True)
+_RULE = Rule(Right.READ_KEYS, is_optional=True, is_secret=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
 _ALL_KEYS = (Kind.TREE, "")

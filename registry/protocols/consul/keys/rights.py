@@ -1,11 +1,12 @@
 """What the client of a request may do with keys and sessions."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from registry.errors import NotPermitted
-from registry.http.access.gate import Gate, demand
+from registry.http.access.gate import Gate, demand, demand_tree
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import judged_grant
+from registry.http.reading import parse
 from registry.http.request import Request
 from registry.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
 
@@ -19,23 +20,25 @@ def client_name(request: Request) -> str:
 def patterns(request: Request, right: Right) -> tuple[str, ...]:
     """Return the keys and prefixes for which the client has a right."""
     grant = judged_grant(request)
-    return (
-        (EVERY,) if grant is None or grant.is_admin else grant.services.get(right, ())
-    )
+    return (EVERY,) if grant is None else grant.patterns(right)
 
 
-def covers_tree(request: Request, right: Right, prefix: str) -> bool:
-    """True if the client has a right for every key that could have a prefix."""
-    return any(
-        pattern.endswith(EVERY) and prefix.startswith(pattern[:-1])
-        for pattern in patterns(request, right)
+def is_hidden(request: Request, prefix: str) -> bool:
+    """True if the client may read no key that could have a prefix.
+
+    Then not even the index may depend on the tree, or it would tell which keys exist.
+    """
+    return not any(
+        pattern.startswith(prefix)
+        or (pattern.endswith(EVERY) and prefix.startswith(pattern[:-1]))
+        for pattern in patterns(request, Right.READ_KEYS)
     )
 
 
 def readable_in(request: Request, prefix: str) -> Callable[[str], bool] | None:
     """Return what tells the keys of a tree that the client may read; None: all."""
     grant = judged_grant(request)
-    if grant is None or covers_tree(request, Right.READ_KEYS, prefix):
+    if grant is None or grant.allows_tree(Right.READ_KEYS, prefix):
         return None
     return lambda key: grant.allows(Right.READ_KEYS, key)
 
@@ -53,19 +56,21 @@ def permit_operation(request: Request, gate: Gate, operation: Operation) -> None
     """Raise NotPermitted unless the client may do this. Trees are filtered later."""
     grant, verb, key = judged_grant(request), operation.verb, operation.key
     if verb in ON_TREES:
-        if verb is not Verb.GET_TREE and not covers_tree(
-            request, Right.WRITE_KEYS, key
-        ):
-            raise NotPermitted(
-                f"the client {client_name(request)!r} may not delete this tree: it"
-                f" needs {key + EVERY!r} in write_keys in the tokens file"
-            )
+        if verb is not Verb.GET_TREE:
+            demand_tree(grant, Right.WRITE_KEYS, key)
         return
     demand(grant, Right.WRITE_KEYS if verb in WRITING else Right.READ_KEYS, key)
     tokens = gate.tokens
     if verb in STORING and tokens is not None and not tokens.has_backup_entry:
         raise NotPermitted(
             "no key can be written until an entry of the tokens file has backup = true,"
-            ' as discover = ["*"] permits snapshots until then: give it to the token of'
-            " your backup job"
+            " as backups would lack the keys. Add it to the entry of your backup job,"
+            " or run `registry token create tokens.toml --name backup --backup`"
         )
+
+
+def name_for_audit(request: Request, operations: Sequence[Operation]) -> None:
+    """Let the audit log name the first key that a transaction writes, or else reads."""
+    if operations:
+        first = next((op for op in operations if op.verb in WRITING), operations[0])
+        request[parse.SUBJECT] = {"key": first.key, "operations": str(len(operations))}

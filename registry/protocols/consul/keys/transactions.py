@@ -74,6 +74,7 @@ class TransactionPath:
         too_large = f"Request body too large, max size: {MAX_BODY_BYTES} bytes"
         body = await options.secret_body(context, request, MAX_BODY_BYTES, too_large)
         operations, errors = _operations(body), []
+        rights.name_for_audit(request, operations)
         for place, operation in enumerate(operations):
             try:
                 rights.permit_operation(request, context.gate, operation)

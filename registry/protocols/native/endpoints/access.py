@@ -9,7 +9,7 @@ import re
 import orjson
 from aiohttp import web
 
-from registry.http.access.grants import EVERY, PER_SERVICE, Right
+from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Right
 from registry.http.answers import json_response
 from registry.http.guard import grant_of, page_obstacle
 from registry.model import PROBE_HEADER, Instance
@@ -20,7 +20,7 @@ from registry.texts.redaction import redact_url
 # A URL in the JSON of an annotation.
 _URL = re.compile(r'"(https?://[^"]*)')
 MAX_EXPOSED = 10
-_ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT)
+_ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, *PER_KEY)
 
 
 class AccessApi(Endpoints):
@@ -36,13 +36,11 @@ class AccessApi(Endpoints):
             "admin": grant is not None and grant.is_admin,
             "backup": grant is None or grant.allows(Right.BACKUP, EVERY),
         }
-        for right in PER_SERVICE:
+        for right in (*PER_SERVICE, *PER_KEY):
             if grant is None:
                 patterns: tuple[str, ...] = (EVERY,) if right in _ANYONE else ()
-            elif grant.is_admin:
-                patterns = (EVERY,)
             else:
-                patterns = grant.services.get(right, ())
+                patterns = grant.patterns(right)
             document[right.value] = patterns
         document["page_writes"] = page_obstacle(request, gate)
         return json_response(orjson.dumps(document))

@@ -671,7 +671,8 @@ class Activity(Struct):
 class Access(Struct):
     """What the client may do: for all services (`*`), for some, or everything.
 
-    `page_writes` says why the page may not write at this address, or is empty.
+    `read_keys` and `write_keys` have keys, and prefixes that end in `*`. `page_writes`
+    says why the page may not write at this address, or is empty.
     """
 
     tokens: bool
@@ -681,6 +682,8 @@ class Access(Struct):
     discover: list[str]
     report: list[str]
     policy: list[str]
+    read_keys: list[str]
+    write_keys: list[str]
     backup: bool
     page_writes: str
 
