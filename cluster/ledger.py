@@ -16,7 +16,12 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from cluster.entry import REGULAR
-from cluster.state_machine import POSITIONS_PER_INDEX, StateMachine, UnknownCommand
+from cluster.state_machine import (
+    POSITIONS_PER_INDEX,
+    ChunkEdit,
+    StateMachine,
+    UnknownCommand,
+)
 
 # The newest format of the ledger's part of a snapshot that this version understands.
 FORMAT = 1
@@ -191,7 +196,7 @@ class Ledger:
 
     # -- snapshots
 
-    def snapshot(self) -> Iterable[bytes]:
+    def snapshot(self, edit: ChunkEdit = iter) -> Iterable[bytes]:
         """Return the whole state as chunks: first the ledger's, then the machine's."""
         sessions = [
             (
@@ -201,7 +206,7 @@ class Ledger:
             for replica, lives in sorted(self._sessions.items())
         ]
         header = _Header(FORMAT, self.min_schema, self.index, self.crc, sessions)
-        return self._chunks(_encoder.encode(header), self._machine.snapshot())
+        return self._chunks(_encoder.encode(header), edit(self._machine.snapshot()))
 
     @staticmethod
     def _chunks(header: bytes, rest: Iterable[bytes]) -> Iterator[bytes]:

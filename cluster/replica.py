@@ -25,7 +25,7 @@ from cluster.raft import proposals
 from cluster.raft.node import RaftNode
 from cluster.raft.recovery import in_worker, recover
 from cluster.raft.wire import INCARNATION_BYTES
-from cluster.state_machine import Applied, StateMachine, Withdrawn
+from cluster.state_machine import Applied, ChunkEdit, StateMachine, Withdrawn
 from cluster.status import ClusterView, Glance, Role, removal_text
 from cluster.storage.snapshot_file import SavedMeta, encoded
 from cluster.upgrade import SchemaAgreement
@@ -290,7 +290,7 @@ class Replica:
         """Index up to which the log was applied here."""
         return self._ledger.index
 
-    def save(self, at_ms: int) -> AsyncIterator[bytes]:
+    def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
         """Return the present state as the content of a file, piece by piece.
 
         `offline` reads such files. They contain the wall time ``at_ms``. The state is
@@ -309,7 +309,7 @@ class Replica:
             members=node.identity.members,
             saved_at_ms=at_ms,
         )
-        frames = encoded(meta, self._ledger.snapshot())
+        frames = encoded(meta, self._ledger.snapshot(edit))
         return _in_pieces(frames, self._surroundings.bulk_worker)
 
     def status(self) -> ClusterView:

@@ -21,6 +21,10 @@ Outcome = TypeVar("Outcome")
 Withdrawn = Callable[[], Collection[int]]
 LEFT_OUT = b""
 
+# Takes the machine's chunks of a snapshot, and returns those that a backup shall have.
+# Any thread may use the result.
+ChunkEdit = Callable[[Iterable[bytes]], Iterable[bytes]]
+
 
 class StateMachine(Protocol):
     """Must be deterministic: the same commands at the same positions give the same

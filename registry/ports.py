@@ -6,6 +6,7 @@ from typing import Literal, Protocol
 
 from cluster.state_machine import LEFT_OUT as LEFT_OUT
 from cluster.state_machine import Applied as Applied
+from cluster.state_machine import ChunkEdit as ChunkEdit
 from cluster.state_machine import Withdrawn as Withdrawn
 from cluster.status import ClusterView as ClusterView
 from cluster.status import Condition as Condition
@@ -136,7 +137,7 @@ class Operated(Consensus, Protocol):
         Raises like ``propose``.
         """
 
-    def save(self, at_ms: int) -> AsyncIterator[bytes]:
+    def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
         """Return the present state as the pieces of a file; ``at_ms``: wall time.
 
         Raises NoLeader before the disk was read.

@@ -34,6 +34,10 @@ PIECE_BYTES = 256 * 1024
 # How long a replica may pause between two pieces. The replica gives up earlier itself.
 SILENT_S = 60.0
 STALE_HEADER = "X-Registry-Stale"
+WITHOUT_KEYS = (
+    "the token that saved it had no `backup = true` in the replica's tokens file. See"
+    " docs/backups.md#the-token-for-backups"
+)
 END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
@@ -63,6 +67,11 @@ def snapshot() -> None:
 def _note(text: str) -> None:
     """Write a remark to stderr, beside the result."""
     say(f"note: {text}", err=True)
+
+
+def _warn_if_incomplete(summary: "Summary", what: str = "this snapshot") -> None:
+    if count := summary.keys_left_out:
+        say(f"warning: {what} lacks all {count} keys: {WITHOUT_KEYS}", err=True)
 
 
 @contextmanager
@@ -114,6 +123,7 @@ def _inspect_all(directory: Path, *, output: str) -> None:
             line = f"{name}: {error}"
         else:
             found |= _fields(summary)
+            _warn_if_incomplete(summary, name)
             line = f"{name} is whole: {_counts(summary)}, cluster {summary.cluster_id}"
         snapshots.append(found)
         if output != "json":
@@ -157,18 +167,24 @@ def newest(directory: Path) -> None:
 def compare(first: Path, second: Path, output: str) -> None:
     """Show what differs between two snapshots.
 
-    It compares the instances, policies, drains, maintenance, forced breakers and
-    expectations. That shows what you must set again if you keep one snapshot and
-    discard the other.
+    It compares the instances, policies, drains, maintenance, forced breakers,
+    expectations and keys. That shows what you must set again if you keep one snapshot
+    and discard the other.
     """
     from registry.catalog.comparison import COMPARED, differences
+    from registry.keys import comparison as of_keys
     from registry.replication import snapshot_files
 
-    catalogs = [
-        snapshot_files.load(file.absolute())[0].machine.catalog
-        for file in (first, second)
+    one, other = (
+        snapshot_files.load(file.absolute())[0].machine for file in (first, second)
+    )
+    for file, machine in ((first, one), (second, other)):
+        if machine.keys_left_out:
+            _note(f"{file} lacks all {machine.keys_left_out} keys: {WITHOUT_KEYS}")
+    found = [
+        *differences(one.catalog, other.catalog),
+        *of_keys.differences(one.keys.store, other.keys.store),
     ]
-    found = list(differences(*catalogs))
     if output == "json":
         print_json([to_builtins(one._asdict()) for one in found])
     elif found:
@@ -179,7 +195,8 @@ def compare(first: Path, second: Path, output: str) -> None:
         columns = ("what", "service", "address", str(first), str(second))
         print_table(columns, rows, keep_empty=True)
     else:
-        say(f"both hold the same {COMPARED}")
+        has_keys = bool(one.keys.store.pairs)
+        say(f"both hold the same {COMPARED}{', and the same keys' * has_keys}")
 
 
 def _brief(found: object) -> object:
@@ -238,6 +255,7 @@ def _print_summary(
     what: str, summary: "Summary", *, output: str, **more: object
 ) -> None:
     """Say what a snapshot holds; ``more`` is for programs only."""
+    _warn_if_incomplete(summary)
     if output == "json":
         print_json(_fields(summary) | more)
         return
@@ -258,6 +276,9 @@ def _fields(summary: "Summary") -> dict[str, object]:
         "services": summary.services,
         "instances": summary.instances,
         "registrations": summary.registrations,
+        "keys": summary.keys,
+        "sessions": summary.sessions,
+        "keys_left_out": summary.keys_left_out,
     }
 
 
@@ -272,10 +293,15 @@ def _counts(summary: "Summary") -> str:
     """Say how large a catalog is."""
     if summary.unverified:
         return "the catalog of a newer version"
-    return (
+    counts = (
         f"{summary.services} services, {summary.instances} instances,"
         f" {summary.registrations} registrations"
     )
+    if summary.keys_left_out:
+        return f"{counts}, without its {summary.keys_left_out} keys"
+    if summary.keys or summary.sessions:
+        return f"{counts}, {summary.keys} keys, {summary.sessions} sessions"
+    return counts
 
 
 # -- saving: a backup counts only once it is verified
@@ -354,7 +380,7 @@ def save(
     pruned = None
     if keep is not None:
         try:
-            pruned = backups.prune(path, keep, is_verified=not summary.unverified)
+            pruned = backups.prune(path, keep, summary)
         except snapshot_files.ArchiveRefused as error:
             problem = f"saved {file}, but old ones could not be removed: {error}"
             raise CommandFailed(problem) from None
@@ -367,7 +393,7 @@ def save(
             " restore it"
         )
     if pruned is not None and output != "json":
-        _print_pruned(pruned)
+        _print_pruned(pruned, summary)
 
 
 def _take_name(directory: Path, now: datetime, temporary: Path, _: "Summary") -> Path:
@@ -383,6 +409,8 @@ def _replace(path: Path, _: Path, summary: "Summary") -> Path:
         why = "is of another cluster, or has later writes"
         if aside.suffix == backups.VERIFIED:
             why = "is the last one whose content was verified"
+        elif aside.suffix == backups.WITH_KEYS:
+            why = "is the last one with keys"
         _note(f"the former {path.name} {why}. It is now {aside}")
     return path
 
@@ -484,7 +512,7 @@ def _save_details(file: Path, pruned: "Pruned | None") -> dict[str, object]:
     return details
 
 
-def _print_pruned(pruned: "Pruned") -> None:
+def _print_pruned(pruned: "Pruned", summary: "Summary") -> None:
     """Say what was removed and what is left, and what nobody has looked at."""
     kept = f"kept {pruned.own} of this cluster"
     if pruned.other_clusters == 1 and not pruned.lost:
@@ -497,7 +525,8 @@ def _print_pruned(pruned: "Pruned") -> None:
     if pruned.removed:
         say("removed the oldest: " + ", ".join(pruned.removed))
     if pruned.restorable:
-        _note(f"{pruned.restorable} stays, too, because this version can restore it")
+        why = "this version can restore it" if summary.unverified else "it has keys"
+        _note(f"{pruned.restorable} stays, too, because {why}")
     for name, reason in pruned.damaged.items():
         _note(f"{name} is no good backup, and was not counted: {reason}")
     if pruned.lost:
@@ -629,3 +658,10 @@ def _print_next_steps(summary: "Summary", directory: Path) -> None:
         "start its replica, and all others of its peer list on empty data directories:"
         " they get the catalog from it. Do not restore it there, too"
     )
+    _warn_if_incomplete(summary, "the new cluster")
+    if summary.keys or summary.sessions:
+        _note(
+            "locks that were granted later are unknown to this cluster. Stop the"
+            " programs that hold locks before you start it:"
+            " docs/backups.md#keys-and-locks-after-a-restore"
+        )

@@ -4,9 +4,10 @@
     then      pairs, stamps, sessions and lock-delays, each in as many chunks as needed
 
 A store that was never used has no chunks, so older versions can read such a snapshot.
+A backup for a client without the right to keys has only a header, which says so.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
 import msgspec
@@ -31,6 +32,8 @@ class _Header(_Chunk, frozen=True, tag="keys"):
     keys_changed_at: int
     sessions_changed_at: int
     counts: tuple[int, int, int, int]
+    # How many keys the store had, if this snapshot lacks them.
+    keys_left_out: int = 0
 
 
 class _Pairs(_Chunk, frozen=True, tag="pairs"):
@@ -75,6 +78,20 @@ def write(store: Store) -> Iterator[bytes]:
         list(store.sessions.values()),
         list(store.delays.values()),
     )
+
+
+def without_keys(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the chunks of a whole snapshot, with a mark in place of the store."""
+    for chunk in chunks:
+        if is_first(chunk):
+            header = msgspec.msgpack.decode(chunk, type=_Header)
+            yield _encode(
+                msgspec.structs.replace(
+                    header, counts=(0, 0, 0, 0), keys_left_out=header.counts[0]
+                )
+            )
+            return
+        yield chunk
 
 
 def _counts(store: Store) -> tuple[int, int, int, int]:
@@ -129,6 +146,11 @@ class Reader:
     def __init__(self, limits: KeyLimits) -> None:
         self._store = Store(limits)
         self._header: _Header | None = None
+
+    @property
+    def keys_left_out(self) -> int:
+        """How many keys the snapshot lacks; see ``without_keys``."""
+        return 0 if self._header is None else self._header.keys_left_out
 
     def take(self, data: bytes) -> None:
         """Add the next chunk."""

@@ -21,6 +21,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import islice, zip_longest
 from pathlib import Path
 
@@ -37,7 +38,7 @@ from registry.replication.snapshot_files import (
     ArchiveRefused,
     FileRefused,
     Summary,
-    can_restore,
+    makes_up_for,
     refusing,
     verified,
 )
@@ -46,8 +47,8 @@ _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
-# Appended to the name of the last file whose content was verified.
-VERIFIED = ".verified"
+# Appended to the name of the last file whose content was verified, or that has keys.
+VERIFIED, WITH_KEYS = ".verified", ".with-keys"
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
 # This many snapshots of other clusters always stay.
@@ -117,7 +118,7 @@ class Pruned:
     # The newest snapshot of a former cluster. It is set at the first snapshot of a
     # cluster that was not restored from any of them: all disks may have been lost.
     former: str
-    # An older snapshot that has stayed because this version can restore it.
+    # An older snapshot that has stayed because it has what the new one lacks.
     restorable: str = ""
 
 
@@ -181,9 +182,9 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
     """Keep the snapshot at ``path`` if the new snapshot may hold less.
 
     The new snapshot's cluster may have begun with empty disks, or may have lost writes.
-    The last snapshot whose content was verified stays, too. Returns the old file's
-    second name, in the same directory. At most OTHERS files are set aside. Raises
-    ArchiveRefused.
+    The last snapshot whose content was verified stays, too, as does the last one with
+    keys. Returns the old file's second name, in the same directory. At most OTHERS
+    files are set aside. Raises ArchiveRefused.
     """
     try:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
@@ -193,9 +194,11 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
     is_earlier = old.cluster_id == summary.cluster_id and old.index <= summary.index
     aside = path.with_name(f"{path.name}.{old.cluster_id}")
     if is_earlier or came_from(summary.cluster_id, old.cluster_id):
-        if not summary.unverified or not can_restore(path):
+        if not makes_up_for(summary, path):
             return None
-        aside = path.with_name(path.name + VERIFIED)
+        aside = path.with_name(
+            path.name + (VERIFIED if summary.unverified else WITH_KEYS)
+        )
         with refusing(path):
             _link(path, aside)
         return aside
@@ -261,7 +264,7 @@ def remove_unfinished(directory: Path, name: str = "") -> None:
                         part.unlink()
 
 
-def prune(just_saved: Path, keep: int, *, is_verified: bool = True) -> Pruned:
+def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned:
     """Remove old snapshots from the directory of ``just_saved``, which always stays.
 
     The newest ``keep`` snapshots of its cluster stay, and as many of all other clusters
@@ -271,8 +274,8 @@ def prune(just_saved: Path, keep: int, *, is_verified: bool = True) -> Pruned:
     clusters is at least OTHERS, and exactly OTHERS if the disk has little room. Damaged
     files are not counted, and stay. Raises ArchiveRefused.
 
-    Unless the new file ``is_verified`` in full, one more stays: of the cluster's older
-    files, the newest that this version can restore.
+    If its ``summary`` says that the new file is unverified or lacks the keys, one more
+    stays: of the cluster's older files, the newest that makes up for that.
     """
     directory = just_saved.parent
     found = find(directory)
@@ -293,9 +296,9 @@ def prune(just_saved: Path, keep: int, *, is_verified: bool = True) -> Pruned:
     stays = {just_saved, *(file.path for file in own[:keep])}
     stays |= {file.path for file in islice(_in_turn(others), max_others)}
     restorable = None
-    if not is_verified:
+    if summary is not None:
         older = (file.path for file in own if file.path not in stays)
-        restorable = next(filter(can_restore, older), None)
+        restorable = next(filter(partial(makes_up_for, summary), older), None)
         stays |= {restorable} if restorable else set()
     removed = [
         file.path

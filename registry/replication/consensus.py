@@ -12,6 +12,7 @@ from typing import Protocol
 from cluster import errors as cluster_errors
 from cluster.members import Members
 from cluster.replica import Replica
+from cluster.state_machine import ChunkEdit
 from cluster.status import HELLO_REFUSED, OUT_OF_REACH
 from registry import errors
 from registry.errors import AskAnotherMember, ChangeRefused, UnknownMember
@@ -139,10 +140,10 @@ class ReplicaConsensus:
         """Wait for an index; see ``Consensus``."""
         return await self._replica.wait_applied(index, deadline_s=deadline_s)
 
-    def save(self, at_ms: int) -> AsyncIterator[bytes]:
+    def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
         """Return the state as a file; see ``Operated``."""
         try:
-            return self._replica.save(at_ms)
+            return self._replica.save(at_ms, edit)
         except cluster_errors.ClusterError as error:
             raise _translated(error) from error
 

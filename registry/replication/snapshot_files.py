@@ -51,6 +51,10 @@ class Summary:
     services: int | None = None
     instances: int | None = None
     registrations: int | None = None
+    keys: int | None = None
+    sessions: int | None = None
+    # The keys that the cluster had, if the token of the backup could not get them.
+    keys_left_out: int | None = None
     # Why only the checksums were verified; empty if the content was read, too.
     unverified: str = ""
 
@@ -75,7 +79,7 @@ class LoadedState:
 
     def summary(self, cluster_id: str, saved_at_ms: int = 0) -> Summary:
         """Return what the catalog holds."""
-        catalog = self.machine.catalog
+        catalog, store = self.machine.catalog, self.machine.keys.store
         return Summary(
             cluster_id,
             self.ledger.index,
@@ -84,6 +88,9 @@ class LoadedState:
             len(catalog.names()),
             catalog.instances,
             catalog.registrations,
+            len(store.pairs),
+            len(store.sessions),
+            self.machine.keys_left_out,
         )
 
 
@@ -106,13 +113,15 @@ def verified(path: Path) -> Summary:
         return newer.summary
 
 
-def can_restore(path: Path) -> bool:
-    """True if this version reads all of a file."""
+def makes_up_for(newer: Summary, path: Path) -> bool:
+    """True if an older file has what a newer one lacks: verified content, or keys."""
+    if not (newer.unverified or newer.keys_left_out):
+        return False
     try:
-        inspect(path)
+        older = inspect(path)
     except FileRefused:
         return False
-    return True
+    return bool(newer.unverified or older.keys)
 
 
 def load(path: Path) -> tuple[LoadedState, Summary]:

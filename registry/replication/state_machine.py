@@ -25,6 +25,8 @@ class ReplicatedCatalog(CatalogMachine):
     ) -> None:
         super().__init__(limits)
         self.keys = KeysMachine(key_limits)
+        # How many keys the last restored snapshot lacked. Only a backup can lack any.
+        self.keys_left_out = 0
 
     def apply_all(
         self, position: int, commands: list[bytes], answered: list[bytes]
@@ -58,6 +60,7 @@ class ReplicatedCatalog(CatalogMachine):
             take(chunk)
             yield
         state, store = of_catalog.finish(), of_keys.finish()
+        self.keys_left_out = of_keys.keys_left_out
         self._adopt(state)
         self.keys.adopt(store)
 

@@ -222,6 +222,8 @@ ADVICE = {
     "secrets_in_snapshots": "give backups a token of their own; the other tokens then"
     " lose access to snapshots: `registry token create tokens.toml --name backup"
     " --backup`. docs/backups.md#the-token-for-backups has the steps",
+    "keys_not_backed_up": "add `backup = true` to the entry of your backup job, at"
+    " every replica. docs/backups.md#the-token-for-backups has the steps",
     "secrets_without_tokens": "set up tokens, one of them with --backup"
     " (docs/security.md), or keep secrets out of checks",
     # One replica: its own complaints.

@@ -117,13 +117,21 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 
 
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Secrets of checks that snapshots show to clients without the right ``backup``.
+    """Secrets of checks that snapshots show to clients without the right ``backup``,
+    and keys that their snapshots lack.
 
     Unlike the other checks, this one asks the replicas: each has its own tokens file.
     ``named`` are the user's addresses.
     """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/access/snapshot", token)
+    if lacking := [n for n, answer in answers.items() if answer.field("keys_left_out")]:
+        yield finding(
+            "keys_not_backed_up",
+            f"{listed(lacking)}: there are keys, but no entry of the tokens file has"
+            " `backup`. So no key can be written there, and only the snapshots of"
+            " administrators hold the keys",
+        )
     exposing = {n: answer for n, answer in answers.items() if answer.field("exposed")}
     if exposing:
         first = next(iter(exposing.values()))

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
 
 from cluster.ledger import Ledger
+from cluster.state_machine import ChunkEdit
 from cluster.storage.snapshot_file import SavedMeta, encoded
 from registry.catalog.commands import SCHEMA
 from registry.errors import (
@@ -276,7 +277,7 @@ class FakeConsensus:
             return False
         return True
 
-    async def save(self, at_ms: int) -> AsyncIterator[bytes]:
+    async def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
         """Return the state as a replica does."""
         ledger = Ledger(self._machine, SCHEMA)
         ledger.index, ledger.min_schema = self._index, self._machine.agreed_schema
@@ -284,7 +285,7 @@ class FakeConsensus:
         meta = SavedMeta(
             self._index, view.term, view.cluster_id, 1, ("a",), saved_at_ms=at_ms
         )
-        for frame in encoded(meta, ledger.snapshot()):
+        for frame in encoded(meta, ledger.snapshot(edit)):
             yield frame
             await self.after_piece()
 

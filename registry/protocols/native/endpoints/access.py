@@ -1,7 +1,7 @@
 """`GET /access` tells a client what it may do here.
 
 `GET /access/snapshot` tells the doctor whether snapshots show secrets to more clients
-than those that make backups.
+than those that make backups, and whether backups lack the keys.
 """
 
 import re
@@ -53,7 +53,9 @@ class AccessApi(Endpoints):
         else:
             readers = "anyone" if tokens is None else "discover"
             exposed = await self._services_with_secrets()
-        return json_response(orjson.dumps({"readers": readers, "exposed": exposed}))
+        left_out = len(self._context.keys.store.pairs) if readers == "discover" else 0
+        document = {"readers": readers, "exposed": exposed, "keys_left_out": left_out}
+        return json_response(orjson.dumps(document))
 
     async def _services_with_secrets(self) -> list[str]:
         """Return the first few such services."""

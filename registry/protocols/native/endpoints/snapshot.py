@@ -7,6 +7,9 @@ A replica sees what it has sent, but not whether it was stored: the client's dis
 full. So `registry snapshot save` confirms a file that it has verified, by `POST
 /snapshot/saved`. Other programs do not confirm. Their backup counts once they have read
 the whole file, and a second metric says when that was.
+
+Keys go only to a client with `backup` or `admin`, and without tokens to all but foreign
+web pages. A snapshot that lacks keys says so, and does not count as a backup.
 """
 
 import asyncio
@@ -21,6 +24,8 @@ from registry.catalog.rules import rules_of
 from registry.errors import Overloaded
 from registry.http.answers import INDEX_HEADER, NODE_HEADER, age_headers, json_response
 from registry.http.connections.connection import ApiProtocol
+from registry.http.guard import judged_grant, secrets_obstacle
+from registry.keys.snapshot import without_keys
 from registry.ports import Clock
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -87,7 +92,8 @@ class SnapshotApi(Endpoints):
 
         Behind a load balancer, the snapshot may have come from another replica.
         """
-        self._saved = _Moment.now(self._context.clock)
+        if not self._keys_left_out(request):
+            self._saved = _Moment.now(self._context.clock)
         return json_response(b'{"status":"saved"}')
 
     @handles("GET /snapshot")
@@ -111,7 +117,12 @@ class SnapshotApi(Endpoints):
         self._running += 1
         try:
             # In the same turn of the event loop in which the index was read.
-            pieces = self._context.consensus.save(self._context.clock.wall_ms())
+            edit = iter if self._gets_keys(request) else without_keys
+            pieces = self._context.consensus.save(self._context.clock.wall_ms(), edit)
+            if left_out := self._keys_left_out(request):
+                grant = judged_grant(request)
+                who = grant.name if grant else "unknown"
+                _log.warning("Snapshot without keys", who=who, keys=left_out)
             response = web.StreamResponse(headers=headers)
             response.enable_chunked_encoding()
             response.force_close()  # This replica may stop before the end.
@@ -121,7 +132,8 @@ class SnapshotApi(Endpoints):
                     await _send(response, pieces)
                 # A client that has stopped sending may have gone.
                 is_read = not cast(ApiProtocol, request.protocol).has_input_ended
-                if is_read and not will_confirm and not self._is_refused_by(request):
+                is_backup = not left_out and not self._is_refused_by(request)
+                if is_read and not will_confirm and is_backup:
                     self._unconfirmed = _Moment.now(self._context.clock)
             except Exception as error:
                 # The answer has begun: it cannot become a problem document.
@@ -132,6 +144,15 @@ class SnapshotApi(Endpoints):
         finally:
             self._running -= 1
         return response
+
+    def _gets_keys(self, request: web.Request) -> bool:
+        grant = judged_grant(request)
+        if grant is not None and grant.backs_up_by_discover:
+            return False
+        return not secrets_obstacle(request, self._context.gate)
+
+    def _keys_left_out(self, request: web.Request) -> int:
+        return 0 if self._gets_keys(request) else len(self._context.keys.store.pairs)
 
     def _is_refused_by(self, request: web.Request) -> bool:
         """True if the client is an older `registry`, which cannot use the snapshot."""

@@ -693,11 +693,13 @@ class SnapshotAccess(Struct):
     services, or `anyone`.
 
     `exposed` names up to 10 services whose checks have headers, a body, a password or a
-    query. It is empty if the readers are `backup`.
+    query. It is empty if the readers are `backup`. `keys_left_out` counts the keys that
+    snapshots lack if the readers are `discover`.
     """
 
     readers: Literal["backup", "discover", "anyone"]
     exposed: list[str]
+    keys_left_out: int
 
 
 class Roster(Struct):
