@@ -124,7 +124,7 @@ def error_response(
         text = f"method {request.method} not allowed: {text}"
     elif isinstance(error, NotFound) and not error.detail:
         text = not_offered(request.path)
-        if request.method not in READS and missing_feature(request.path):
+        if request.method not in READS and feature_of(request.path):
             return plain_error(NotOffered(), NotOffered.status, text)
         response = plain_error(error, status, text)
         # With these headers, clients of the key-value store read "no such key".
