@@ -663,5 +663,5 @@ def _print_next_steps(summary: "Summary", directory: Path) -> None:
         _note(
             "locks that were granted later are unknown to this cluster. Stop the"
             " programs that hold locks before you start it:"
-            " docs/backups.md#keys-and-locks-after-a-restore"
+            " docs/keys.md#after-a-restore"
         )

@@ -13,7 +13,6 @@ from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.replication.backups import names_in
-from tests.integration.api.test_snapshot import SAVED
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Harness
 from tests.support.api.key_tokens import (
@@ -28,6 +27,7 @@ from tests.support.api.key_tokens import (
 from tests.support.until import until
 
 SECRET = b"hunter2"
+SAVED = "registry_snapshot_saved_timestamp_seconds"
 
 
 @asynccontextmanager

@@ -36,7 +36,9 @@ class KeyReads:
         """Answer a read. The options count by their presence."""
         query = request.query
         if "keys" in query or "recurse" in query:
-            return await self._tree(request, options.key_of(request))
+            if rights.is_hidden(request, prefix := options.key_of(request)):
+                return await self._hidden_tree(request, prefix)
+            return await self._tree(request, prefix)
         key, queries = options.named_key(request), self._queries
         permit(request, Right.READ_KEYS, key)
         await queries.reach(request)
@@ -54,6 +56,12 @@ class KeyReads:
                 (Kind.KEY, *render.args), version, render, contact=queries.contact
             )
         return reply
+
+    async def _hidden_tree(self, request: Request, prefix: str) -> Answer:
+        queries = self._queries
+        await queries.reach(request)
+        held = queries.held(request, (Kind.TREE, prefix), NEVER_CHANGED)
+        return held or Reply(404, queries.headers(NEVER_CHANGED))
 
     def _version(self, key: str) -> int:
         pair = self._keys.store.pairs.get(key)
@@ -73,11 +81,8 @@ class KeyReads:
         queries, query = self._queries, request.query
         await queries.reach(request)
         store = self._keys.store
-        is_hidden = rights.is_hidden(request, prefix)
-        pairs = [] if is_hidden else list(store.walk(prefix))
-        if is_hidden:
-            position = NEVER_CHANGED
-        elif pairs:
+        pairs = list(store.walk(prefix))
+        if pairs:
             newest = max([pair.modified_at for pair in pairs])
             position = max(newest, store.last_delete_in(prefix))
         else:

@@ -717,6 +717,7 @@ def test_every_finding_has_a_row_here() -> None:
         "clusters_differ",
         "clusters_not_compared",
         "histories_differ",
+        "keys_not_backed_up",
         "locked_out",
         "member_alone",
         "not_asked",

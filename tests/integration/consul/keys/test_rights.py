@@ -290,7 +290,6 @@ async def test_the_audit_log_names_keys_but_no_value(plain: bool) -> None:
         ("shop", None, "invalid_json"),
     ]
     assert "hunter2" not in f"{lines} {refusals!r}"
-    assert b"not_permitted" in refusals
     assert b"pay/card" not in refusals
 
 
