@@ -26,6 +26,7 @@ tokens:
   enabled: null
   # The [[token]] entries of docs/tokens.md. A change needs no restart. For example:
   #   - {name: shop, service_account: "shop/*", register: ["{name}"], discover: ["*"]}
+  #   - {name: patroni, sha256: "2cf2...", write_keys: ["service/pg/*"]}
   entries: []
   # The [[issuer]] entries. The ServiceAccounts of this cluster need none.
   issuers: []
@@ -155,11 +156,12 @@ sync:
   podLabels: {}
   podAnnotations: {}
 
-# Snapshots of the catalog, on the volume NAME-backup.
+# Snapshots of the catalog and the keys, on the volume NAME-backup.
 backup:
   enabled: false
   schedule: "17 * * * *"
   keep: 48
+  # Each snapshot holds all keys. This is enough for 30 MiB of them: docs/backups.md#room-for-keys.
   size: 2Gi
   # Choose one that does not fail together with the replicas' disks.
   storageClass: ""
@@ -188,7 +190,7 @@ terminationGracePeriodSeconds: 30
 
 # The pods that end by themselves: set-up, test, backup, restore and recovery.
 jobs:
-  # Backup and restore hold the whole catalog in memory.
+  # Backup and restore hold the whole catalog and all keys in memory.
   resources:
     requests: {cpu: 50m, memory: 128Mi}
     limits: {memory: 1Gi}
