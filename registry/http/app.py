@@ -11,7 +11,7 @@ from typing import Any, cast
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
-from registry.errors import MalformedRequest, RegistryError, Removed
+from registry.errors import MalformedRequest, RegistryError, Removed, SessionRefused
 from registry.http.answers import NODE_HEADER, Held, Reply, route_template
 from registry.http.connections.connection import MAX_LINE_BYTES, judge_long_line
 from registry.http.connections.request_queue import Priority
@@ -24,6 +24,10 @@ from registry.http.warnings import add_warnings, warnings_of
 from registry.http.watchers import WAS_HELD
 
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+# Consul's clients expect 500 for some of their own mistakes. The metrics count those
+# under this status, so that 5xx always means that the registry has failed.
+COUNTED_STATUS = web.RequestKey("counted_status", int)
 
 
 def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Application:
@@ -95,7 +99,8 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
             response = refused(context, mounts.owner(request), request, error)
         response = completed(context, request, response)
         method, path = request.method, route_template(request)
-        counters.observe_request(method, path, response.status)
+        status = request.get(COUNTED_STATUS, response.status)
+        counters.observe_request(method, path, status)
         if not _waits_for_changes(request, response):
             if SENDER in request:
                 began_s += request[SENDER].waited_s
@@ -118,7 +123,9 @@ def refused(
     elif isinstance(error, Removed):
         # Only a new connection takes a client of a load balancer to another replica.
         cast(Client, request.protocol).end_soon()
-    context.refusal_log.note(request, error)
+    context.refusal_log.note(request, error, is_kept=owner.is_about_services(request))
+    if isinstance(error, SessionRefused):
+        request[COUNTED_STATUS] = error.status
     return owner.error_response(request, error)
 
 

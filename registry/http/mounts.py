@@ -77,6 +77,9 @@ class Mount:
     authorization: Callable[[Request], str | None]
     # Returns the answer for an error, also for an unknown path under the prefix.
     error_response: Callable[[Request, RegistryError], web.Response]
+    # True if `GET /refusals` and `GET /why` may show the refusal of a request. Their
+    # readers need only rights for services.
+    is_about_services: Callable[[Request], bool] = lambda _: True
     # Ends the requests that wait for changes, because this replica stops.
     end_watches: Callable[[], None] = lambda: None
     # A request passes these three in this order. The last must refuse unknown paths.

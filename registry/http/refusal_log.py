@@ -48,8 +48,8 @@ class RefusalLog:
         self._clock = clock
         self._log_at_s = 0.0
 
-    def note(self, request: Request, error: RegistryError) -> None:
-        """Record an error if the request was a write to a known path."""
+    def note(self, request: Request, error: RegistryError, *, is_kept: bool) -> None:
+        """Count the error of a write to a known path; ``is_kept``: also list it."""
         path = route_template(request)
         if isinstance(error, IndexUnknownHistory):
             self._new_cluster.note_watcher(request.remote)
@@ -59,6 +59,8 @@ class RefusalLog:
         if path == UNMATCHED or request.method in _READS:
             return
         self._observer.observe_refusal(error.code)
+        if not is_kept:
+            return
         if isinstance(error, NotOffered):
             return  # Such clients never give up. ``ClientTroubles`` counts them.
         sent = _sent(request, path)

@@ -22,7 +22,7 @@ from time import perf_counter
 from typing import Protocol
 
 from registry.http.answers import Held, Reply
-from registry.http.app import completed, refused
+from registry.http.app import COUNTED_STATUS, completed, refused
 from registry.http.connections.request_queue import Priority
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
@@ -159,7 +159,8 @@ class FastPath:
                 asked = request[ASKED][0] if ASKED in request else None
                 self.cached.learn(sent, identity, fast, answer, grant, is_timed, asked)
             status, body = answer.status, answer.body
-            fast.statuses[status] += 1
+            counted = status if status < 500 else request.get(COUNTED_STATUS, status)
+            fast.statuses[counted] += 1
             if isinstance(body, bytes) and len(body) < SENT_BYTES:
                 head = self._encoder.head(status, answer.headers, len(body))
                 self._unsent.append((connection, sent, head + body))

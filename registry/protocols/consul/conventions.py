@@ -143,6 +143,11 @@ def feature_of(path: str) -> str:
     return _OF_KEYS.get(_first_part(path)) or missing_feature(path)
 
 
+def is_about_services(request: Request) -> bool:
+    """False for keys and sessions: their errors name keys, and many are normal."""
+    return _first_part(request.path) not in _OF_KEYS
+
+
 def _first_part(path: str) -> str:
     return path.removeprefix(PREFIX).partition("/")[0]
 

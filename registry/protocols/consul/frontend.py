@@ -44,5 +44,6 @@ class ConsulFrontend(Frontend):
             error_response=lambda request, error: conventions.error_response(
                 request, error, context.view()
             ),
+            is_about_services=conventions.is_about_services,
             varying=(conventions.TOKEN_HEADER,),
         )
