@@ -55,6 +55,7 @@ class Vitals:
     reasons: Mapping[str, str] = field(default_factory=dict)
     # This setting must be the same at all replicas.
     consul_agent_per_machine: bool = False
+    has_tokens: bool = False
 
 
 class Consensus(Protocol):

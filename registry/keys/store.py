@@ -62,9 +62,9 @@ class Store:
 
     # -- reading
 
-    def walk(self, prefix: str) -> Iterator[Pair]:
-        """Iterate over the pairs of a tree, in order. The caller must not pause."""
-        return self._sorted.irange_key(prefix, _after(prefix), _HALF_OPEN)
+    def walk(self, prefix: str, start: str = "") -> Iterator[Pair]:
+        """Iterate over a tree from ``start``, in order. The caller must not pause."""
+        return self._sorted.irange_key(max(prefix, start), _after(prefix), _HALF_OPEN)
 
     def count(self, prefix: str) -> int:
         """Return the number of keys in a tree, without looking at each."""

@@ -59,7 +59,7 @@ class Duties(Listener):
         self._clock_feed = LeaseClockFeed(lease_clock, context.clock, context.view)
         self._expiry = LeaseExpiry(context, lease_clock, self._apply_times, settings)
         self._lapses = Lapses(context, self._apply_times, self._lease_time_s)
-        self._sessions = SessionExpiry(context, self._apply_times, self._sure_time_s)
+        self.sessions = SessionExpiry(context, self._apply_times, self._sure_time_s)
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
         self.monitor = HealthMonitor(
             context, prober, settings, max_probes, self.heartbeats
@@ -115,7 +115,7 @@ class Duties(Listener):
 
     async def _end_sessions(self) -> None:
         await asyncio.sleep(2 * EACH_S)  # As for leases.
-        await self._sessions.run()
+        await self.sessions.run()
 
     async def run(self) -> None:
         """Run what every replica does, until cancelled."""

@@ -461,6 +461,11 @@ class RegistryNode:
         )
         metrics.register_families(self.protection.expiry.families)
         metrics.register_families(self._issuer_keys.families)
+        metrics.register_families(self._ended_sessions)
+
+    def _ended_sessions(self) -> dict[str, dict[str, int]]:
+        destroyed = {"destroyed": self._context.key_writes.destroyed}
+        return {"registry_sessions_ended_total": self.duties.sessions.ended | destroyed}
 
     def _vitals(self) -> Vitals:
         replication = self.replication

@@ -17,6 +17,7 @@ from registry.routing.policies.policies import Policies
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.drains import Drains
 from registry.services.keys.barriers import SharedBarriers
+from registry.services.keys.usage import KeyMeter
 from registry.services.keys.watches import KeyWatches
 from registry.services.keys.writes import KeyWrites
 from registry.services.versions.answers import Versions
@@ -57,6 +58,11 @@ class Context(ServerContext):
     def key_watches(self) -> KeyWatches:
         """Wakes the blocking reads of keys and sessions."""
         return KeyWatches(self.keys, self.discovery.is_fresh)
+
+    @cached_property
+    def key_meter(self) -> KeyMeter:
+        """Tells how full the store of keys is."""
+        return KeyMeter(self.keys)
 
     @cached_property
     def barriers(self) -> SharedBarriers:

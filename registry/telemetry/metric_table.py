@@ -114,6 +114,20 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_sync_problems": (GAUGE, "Files, containers, Services and copies that"
             " a sync cannot list", "sync"),
     },
+    "Keys and sessions": {
+        "registry_keys": (GAUGE, "Keys in the store"),
+        "registry_keys_limit": (GAUGE, "How many keys there may be"),
+        "registry_keys_bytes": (GAUGE, "Size of all keys with their values"),
+        "registry_keys_limit_bytes": (GAUGE, "How large they may be together"),
+        "registry_sessions": (GAUGE, "Sessions, also ended ones during their"
+            " lock-delay"),
+        "registry_sessions_limit": (GAUGE, "How many sessions there may be"),
+        "registry_sessions_endless": (GAUGE, "Sessions that can never end by"
+            " themselves, as they have neither a TTL nor a check"),
+        "registry_sessions_ended_total": (COUNTER, "Sessions that this replica has"
+            " ended: destroyed for a client, or as the leader not_renewed or"
+            " check_failed", "cause"),
+    },
     "Requests": {
         "registry_requests_total": (COUNTER, "Total API requests",
             "method route status"),
@@ -211,7 +225,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
     "Writes": {
         "registry_proposals_total": (COUNTER, "Writes proposed by this replica, by"
-            " result", "result"),
+            " result; `refused` includes each lost `cas` or `acquire`, and is no"
+            " fault", "result"),
         "registry_proposal_duration_seconds": (HISTOGRAM, "Time from a proposal to its"
             " outcome, refusals included"),
         "registry_raft_batches_total": (COUNTER, "Batches of commands proposed by this"
@@ -418,6 +433,7 @@ KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     "registry_evictions_total": ("lease_expired", "deregister_after"),
     "registry_task_failures_total": (
         "activity", "health monitor", "lease expiry", "opinions", "outlier detection",
+        "sessions",
     ),
 }  # fmt: skip
 

@@ -33,9 +33,16 @@ from registry.http.fast.cached_answers import (
 )
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
+from registry.keys.limits import (
+    KEY_LIMITS,
+    MAX_KEY_BYTES,
+    MAX_OPERATIONS,
+    MAX_VALUE_BYTES,
+)
 from registry.node import issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
+from registry.protocols.consul.keys import session_terms, transactions
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.callers import MAX_FOLLOWERS
@@ -63,6 +70,7 @@ from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import (
+    keys,
     outages,
     prometheus,
     report,
@@ -103,6 +111,7 @@ from registry.services import (
 from registry.services.callers import lookups
 from registry.services.callers.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
+from registry.services.keys.writes import MAX_DELETE_ROUNDS
 from registry.services.machines import MAX_AT_AN_ADDRESS
 from registry.services.states.series import MAX_DOWN, MAX_VERSIONS
 from registry.services.syncs import (
@@ -257,6 +266,24 @@ BOUNDS = {
     "written-out length of a filter's": f"{patterns.MAX_WRITTEN_OUT} characters",
     "memory of a compiled pattern": _size(patterns.MAX_BYTES),
     "compiled patterns in the cache": f"{patterns.MAX_CACHED}",
+    # Keys and sessions
+    "keys in the store": f"{KEY_LIMITS.keys:,}",
+    "size of all keys": _size(KEY_LIMITS.size_bytes),
+    "reserve of a full store": f"{KEY_LIMITS.reserve_keys:,} keys and "
+    f"{_size(KEY_LIMITS.reserve_bytes)}, for writes that add up to "
+    f"{_size(KEY_LIMITS.small_growth_bytes)}",
+    "length of a key": _size(MAX_KEY_BYTES),
+    "size of a value": _size(MAX_VALUE_BYTES),
+    "sessions, with those": f"{KEY_LIMITS.sessions:,}",
+    "keys that one session": f"{KEY_LIMITS.keys_per_session:,}",
+    "checks in one list of a session": f"{session_terms.MAX_CHECKS}",
+    "name or node of a session": f"{session_terms.MAX_TEXT_CHARS} characters",
+    "operations of a transaction": f"{MAX_OPERATIONS}",
+    "body of a transaction": _size(transactions.MAX_BODY_BYTES),
+    "keys in the trees": f"{KEY_LIMITS.touched_keys:,}",
+    "steps of one `DELETE`": f"{MAX_DELETE_ROUNDS}",
+    "rows of `/keys`": f"{keys.SHOWN}, with `limit` up to {options.MAX_PAGE:,}",
+    "keys that `/sessions`": f"{keys.MAX_NAMED_KEYS}",
     # DNS
     "packet with a question": f"{questions.MAX_QUESTION_BYTES:,} bytes",
     "answer over UDP without": _size(questions.LEAST_UDP_BYTES),

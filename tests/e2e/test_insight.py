@@ -56,6 +56,29 @@ def test_metrics_are_those_of_the_table(
     assert {COUNTER, GAUGE} < {kind for kind, _ in told.values()}
 
 
+def test_sessions_that_end_are_counted_by_cause(cluster: ProcessCluster) -> None:
+    def put(path: str, body: object = None) -> bytes:
+        answer = ask(cluster["a"].url, f"/v1/{path}", method="PUT", body=body)
+        assert answer.status == 200, answer.body
+        return answer.body
+
+    def counted() -> list[bytes]:
+        text = b"".join(ask(replica.url, "/metrics").body for replica in cluster)
+        return sorted(re.findall(rb'sessions_ended_total{cause="(\w+)"} 1\.0', text))
+
+    put("session/create", {"TTL": "1s"})
+    check = {"TTL": "1h", "Status": "passing"}
+    put("agent/service/register", {"Name": "job", "Check": check})
+    put("session/create", {"Checks": ["service:job"]})
+    put("agent/service/deregister/job")
+    session_id = orjson.loads(put("session/create"))["ID"]
+    for _ in range(2):
+        put(f"session/destroy/{session_id}")
+
+    causes = [b"check_failed", b"destroyed", b"not_renewed"]
+    wait_until(lambda: counted() == causes, "one end of each cause")
+
+
 def test_activity_has_a_sample_soon_after_the_start(cluster: ProcessCluster) -> None:
     url = cluster["a"].url
     wait_until(lambda: bool(ask(url, "/activity")["requests"]), "a sample")

@@ -67,6 +67,8 @@ class SessionExpiry(Listener, KeysListener):
         self._now_s = now_s
         self._lane = context.pacer.lane("session expiry")
         self._has_changes = asyncio.Event()
+        # The sessions that this replica has ended, by cause.
+        self.ended = {"not_renewed": 0, "check_failed": 0}
         self._reset(is_leading=False)
         context.listen(self)
         context.keys.listen(self)
@@ -183,7 +185,8 @@ class SessionExpiry(Listener, KeysListener):
             await self._context.propose(command, DEADLINE_S)
         for session in ending:
             if session.id not in store.sessions:
-                cause = "its check failed" if session.id in failed else "not renewed"
+                cause = "check_failed" if session.id in failed else "not_renewed"
+                self.ended[cause] += 1
                 log.info("Session ended", name=session.terms.name, cause=cause)
         retry_s = self._now_s() + RETRY_S
         for session_id in (*delays, *[session.id for session in ending]):

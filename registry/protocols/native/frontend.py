@@ -13,6 +13,7 @@ from registry.protocols.native.endpoints.breakers import BreakerApi
 from registry.protocols.native.endpoints.canaries import CanaryApi
 from registry.protocols.native.endpoints.drains import DrainingApi
 from registry.protocols.native.endpoints.explain import ExplainApi
+from registry.protocols.native.endpoints.keys import KeysApi
 from registry.protocols.native.endpoints.machines import MachinesApi
 from registry.protocols.native.endpoints.members import MembersApi
 from registry.protocols.native.endpoints.outages import OutagesApi
@@ -51,6 +52,7 @@ _GROUPS = (
     DocsApi,
     DrainingApi,
     ExplainApi,
+    KeysApi,
     MachinesApi,
     MembersApi,
     OutagesApi,

@@ -37,8 +37,9 @@ READ_ID = Rule(Right.DISCOVER, is_by_id=True)
 WRITE_ID = Rule(Right.REGISTER, is_by_id=True)
 RENEW = Rule(Right.REGISTER, is_by_id=True, is_routine=True)
 DRAIN = Rule(Right.REGISTER, is_by_id=True, is_local=True)
-# The handlers keep to the services of the client's token.
+# The handlers keep to the services or keys of the client's token.
 READ_SOME = Rule(Right.DISCOVER)
+READ_SOME_KEYS = Rule(Right.READ_KEYS)
 WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
 SET_POLICY = Rule(Right.POLICY, named, is_local=True)
 DECLARE = Rule(Right.REGISTER, named, is_local=True)
@@ -105,6 +106,8 @@ RULES: dict[str, Rule] = {
     "DELETE /machines/{machine}": WRITE_MACHINE,
     "PUT /machines/{machine}/maintenance": WRITE_MACHINE,
     "DELETE /machines/{machine}/maintenance": WRITE_MACHINE,
+    "GET /keys": READ_SOME_KEYS,
+    "GET /sessions": READ_SOME_KEYS,
     "GET /syncs": ALL,
     # The handlers check that the sync and each copy are within the client's rights.
     "PUT /syncs/{sync}": Rule(Right.REGISTER, is_routine=True),
@@ -145,6 +148,8 @@ PRIORITIES: dict[str, Priority] = {
     "GET /services/{service_name}/policy/history": Priority.COSTLY,
     "GET /machines": Priority.COSTLY,
     "GET /machines/{machine}": Priority.COSTLY,
+    "GET /keys": Priority.COSTLY,
+    "GET /sessions": Priority.COSTLY,
     "GET /syncs": Priority.COSTLY,
     "GET /syncs/{sync}/copies": Priority.COSTLY,
     "POST /syncs/{sync}/copies": Priority.BATCH,

@@ -68,6 +68,8 @@ class KeyWrites(KeysListener):
         self._urgent = CommandGroups(context.proposals)
         # By ticket, while the transaction is on its way.
         self._reports: dict[bytes, Report | None] = {}
+        # The sessions that clients have ended through this replica.
+        self.destroyed = 0
         context.keys.listen(self)
 
     def keys_restored(self) -> None:
@@ -143,6 +145,7 @@ class KeyWrites(KeysListener):
             session_id=session_id, client=client, writable=tuple(writable)
         )
         held = len(self._keys.store.held.get(session_id, ()))
+        existed = session_id in self._keys.store.sessions
         code = await self._propose(self._queued, command, deadline_s, held)
         if code is Code.FOREIGN_SESSION:
             raise NotPermitted(
@@ -150,6 +153,7 @@ class KeyWrites(KeysListener):
                 " that session holds keys, and it has all of them in write_keys"
             )
         self.within_limits(code)
+        self.destroyed += existed
 
     def within_limits(self, code: Code) -> Code:
         """Return a code, unless it stands for an error."""

@@ -19,6 +19,7 @@ from registry.http.guard import may
 from registry.ports import ClusterView
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints.keys import readable_keys
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import activity_body, cluster_body
 from registry.replication.readiness import DISK_FAILED, degraded, unready
@@ -84,10 +85,14 @@ class StatusApi(Endpoints):
     async def cluster(self, request: web.Request) -> web.Response:
         """The members as seen from here, and this replica's state."""
         view, vitals = self._context.view(), self._context.vitals()
-        if not may(request, Right.DISCOVER, EVERY):
+        vitals = replace(vitals, has_tokens=not self._context.gate.is_open)
+        if not (sees_all := may(request, Right.DISCOVER, EVERY)):
             vitals = replace(vitals, partly_reachable=(), ip_addresses={}, reasons={})
-        client = _client_address(request)
-        return json_response(cluster_body(view, vitals, self._degraded(view), client))
+        key_store = None
+        if view.caught_up and (sees_all or readable_keys(request)):
+            key_store = self._context.key_meter.usage()
+        client, codes = _client_address(request), self._degraded(view)
+        return json_response(cluster_body(view, vitals, codes, client, key_store))
 
     @handles("GET /activity")
     async def activity(self, request: web.Request) -> web.Response:

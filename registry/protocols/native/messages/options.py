@@ -24,6 +24,7 @@ from registry.fields import (
     any_text,
     invalid,
     list_schema,
+    matching,
     one_of,
     pattern_schema,
     seconds,
@@ -32,6 +33,7 @@ from registry.fields import (
 )
 from registry.http.reading.explanations import kept_ends
 from registry.http.warnings import Warn
+from registry.keys.limits import MAX_KEY_BYTES
 from registry.labels import (
     LABEL_NAMES,
     ZONE,
@@ -224,7 +226,7 @@ def blocking_options(url: URL) -> Blocking | None:
     return Blocking(after, DEFAULT_WAIT_S if wait is None else _WAIT.check(wait))
 
 
-# -- pages of services and of breakers
+# -- pages of services, keys and breakers
 
 _NEXT = "The `next` of the previous page"
 LIMIT = Option("limit", whole(1, MAX_PAGE), "The largest number of entries")
@@ -243,6 +245,22 @@ def services_options(url: URL) -> tuple[Page, Consistency]:
     """Parse the options of ``GET /services``."""
     return Page(**values(PAGE, url.query)), consistency(url)
 
+
+KEY_PREFIX = Option(
+    "prefix", any_text(MAX_KEY_BYTES), "Only keys that begin with this text"
+)
+AFTER_KEY = Option("after", any_text(MAX_KEY_BYTES), _NEXT)
+FOLDER_SIZES = Option(
+    "sizes",
+    _FLAG,
+    "Also the size of each folder. That takes a look at each of its keys",
+)
+AFTER_SESSION = Option(
+    "after",
+    matching(re.compile("[0-9]{0,20}"), "must be the next of the previous page"),
+    _NEXT,
+)
+ENDLESS = Option("endless", _FLAG, "Only sessions without a TTL or a check")
 
 _STATES = one_of(("all", *BreakerState))
 

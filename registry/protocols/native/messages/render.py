@@ -27,6 +27,7 @@ from registry.services.discovery import (
     ServiceCounts,
     ServicesAnswer,
 )
+from registry.services.keys.usage import KeyUsage
 from registry.telemetry.activity import EVERY_S, Activity, Sample
 from registry.texts.redaction import redact_url
 
@@ -184,7 +185,11 @@ def _written_at(index: int) -> Headers:
 
 
 def cluster_body(
-    view: ClusterView, vitals: Vitals, degraded: Sequence[str], client_address: str
+    view: ClusterView,
+    vitals: Vitals,
+    degraded: Sequence[str],
+    client_address: str,
+    key_store: KeyUsage | None = None,
 ) -> bytes:
     """Return the body of ``GET /cluster``."""
     own = Condition(vitals.version, vitals.sync_p99_s, tuple(degraded))
@@ -219,6 +224,8 @@ def cluster_body(
                 for finding in cluster_findings(view, vitals, degraded)
             ],
             "consul_agent_per_machine": vitals.consul_agent_per_machine,
+            "tokens": vitals.has_tokens,
+            "key_store": msgspec.to_builtins(key_store),
         }
     )
 

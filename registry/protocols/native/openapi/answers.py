@@ -19,6 +19,7 @@ from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
+from registry.services.keys.usage import KeyUsage
 from registry.services.machine_list import Usage
 from registry.services.states.answers import ServiceHealth
 from registry.services.states.verdict import HealthState
@@ -649,6 +650,67 @@ class Cluster(Struct):
     reasons: dict[str, str]
     findings: list[ClusterFinding]
     consul_agent_per_machine: bool
+    tokens: bool
+    key_store: KeyUsage | None
+
+
+class KeyFolder(Struct):
+    """The keys that the client may read in a folder and below it."""
+
+    name: str
+    key_count: int
+    size_bytes: int | UnsetType = UNSET
+
+
+class KeyHolder(Struct):
+    """The session that has locked a key."""
+
+    id: str
+    name: str
+    node: str
+
+
+class KeyName(Struct):
+    """A key, with the size of its value."""
+
+    name: str
+    size_bytes: int
+    holder: KeyHolder | UnsetType = UNSET
+
+
+class Keys(Struct):
+    """A page of folders and keys. `whole` is false if the token may hide some."""
+
+    folders: list[KeyFolder]
+    keys: list[KeyName]
+    whole: bool
+    next: str | UnsetType = UNSET
+
+
+class KeySession(Struct):
+    """A session. `owner` is the name of the token that has created it.
+
+    It holds `key_count` keys. `keys` has the first ten that the client may read.
+    """
+
+    id: str
+    name: str
+    node: str
+    owner: str
+    ttl: str
+    checks: list[str]
+    endless: bool
+    deletes_keys: bool
+    created: datetime
+    keys: list[str]
+    key_count: int
+
+
+class Sessions(Struct):
+    """A page of sessions. It is empty for a client that may read no key."""
+
+    sessions: list[KeySession]
+    next: str | UnsetType = UNSET
 
 
 class Activity(Struct):

@@ -341,6 +341,26 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (*problems.WRITE, InvalidField),
         ),
     },
+    "Keys": {
+        "GET /keys": Operation(
+            "The names and sizes of keys, by folder. Consul's API has their values",
+            answers.Keys,
+            problems.READ,
+            (
+                options.KEY_PREFIX,
+                options.FOLDER_SIZES,
+                options.AFTER_KEY,
+                options.LIMIT,
+                *_READ,
+            ),
+        ),
+        "GET /sessions": Operation(
+            "The sessions, oldest first, with the keys that they hold",
+            answers.Sessions,
+            problems.READ,
+            (options.ENDLESS, options.AFTER_SESSION, options.LIMIT, *_READ),
+        ),
+    },
     "Machines": {
         "GET /machines": Operation(
             "The machines that have a record, or all machines, by name",

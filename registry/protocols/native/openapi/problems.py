@@ -32,13 +32,19 @@ from registry.errors import (
     SelfRegistered,
     SentByPage,
     ServiceIdTaken,
+    SessionRefused,
     TokenRequired,
     TooManyBytes,
+    TooManyHeldKeys,
+    TooManyKeyBytes,
+    TooManyKeys,
     TooManyRegistrations,
     TooManyRequests,
     TooManyServices,
+    TooManySessions,
     TooManyWatchers,
     UnknownCheck,
+    UnknownSession,
     UnknownToken,
 )
 from registry.http.access.rules import OPEN
@@ -64,7 +70,17 @@ ANY: Problems = (MalformedRequest, HeadTooLarge, BadRequest, InternalError)
 NO_PATH: Problems = (NotFound, MethodNotAllowed)
 # Only on the paths of other protocols, which the document does not describe, or in the
 # remark about one copy.
-OF_PROTOCOLS: Problems = (UnknownCheck, RegistrationChanged, SelfRegistered)
+OF_PROTOCOLS: Problems = (
+    UnknownCheck,
+    RegistrationChanged,
+    SelfRegistered,
+    SessionRefused,
+    UnknownSession,
+    TooManyKeys,
+    TooManyKeyBytes,
+    TooManySessions,
+    TooManyHeldKeys,
+)
 BODY: Problems = (InvalidJson, InvalidField, BodyTimeout, BodyTooLarge, EncodedBody)
 CLUSTER: Problems = tuple(leaves(NotReplicated))
 READ: Problems = (InvalidField, NotCaughtUp, IndexNotReached, *CLUSTER)
