@@ -37,6 +37,7 @@ from registry.commands.replicas import (
 )
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
+from registry.services.keys.usage import KeyUsage
 from registry.services.replica_rules import is_heard
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
@@ -135,6 +136,9 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     # Details for some of the codes in ``degraded``.
     reasons: Mapping[str, str] = {}
     consul_agent_per_machine: bool = False
+    tokens: bool | None = None
+    # None also while the replica catches up, and for a token that may not know it.
+    key_store: KeyUsage | None = None
 
     @property
     def hears_leader(self) -> bool:

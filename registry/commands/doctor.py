@@ -20,6 +20,7 @@ from registry.commands.findings import (
     clients,
     clusters,
     condition,
+    keys,
     reachability,
     security,
     syncs,
@@ -46,6 +47,7 @@ ALL_SILENT = (
 NOTES = frozenset(
     {
         *CODES,
+        *keys.CODES,
         *syncs.CODES,
         "even_voters",
         "open_http",
@@ -78,9 +80,9 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     It asks every replica for its own state and for how it sees the others. It also
     names services that are down, degraded or have no healthy instance; `registry why`
     says more about them. And it names unknown names that callers ask for, a host or
-    zone with most of the failures, Consul clients that keep doing something wrong, and
-    syncs that are stale or gone. It does not look at your backups (`registry snapshot
-    inspect`).
+    zone with most of the failures, Consul clients that keep doing something wrong,
+    sessions that can never end, and syncs that are stale or gone. It does not look at
+    your backups (`registry snapshot inspect`).
 
     Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
     checked, 3 if no replica answers. Services and syncs do not change the exit code.
@@ -93,6 +95,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
             raise
         raise error.with_hint(ALL_SILENT) from None
     findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
+    findings += keys.endless_sessions(state, urls)
     findings += clients.client_troubles(state, urls)
     findings += syncs.sync_problems(state, urls)
     report = outage_report(state, urls)
@@ -129,7 +132,7 @@ def _lines(
     no_leader = "no leader is known" if is_unknown else "there is no leader"
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
-    beyond = (*CODES, *syncs.CODES)
+    beyond = (*CODES, *syncs.CODES, keys.ENDLESS, "keys_nearly_full")
     first, last = list(report.notes()), list(services.notes)
     # Without a count, a note says already that the services' state is unknown.
     if report.unknown and services.count is not None:
@@ -191,12 +194,14 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     reachability.duplicates,
     condition.behind,
     condition.disks,
+    keys.full_store,
     condition.clocks,
     condition.versions,
     condition.consul_agents,
     security.raft_security,
     condition.partly_reachable,
     security.open_http,
+    keys.open_keys,
     reachability.not_asked,
     condition.unreported,
     reachability.outdated_names,

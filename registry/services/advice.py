@@ -121,6 +121,10 @@ _FORMER_ADDRESS = (
     "its name can lead to its former address for up to a minute, as DNS answers are"
     " cached"
 )
+_FEWER_KEYS = (
+    "delete keys or end sessions that nobody needs; the console's page Keys shows the"
+    " size of each folder, and all sessions"
+)
 _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
@@ -226,6 +230,19 @@ ADVICE = {
     " every replica. docs/backups.md#the-token-for-backups has the steps",
     "secrets_without_tokens": "set up tokens, one of them with --backup"
     " (docs/security.md), or keep secrets out of checks",
+    # Keys and sessions.
+    "keys_without_tokens": "set up tokens, and give each program its own keys with"
+    " read_keys and write_keys: docs/security.md",
+    "keys_nearly_full": _FEWER_KEYS,
+    "keys_full": _FEWER_KEYS,
+    "endless_session": "if its program has ended, end the session{effect}: `{command}`",
+    "endless_sessions": "`GET /sessions?endless=true` lists them, and so does the"
+    " console's page Keys",
+    "endless_sessions_hidden": "`GET /sessions?endless=true` lists them for a token"
+    " with read_keys, and so does the doctor",
+    "keys_refused": "give each of them a token with write_keys: docs/tokens.md. If the"
+    " cluster ran 0.3.0 or older, keys also need an upgrade of all replicas, and then"
+    " `registry upgrade finalize`",
     # One replica: its own complaints.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",
@@ -427,8 +444,7 @@ ADVICE = {
     "listed_twice": "let it register under its IP address, so that the copy gives way,"
     " or take it out of the sync",
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
-    "not_offered": "give these programs Consul or etcd: this registry only discovers"
-    " services, so they cannot store data or elect a leader here",
+    "not_offered": "turn that feature off in these programs, or keep Consul for them",
     "mixed_consul_agents": "give SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE the same"
     " value on all replicas, and restart those that change",
     "ended_by_other": "if each machine expects a Consul agent of its own, as Nomad"

@@ -11,11 +11,13 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.errors import NotOffered
-from registry.services.advice import Finding, finding
+from registry.services.advice import ADVICE, Finding, finding
 from registry.texts.enumerations import listed
 
-# A write to a feature that the registry lacks.
+# A write to a feature that the registry lacks, or does not offer to this client.
 NOT_OFFERED = NotOffered.code
+# The subjects that need only rights for keys, and a finalized upgrade.
+OF_KEYS = ("key-value store", "sessions", "transactions")
 # A machine has ended a living registration that another machine had made.
 ENDED_BY_OTHER = "ended_by_other"
 # These two are the clients' own troubles, and say nothing against the cluster.
@@ -91,10 +93,22 @@ def findings_about(troubles: Iterable[ClientTrouble]) -> Iterator[Finding]:
             counts[trouble.code][replace(trouble, count=0)] += trouble.count
     yield from _of_former_cluster(counts[CLUSTER_REPLACED])
     yield from _of_endings(counts[ENDED_BY_OTHER])
-    if often := [one for one, count in counts[NOT_OFFERED].items() if count >= OFTEN]:
-        clients = _named(f"{one.client} ({one.subject})" for one in often)
-        text = f"clients keep writing to what this registry lacks: {clients}"
-        yield finding(NOT_OFFERED, text)
+    yield from _of_refused_features(counts[NOT_OFFERED])
+
+
+def _of_refused_features(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
+    of_keys: list[str] = []
+    of_others: list[str] = []
+    for one, count in counts.items():
+        if count >= OFTEN:
+            clients = of_keys if one.subject in OF_KEYS else of_others
+            clients.append(f"{one.client} ({one.subject})")
+    if of_keys:
+        text = "clients keep writing keys or sessions, and are refused"
+        yield Finding(NOT_OFFERED, f"{text}: {_named(of_keys)}", ADVICE["keys_refused"])
+    if of_others:
+        text = "clients keep writing to what this registry lacks"
+        yield finding(NOT_OFFERED, f"{text}: {_named(of_others)}")
 
 
 def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:

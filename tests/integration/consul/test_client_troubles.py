@@ -5,7 +5,9 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
+from registry.catalog.commands import KEYS
 from registry.commands.why import merged_lines
+from registry.services.advice import ADVICE
 from registry.services.client_troubles import (
     ENDED_BY_OTHER,
     KEPT,
@@ -15,7 +17,7 @@ from registry.services.client_troubles import (
 )
 from tests.integration.api.crowds import read, run, serving
 from tests.integration.consul.writing.machines import A, B, C, Consul, needs_addresses
-from tests.support.api.tokens import by, gate_of
+from tests.support.api.tokens import TOKENS, by, gate_of
 
 pytestmark = needs_addresses
 SETTING = "SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true"
@@ -92,17 +94,25 @@ def test_the_counts_of_all_replicas_are_judged_together() -> None:
     assert SETTING in line
 
 
-async def test_the_doctor_names_clients_that_keep_writing_keys_or_sessions() -> None:
-    async with serving() as api:
+@pytest.mark.parametrize(
+    "why", [{"schema": KEYS - 1}, {"gate": gate_of("ops")}], ids=["upgrade", "rights"]
+)
+async def test_the_doctor_names_clients_that_keep_writing_keys_or_sessions(
+    why: Any,
+) -> None:
+    async with serving(**why) as api:
         consul = Consul(api)
-        for path, at in [("session/create", B), ("kv/a/b", A)] * 3 + [("kv/a", C)]:
+        writes = [("session/create", B), ("kv/a/b", A), ("event/fire/x", B)] * 3
+        for path, at in [*writes, ("kv/a", C)]:
             answer = await consul.put(path, at=at)
             assert (answer.status, len(answer.body) < 80) == (400, True)
             assert answer.body.startswith(b"This registry has no ")
 
-        output = (await run(api, "doctor")).output
-        assert f"lacks: {A} (key-value store), {B} (sessions)\n" in output
-        assert (await read(api, "/refusals"))["refusals"] == []
+        output = (await run(api, "doctor", token=TOKENS["ops"][0])).output
+        clients = f"{A} (key-value store), {B} (sessions)"
+        assert f"refused: {clients}\n    try: {ADVICE['keys_refused']}\n" in output
+        assert f"lacks: {B} (user events)\n" in output
+        assert (await read(api, "/refusals", by("ops")))["refusals"] == []
 
 
 def test_each_kind_of_trouble_has_its_own_bound_and_time() -> None:

@@ -32,6 +32,7 @@ from registry.commands.findings.reachability import (
     may_have_leader,
 )
 from registry.services.advice import ADVICE, COMPLAINTS
+from registry.services.keys.usage import KeyUsage
 from registry.services.replica_rules import TO_FOUND
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
@@ -84,6 +85,10 @@ NEW: dict[str, object] = {
     "caught_up": False,
     "waiting_for": f"all members, {TO_FOUND}; out of reach: c",
 }
+
+
+def stored(keys: int) -> dict[str, object]:
+    return {"key_store": KeyUsage(keys, 100, 0, 100, 0, 100, 0)}
 
 
 FINDINGS = [
@@ -147,6 +152,9 @@ FINDINGS = [
     ),
     ("partly_reachable", {"a": {"partly_reachable": (PARTLY,)}}, "network of the one"),
     ("open_http", {n: {"open": True} for n in IDS}, "docs/security.md"),
+    ("keys_without_tokens", {"b": {"tokens": False, **stored(1)}}, "write_keys"),
+    ("keys_nearly_full", {"a": stored(80)}, "delete keys"),
+    ("keys_full", {"a": stored(80), "b": {"index": 10, **stored(100)}}, "delete keys"),
     ("raft_key_left", SWITCHED, "service-registry-raft. No restart"),
     (
         "raft_switch_pending",
