@@ -6,6 +6,7 @@ import { cluster, useCluster } from "./cluster.js";
 import { Dialogs } from "./dialog.js";
 import { html, render, useEffect, useLayoutEffect, useRef, visible } from "./dom.js";
 import { Instance } from "./instance.js";
+import { Keys } from "./keys.js";
 import { Login } from "./login.js";
 import { Machine } from "./machine.js";
 import { Machines } from "./machines.js";
@@ -30,12 +31,14 @@ const VIEWS = {
       : name ? html`<${Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
   map: ([, name]) => html`<${MapPage} name=${name} />`,
   machines: ([, name], query) => name ? html`<${Machine} key=${name} name=${name} />` : html`<${Machines} query=${query} />`,
+  keys: (_, query) => html`<${Keys} view="keys" query=${query} />`,
+  sessions: (_, query) => html`<${Keys} view="sessions" query=${query} />`,
   register: (_, query) => html`<${Register} query=${query} />`,
   access: () => html`<${Access} />`,
   replicas: ([, id]) => id ? html`<${Replica} key=${id} id=${id} />` : html`<${Overview} />`,
 };
 
-const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["register", "Register an instance"], ["access", "Your permissions"]]);
+const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["keys", "Keys"], ["sessions", "Sessions"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
 const ICON = document.querySelector("link[rel=icon]"), PLAIN_ICON = ICON.href;
 const ICON_COLOURS = { down: "c0262d", unknown: "8a94a0" };
@@ -100,17 +103,19 @@ function Search() {
 function Header() {
   const { parts } = useRoute();
   useCatalog();
+  const store = useCluster().state?.key_store, view = parts[0] === "sessions" ? "keys" : parts[0] ?? "";
+  const showsKeys = store?.keys > 0 || store?.sessions > 0 || view === "keys";
   const { isLive } = catalog.picture;
   const [kind, warning] = alarm(), title = titleOf(parts, warning);
   useLayoutEffect(() => { document.title = title; }, [title]);
   useLayoutEffect(() => { ICON.href = kind ? PLAIN_ICON.replaceAll("2563eb", ICON_COLOURS[kind]) : PLAIN_ICON; }, [kind]);
   const tab = (place, text) => html`
-    <a href=${link(place ? [place] : [])} aria-current=${(parts[0] ?? "") === place ? "page" : undefined}>${text}</a>`;
+    <a href=${link(place ? [place] : [])} aria-current=${view === place ? "page" : undefined}>${text}</a>`;
   return html`
     <header>
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
-      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}<a href="docs">API</a></nav>
+      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
       <${Troubles} />
