@@ -16,7 +16,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: No replica leads. Writes fail; reads work where a replica runs
+          summary: No replica leads. Writes and reads of keys fail; reads of services work where a replica runs
           try: "`registry doctor` names the replicas that are missing. Start a majority of them again, with their data."
           runbook: docs/operations.md#no-replica-leads
       - alert: RegistryBeganEmpty
@@ -465,13 +465,51 @@ groups:
           summary: "The sync {{ $labels.sync }} cannot list a part of its source"
           try: "`registry sync list` names the problems; mend them at the source."
           runbook: docs/operations.md#a-sync-is-stale-or-gone
+      - alert: RegistryKeysNearlyFull
+        expr: >-
+          max by (job, kind) (
+            label_replace(registry_keys{job="service-registry"} / registry_keys_limit{job="service-registry"}, "kind", "keys", "", "")
+            or label_replace(registry_keys_bytes{job="service-registry"} / registry_keys_limit_bytes{job="service-registry"}, "kind", "bytes", "", "")
+            or label_replace(registry_sessions{job="service-registry"} / registry_sessions_limit{job="service-registry"}, "kind", "sessions", "", ""))
+          >= 0.8
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The key-value store has {{ humanizePercentage $value }} of the {{ $labels.kind }} that it may have"
+          try: Delete keys or end sessions that nobody needs; the console's page Keys shows the size of each folder, and all sessions.
+          runbook: docs/operations.md#the-key-value-store-is-nearly-full
+      - alert: RegistryKeysFull
+        expr: sum by (job, code) (increase(registry_refusals_total{job="service-registry", code=~"too_many_(keys|key_bytes|sessions)"}[10m])) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "The key-value store is full, and refuses writes: {{ $labels.code }}"
+          try: Delete keys or end sessions that nobody needs; the console's page Keys shows the size of each folder, and all sessions.
+          runbook: docs/operations.md#the-key-value-store-is-nearly-full
+      - alert: RegistryKeyRequestsFail
+        # The 500 for an ended session or a wrong TTL counts as 4xx. An election is over before this fires.
+        expr: >-
+          sum by (job, instance) (rate(registry_requests_total{job="service-registry", route=~"/v1/(kv|session|txn).*", status="5xx"}[2m]))
+          > 0.05 * sum by (job, instance) (rate(registry_requests_total{job="service-registry", route=~"/v1/(kv|session|txn).*"}[2m]))
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} fails more than 5 % of the requests for keys and sessions"
+          try: "`registry doctor` says if the replica is cut off or its disk is slow; `registry_refusals_total` has the codes of failed writes."
+          runbook: docs/operations.md#requests-for-keys-fail
       - alert: RegistryMemoryGrows
-        expr: deriv(process_resident_memory_bytes{job="service-registry"}[6h]) * 86400 > 1e8 and deriv(registry_registrations{job="service-registry"}[6h]) <= 0
+        # It does not fire if keys and sessions explain half of the 100 MB.
+        expr: >-
+          deriv(process_resident_memory_bytes{job="service-registry"}[6h]) * 86400 > 1e8 and deriv(registry_registrations{job="service-registry"}[6h]) <= 0
+          unless (2 * deriv(registry_keys_bytes{job="service-registry"}[6h]) + 500 * deriv(registry_keys{job="service-registry"}[6h])
+            + 1000 * deriv(registry_sessions{job="service-registry"}[6h])) * 86400 > 5e7
         for: 6h
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} takes 100 MB more a day without more registrations"
+          summary: "{{ $labels.instance }} takes 100 MB more a day without more registrations or keys"
           try: "Report it with the output of `GET /metrics`; a restart helps until it is fixed."
           runbook: docs/operations.md#memory-grows
       - alert: RegistryLogsNotShipped

@@ -21,6 +21,8 @@ SAME_ADVICE = {
     "RegistryEvictionsHeld": "evictions_held",
     "RegistryChecksLate": "checks_late",
     "RegistryPanics": "panic",
+    "RegistryKeysNearlyFull": "keys_nearly_full",
+    "RegistryKeysFull": "keys_full",
     "RegistryLogsNotShipped": "logs_not_shipped",
 }
 _METRIC = re.compile(r"\b(?:(?:registry|process|hana)_[a-z_]+|up)\b(?=[{\[ ])")

@@ -11,7 +11,11 @@ from tests.deploy.promtool import alerts, play
 MINUTES = 30
 LATER = {"a leak": 6 * 60 + 5}
 # These are played in steps of ten minutes, as each step takes as long.
-DAYS_LATER = {"never a snapshot": 25 * 60, "no snapshots any more": 27 * 60}
+DAYS_LATER = {
+    "never a snapshot": 25 * 60,
+    "no snapshots any more": 27 * 60,
+    "more keys": 7 * 60,
+}
 REPLICAS = ("a", "b", "c")
 # test_service_alerts.py plays these.
 OF_SERVICES = {
@@ -34,6 +38,7 @@ def _lately(before: str, now: str) -> str:
     return f"{before}x{MINUTES - 6} {now}x5"
 
 
+KEY_REQUESTS = 'registry_requests_total{route="/v1/kv/{key}", status="%s"}'
 WELL: Series = {
     "up": _for_ever("1"),
     "registry_raft_is_leader": _for_ever("0"),
@@ -73,6 +78,18 @@ WELL: Series = {
     'registry_xds_rejections_total{type="cluster"}': _for_ever("0"),
     "process_resident_memory_bytes": _for_ever("1e8"),
     "registry_registrations": _for_ever("100"),
+    "registry_keys": _for_ever("100"),
+    "registry_keys_limit": _for_ever("5e5"),
+    "registry_keys_bytes": _for_ever("1e4"),
+    "registry_keys_limit_bytes": _for_ever("5e8"),
+    "registry_sessions": _for_ever("3"),
+    "registry_sessions_limit": _for_ever("1e5"),
+    'registry_refusals_total{code="too_many_keys"}': _for_ever("0"),
+    # Programs that wait for a lock, and sessions that have ended.
+    'registry_proposals_total{result="refused"}': _for_ever("0+600"),
+    'registry_refusals_total{code="session_refused"}': _for_ever("0+60"),
+    KEY_REQUESTS % "4xx": _for_ever("0+600"),
+    KEY_REQUESTS % "5xx": _for_ever("0"),
     "hana_log_oldest_unsent_seconds": _for_ever("0"),
     "hana_log_dropped_spool_full_total": _for_ever("0"),
     "hana_log_dropped_queue_full_total": _for_ever("0"),
@@ -281,6 +298,34 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "a leak": (
         {"process_resident_memory_bytes@c": _for_ever("1e8+1e5")},
         {"RegistryMemoryGrows"},
+    ),
+    "more keys": (
+        {
+            "process_resident_memory_bytes": _for_ever("1e8+1e6"),
+            "registry_keys_bytes": _for_ever("0+8e5"),
+        },
+        set(),
+    ),
+    "many keys": ({"registry_keys": _for_ever("4e5")}, {"RegistryKeysNearlyFull"}),
+    "large keys": (
+        {"registry_keys_bytes": _for_ever("4e8")},
+        {"RegistryKeysNearlyFull"},
+    ),
+    "many sessions": (
+        {"registry_sessions": _for_ever("9e4")},
+        {"RegistryKeysNearlyFull"},
+    ),
+    "a key finds no room": (
+        {'registry_refusals_total{code="too_many_keys"}@b': _lately("0", "1")},
+        {"RegistryKeysFull"},
+    ),
+    "requests for keys fail": (
+        {KEY_REQUESTS % "5xx" + "@c": _for_ever("0+60")},
+        {"RegistryKeyRequestsFail"},
+    ),
+    "requests for keys failed in an election": (
+        {KEY_REQUESTS % "5xx": _lately("0", "500")},
+        set(),
     ),
     "logs that wait": (
         {"hana_log_oldest_unsent_seconds@c": _for_ever("1000")},
