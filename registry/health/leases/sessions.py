@@ -31,6 +31,8 @@ RETRY_S = 0.25
 DEADLINE_S = 1.0
 # The sessions and lock-delays of one command.
 MAX_ITEMS = 200
+# A command takes no further item once it frees so many keys, each in 10 to 20 µs.
+ENOUGH_KEYS = 1_000
 
 log = structlog.get_logger()
 
@@ -113,10 +115,12 @@ class SessionExpiry(Listener, KeysListener):
                 changed, self._changed = self._changed, {}
                 async for session_id in self._lane.paced(changed):
                     self._enter(session_id)
-                while due := self._deadlines.pop_due(self._now_s(), MAX_ITEMS):
+                # One command in each round, so that no change waits for all ends.
+                if due := self._deadlines.pop_due(self._now_s(), MAX_ITEMS):
                     await self._end(due)
                     await self._lane.pause()
-                await asyncio.sleep(EACH_S)
+                else:
+                    await asyncio.sleep(EACH_S)
         finally:
             self._reset(is_leading=False)
 
@@ -161,7 +165,7 @@ class SessionExpiry(Listener, KeysListener):
         store, now_s = self._keys.store, self._now_s()
         silent, failed, delays = [], [], []
         ending: list[Session] = []
-        room = store.limits.touched_keys
+        room = ENOUGH_KEYS
         for session_id in due:
             ends_s = self._ends_s(session_id)
             if ends_s is None or ends_s > now_s or room <= 0:
