@@ -5,7 +5,9 @@ bytes -> commands -> transactions, sessions -> store -> listeners, readers
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from copy import copy
 from typing import Any
+from weakref import finalize
 
 from registry.catalog import outcomes
 from registry.catalog.outcomes import Code, Outcome
@@ -29,6 +31,8 @@ _HANDLERS: dict[type, Callable[[Store, int, Any], Code]] = {
     ExpireSessions: sessions.expire,
 }
 _ENCODED = {code: outcomes.encode(Outcome(code)) for code in Code}
+# How many items of a replaced store are freed with each applied log entry.
+_FREED_AT_ONCE = 500
 
 
 class KeysListener(ABC):
@@ -57,6 +61,7 @@ class KeysMachine:
     def __init__(self, limits: KeyLimits = KEY_LIMITS) -> None:
         self.store = Store(limits)
         self._listeners: list[KeysListener] = []
+        self._replaced: Store | None = None
 
     def listen(self, listener: KeysListener) -> None:
         """Tell a listener of all that happens from now on."""
@@ -84,9 +89,18 @@ class KeysMachine:
             store.changed_sessions = []
             for listener in self._listeners:
                 listener.sessions_changed(session_ids)
+        if self._replaced is not None and self._replaced.discard(_FREED_AT_ONCE):
+            self._replaced = None
 
     def adopt(self, store: Store) -> None:
         """Replace the store by that of a snapshot."""
+        # A reader that has paused may still use the old store. When the last one has
+        # let go, a shallow copy keeps the contents until they are freed in steps.
+        finalize(self.store, self._free_in_steps, copy(self.store))
         self.store = store
         for listener in self._listeners:
             listener.keys_restored()
+
+    def _free_in_steps(self, replaced: Store) -> None:
+        # An earlier one is freed at once: a stall is better than running out of memory.
+        self._replaced = replaced

@@ -8,7 +8,8 @@ A backup for a client without the right to keys has only a header, which says so
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
+from itertools import count
+from typing import TypeVar, cast
 
 import msgspec
 
@@ -36,19 +37,24 @@ class _Header(_Chunk, frozen=True, tag="keys"):
     keys_left_out: int = 0
 
 
-class _Pairs(_Chunk, frozen=True, tag="pairs"):
+class _Items(_Chunk, frozen=True):
+    # Its place behind the header, from 0.
+    number: int
+
+
+class _Pairs(_Items, frozen=True, tag="pairs"):
     items: list[Pair]
 
 
-class _Stamps(_Chunk, frozen=True, tag="stamps"):
+class _Stamps(_Items, frozen=True, tag="stamps"):
     items: list[tuple[str, int]]
 
 
-class _Sessions(_Chunk, frozen=True, tag="sessions"):
+class _Sessions(_Items, frozen=True, tag="sessions"):
     items: list[Session]
 
 
-class _Delays(_Chunk, frozen=True, tag="lock_delays"):
+class _Delays(_Items, frozen=True, tag="lock_delays"):
     # A delay with many keys is cut into several items, which follow each other.
     items: list[LockDelay]
 
@@ -70,11 +76,12 @@ def write(store: Store) -> Iterator[bytes]:
     if not store.was_used:
         return iter(())
     header = _Header(store.keys_changed_at, store.sessions_changed_at, _counts(store))
-    folders = list(store.stamps)
+    # The order of insertion is the same on every replica, and far quicker to copy.
+    stamps = cast(dict[str, int], store.stamps)
     return _chunks(
         header,
-        list(store.walk("")),
-        zip(folders, list(map(store.stamps.__getitem__, folders)), strict=True),
+        store.all_pairs(),
+        zip(list(dict.keys(stamps)), list(dict.values(stamps)), strict=True),
         list(store.sessions.values()),
         list(store.delays.values()),
     )
@@ -106,15 +113,16 @@ def _chunks(
     delays: list[LockDelay],
 ) -> Iterator[bytes]:
     yield _encode(header)
-    yield from _cut(_Pairs, iter(pairs), lambda pair: pair.size_bytes)
-    yield from _cut(_Stamps, stamps, _encoded_bytes)
-    yield from _cut(_Sessions, iter(sessions), _encoded_bytes)
+    numbers = count()
+    yield from _cut(_Pairs, numbers, iter(pairs), lambda pair: pair.size_bytes)
+    yield from _cut(_Stamps, numbers, stamps, _encoded_bytes)
+    yield from _cut(_Sessions, numbers, iter(sessions), _encoded_bytes)
     parts = (
         msgspec.structs.replace(delay, keys=delay.keys[at : at + ITEMS_PER_CHUNK])
         for delay in delays
         for at in range(0, len(delay.keys), ITEMS_PER_CHUNK)
     )
-    yield from _cut(_Delays, parts, _encoded_bytes)
+    yield from _cut(_Delays, numbers, parts, _encoded_bytes)
 
 
 def _encoded_bytes(item: object) -> int:
@@ -122,7 +130,10 @@ def _encoded_bytes(item: object) -> int:
 
 
 def _cut(
-    chunk_of: Callable[[list[T]], _Chunk], items: Iterator[T], size: Callable[[T], int]
+    chunk_of: Callable[[int, list[T]], _Items],
+    numbers: Iterator[int],
+    items: Iterator[T],
+    size: Callable[[T], int],
 ) -> Iterator[bytes]:
     """Yield chunks. They are cut before the encoding, as values may be large."""
     some: list[T] = []
@@ -132,12 +143,12 @@ def _cut(
         if len(some) == ITEMS_PER_CHUNK or (
             some and size_bytes + item_bytes > CHUNK_BYTES
         ):
-            yield _encode(chunk_of(some))
+            yield _encode(chunk_of(next(numbers), some))
             some, size_bytes = [], 0
         some.append(item)
         size_bytes += item_bytes
     if some:
-        yield _encode(chunk_of(some))
+        yield _encode(chunk_of(next(numbers), some))
 
 
 class Reader:
@@ -145,6 +156,7 @@ class Reader:
 
     def __init__(self, limits: KeyLimits) -> None:
         self._store = Store(limits)
+        self._numbers = count()
         self._header: _Header | None = None
 
     @property
@@ -160,6 +172,8 @@ class Reader:
             raise ValueError(f"a chunk of keys is not understood: {error}") from error
         if isinstance(chunk, _Header) != (self._header is None):
             raise ValueError("the keys of a snapshot need one header, at the beginning")
+        if isinstance(chunk, _Items) and chunk.number != next(self._numbers):
+            raise ValueError("a chunk of keys is missing, repeated or out of order")
         store = self._store
         match chunk:
             case _Header():

@@ -60,6 +60,11 @@ class Store:
         """False if the store has never changed."""
         return max(self.keys_changed_at, self.sessions_changed_at) > NEVER_CHANGED
 
+    @property
+    def records(self) -> int:
+        """The number of keys and sessions."""
+        return len(self.pairs) + len(self.sessions)
+
     # -- reading
 
     def walk(self, prefix: str, start: str = "") -> Iterator[Pair]:
@@ -100,8 +105,10 @@ class Store:
             self.keys_changed_at = position
             self.changed_keys.append(key)
             folders[_folder_of(key)] = None
+        emptied = ""
         for folder in folders:
-            self._stamp_above(folder, position)
+            if not emptied or not folder.startswith(emptied):
+                emptied = self._stamp_above(folder, position)
 
     def _take_out(self, pair: Pair) -> None:
         self._sorted.remove(pair)
@@ -111,20 +118,25 @@ class Store:
             if not self.held[pair.session_id]:
                 del self.held[pair.session_id]
 
-    def _stamp_above(self, folder: str, position: int) -> None:
-        """Follow rules 1 and 2 for a folder that has lost a key."""
+    def _stamp_above(self, folder: str, position: int) -> str:
+        """Follow rules 1 and 2 for a folder that has lost a key.
+
+        Return the topmost folder that has no keys left; empty: there is none.
+        """
         neighbours = (
             next(self._sorted.irange_key(max_key=folder, reverse=True), None),
             next(self._sorted.irange_key(min_key=folder), None),
         )
         shared = [common_prefix(folder, n.key) for n in neighbours if n is not None]
         kept = _folder_of(max(shared, key=len, default=ROOT))
+        emptied = ""
         if kept != folder:
             emptied = folder[: folder.index("/", len(kept)) + 1]
             for each in list(self.stamps.irange(emptied, _after(emptied), _HALF_OPEN)):
                 del self.stamps[each]
                 self.size_bytes -= len(each)
         self.load_stamp(kept, position)
+        return emptied
 
     # -- changing sessions
 
@@ -148,6 +160,10 @@ class Store:
 
     # -- snapshots
 
+    def all_pairs(self) -> list[Pair]:
+        """Return all pairs, in order. It is faster than ``walk``."""
+        return list(self._sorted)
+
     def load_pair(self, pair: Pair) -> None:
         """Add a key that is absent, without announcing it."""
         self.pairs[pair.key] = pair
@@ -168,13 +184,28 @@ class Store:
         self.delayed.update(delay.keys)
 
     def begin_cluster_at(self, position: int) -> None:
-        """Mark every key as changed at ``position``; see ``KeysMachine``."""
+        """Mark every key as changed at ``position``; see ``ReplicatedCatalog``."""
         pairs = [replace(pair, modified_at=position) for pair in self._sorted]
         self.pairs = {pair.key: pair for pair in pairs}
         self._sorted.clear()
         self._sorted.update(pairs)
         self.load_stamp(ROOT, position)
         self.keys_changed_at = self.sessions_changed_at = position
+
+    def discard(self, count: int) -> bool:
+        """Free ``count`` items of each kind; return True once all are freed.
+
+        Freeing a full store at once would block the event loop for a quarter of a
+        second. The store must not be used any more.
+        """
+        maps = (self.pairs, self.stamps, self.sessions, self.held, self.delays)
+        for each in maps:
+            for _ in range(min(count, len(each))):
+                each.popitem()
+        for others in (self._sorted, self.delayed):
+            for _ in range(min(count, len(others))):
+                others.pop()
+        return not any((*maps, self.delayed))
 
 
 def common_prefix(one: str, other: str) -> str:

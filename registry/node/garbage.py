@@ -34,7 +34,10 @@ def tune() -> None:
 
 
 class Freezer:
-    """Freezes again as the catalog grows; ``registrations`` returns its size."""
+    """Freezes again as the catalog grows; ``registrations`` returns its size.
+
+    Keys and sessions count like registrations.
+    """
 
     def __init__(
         self, registrations: Callable[[], int], freeze: Callable[[], None] = gc.freeze

@@ -228,7 +228,9 @@ class RegistryNode:
             observer=self._metrics,
             random=Random().random,
         )
-        self._freezer = garbage.Freezer(lambda: machine.catalog.registrations)
+        self._freezer = garbage.Freezer(
+            lambda: machine.catalog.registrations + machine.keys.store.records
+        )
 
         # Health checks, leases, routing, and the duties of the leader.
         self._check_rules = health_checks.rules_of(config.health_check)

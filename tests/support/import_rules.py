@@ -89,7 +89,7 @@ PURE_LIBRARIES = (
     "operator", "re", "string", "struct", "sys.intern", "types", "typing",
     "urllib.parse", "zlib", "registry.addresses", "registry.balancing",
     "registry.catalog", "registry.keys", "registry.model", "registry.selection",
-    "os.path.commonprefix", "sortedcontainers",
+    "os.path.commonprefix", "sortedcontainers", "copy", "weakref",
 )  # fmt: skip
 
 CLUSTER_USERS = (

@@ -1,0 +1,24 @@
+"""The derived indexes of the store of keys equal those rebuilt from its records."""
+
+from registry.keys.store import ROOT, Store
+
+
+def check(store: Store) -> None:
+    """Raise AssertionError if an index is wrong."""
+    pairs = [store.pairs[key] for key in sorted(store.pairs, key=str.encode)]
+    held: dict[str, set[str]] = {}
+    for pair in pairs:
+        if pair.session_id:
+            held.setdefault(pair.session_id, set()).add(pair.key)
+    delayed = [key for delay in store.delays.values() for key in delay.keys]
+    pair_bytes = sum(len(pair.key.encode()) + len(pair.value) for pair in pairs)
+
+    assert list(store.walk(ROOT)) == pairs
+    assert store.held == held
+    assert held.keys() <= store.sessions.keys()
+    assert sorted(store.delayed) == sorted(delayed)
+    assert not store.delays.keys() & store.sessions.keys()
+    assert not any(store.delayed & keys for keys in held.values())
+    assert store.size_bytes == pair_bytes + sum(map(len, store.stamps))
+    assert all(store.count(folder) for folder in store.stamps if folder != ROOT)
+    assert store.last_delete_in(ROOT) == max(store.stamps.values(), default=1)
