@@ -5,20 +5,24 @@ Missing files are written by ``python -m tests.formats.test_catalog_schema_12``.
 
 import zlib
 from pathlib import Path
+from typing import get_args
 
 import msgspec
 
 from registry.catalog import commands, outcomes, snapshot
 from registry.catalog.declarations import Contact
 from registry.catalog.lapsing import Term
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy, Route, Share, Subset
 from registry.catalog.policy_history import Release, ReleasePhase
+from registry.keys import commands as key_commands
+from registry.keys.commands import Operation, Transact, Verb
+from registry.keys.records import LockDelay, Pair, Session, Terms, Tie
 from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
+from registry.replication.state_machine import ReplicatedCatalog
 from registry.services.versions import instance_rows
 from tests.support.one_by_one import apply_one
-from tests.support.oracles import catalog_invariants
+from tests.support.oracles import catalog_invariants, key_invariants
 from tests.support.registrations import register_command
 
 FOLDER = Path(__file__).parent / "catalog_schema_12"
@@ -152,13 +156,75 @@ AFTER = (
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)
 
+TERMS = Terms(
+    lasts_s=20.0,
+    lock_delay_s=15.0,
+    deletes_keys=True,
+    ties=(Tie("db-1"), Tie("noted", "ttl")),
+    owner="anna",
+    name="leader of db",
+    node="host-1",
+    ttl_text="10s",
+    node_checks=("serfHealth",),
+    service_checks=("ttl",),
+)
+FLAGS = 2**64 - 1
+SESSIONS = ("lives", "destroyed", "silent", "failed")
+
+
+def _at(place):
+    """Return the position of a command in ``OF_KEYS``."""
+    return (FINALIZED + len(AFTER) + place) << 8
+
+
+OF_KEYS = (
+    *[
+        key_commands.OpenSession(session_id=s, terms=TERMS, at_ms=AT_MS)
+        for s in SESSIONS
+    ],
+    Transact(
+        operations=(
+            *[Operation(Verb.LOCK, f"lock/{s}", b"me", session_id=s) for s in SESSIONS],
+            Operation(Verb.LOCK, "free", session_id="lives"),
+            *[Operation(Verb.SET, key) for key in ("a", "b", "tree/a", "some/a")],
+            Operation(Verb.SET_IF, "grün", b"\x00\xff", FLAGS),
+        ),
+        client="anna",
+        ticket=b"ticket",
+    ),
+    Transact(
+        operations=(
+            Operation(Verb.GET, "a"),
+            Operation(Verb.GET_OR_EMPTY, "absent"),
+            Operation(Verb.GET_TREE, "tree/"),
+            Operation(Verb.CHECK_POSITION, "a", position=_at(4)),
+            Operation(Verb.CHECK_SESSION, "free", session_id="lives"),
+            Operation(Verb.CHECK_ABSENT, "absent"),
+            Operation(Verb.UNLOCK, "free", b"left", session_id="lives"),
+            Operation(Verb.DELETE, "a"),
+            Operation(Verb.DELETE_IF, "b", position=_at(4)),
+            Operation(Verb.DELETE_TREE, "tree/"),
+            Operation(Verb.DELETE_SOME, "some/"),
+        )
+    ),
+    key_commands.RenewSession(session_id="lives", client="anna"),
+    key_commands.DestroySession(
+        session_id="destroyed", client="ben", writable=("lock/*",)
+    ),
+    key_commands.ExpireSessions(
+        silent=(("lives", _at(0)), ("silent", _at(2))),
+        failed=("failed",),
+        delays=("destroyed",),
+    ),
+)
+
 
 def _read(path):
     return msgspec.msgpack.decode(path.read_bytes(), type=list[bytes])
 
 
 def _restored(path):
-    machine = CatalogMachine()
+    machine = ReplicatedCatalog()
     list(machine.restore(iter(_read(path))))
     return machine
 
@@ -181,9 +247,34 @@ def _upgraded():
 
 
 def test_the_commands_of_schema_12_keep_their_meaning():
-    assert list(map(commands.decode, _read(LOG))) == [*BEFORE, *AFTER], (
+    log, first = _read(LOG), len(BEFORE) + len(AFTER)
+    decoded = [
+        *map(commands.decode, log[:first]),
+        *map(key_commands.decode, log[first:]),
+    ]
+
+    assert decoded == [*BEFORE, *AFTER, *OF_KEYS], (
         "until schema 12 is released, record its sample again: see docs/development.md"
     )
+
+
+def test_the_sample_has_every_command_and_verb_of_keys():
+    operations = [op for c in OF_KEYS for op in getattr(c, "operations", ())]
+
+    assert set(map(type, OF_KEYS)) == set(get_args(key_commands.AnyKeyCommand))
+    assert {operation.verb for operation in operations} == set(Verb)
+
+
+def test_the_codes_of_keys_keep_their_numbers():
+    """The ledger stores outcomes in its snapshots."""
+    names = (
+        "KEY_CHANGED KEY_LOCKED LOCK_DELAYED NOT_HELD UNKNOWN_SESSION FOREIGN_SESSION"
+        " SESSION_ID_TAKEN TOO_MANY_KEYS TOO_MANY_KEY_BYTES TOO_MANY_SESSIONS"
+        " TOO_MANY_HELD_KEYS TOO_MANY_TOUCHED"
+    )
+
+    assert (Code.UNKNOWN_KEY, Code.KEY_EXISTS) == (21, 22)
+    assert [Code[name] for name in names.split()] == list(range(23, 35))
 
 
 def test_the_rows_of_instances_keep_their_meaning():
@@ -270,10 +361,28 @@ def test_the_stored_histories_of_policies_keep_their_meaning():
     ]
 
 
+def test_the_stored_keys_and_sessions_keep_their_meaning():
+    store = _restored(SNAPSHOT).keys.store
+
+    key_invariants.check(store)
+    assert list(store.walk("")) == [
+        Pair("free", b"left", 0, 1, "", _at(4), _at(5)),
+        Pair("grün", b"\x00\xff", FLAGS, 0, "", _at(4), _at(4)),
+        Pair("lock/lives", b"me", 0, 1, "lives", _at(4), _at(4)),
+    ]
+    assert store.stamps == {"": _at(5), "lock/": _at(8)}
+    assert store.sessions == {"lives": Session("lives", TERMS, _at(0), _at(6), AT_MS)}
+    assert list(store.delays.values()) == [
+        LockDelay(each, _at(8), 15.0, (f"lock/{each}",))
+        for each in ("silent", "failed")
+    ]
+    assert store.keys_changed_at == store.sessions_changed_at == _at(8)
+
+
 if __name__ == "__main__":
     FOLDER.mkdir(exist_ok=True)
     encode = msgspec.msgpack.encode
     if not LOG.exists():
-        LOG.write_bytes(encode([encode(command) for command in (*BEFORE, *AFTER)]))
+        LOG.write_bytes(encode(list(map(encode, (*BEFORE, *AFTER, *OF_KEYS)))))
     if not SNAPSHOT.exists():
         SNAPSHOT.write_bytes(encode(list(_upgraded().snapshot())))

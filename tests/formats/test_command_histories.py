@@ -9,6 +9,7 @@ import pytest
 from registry.catalog import commands, outcomes
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
+from registry.keys.commands import AnyKeyCommand
 from tests.formats.command_histories import SAMPLES, History, Step, content, read
 from tests.support.one_by_one import apply_one
 from tests.support.releases import LAST_RELEASE, RELEASES, SCHEMAS
@@ -77,7 +78,7 @@ def test_every_command_of_the_last_release_succeeds(newest: list[History]) -> No
 
     released = {
         kind
-        for kind in get_args(commands.AnyCommand)
+        for kind in get_args(commands.AnyCommand | AnyKeyCommand)
         if first_schema(kind) <= SCHEMAS[LAST_RELEASE]
     }
     steps = [step for history in newest for step in history.steps if succeeds(step)]
