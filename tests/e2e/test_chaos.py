@@ -11,6 +11,7 @@ import pytest
 from tests.programs.chaos.beds.processes import process_bed
 from tests.programs.chaos.evidence import Call, Ending, Fault
 from tests.programs.chaos.run import PAGE, cluster_settings, run_chaos
+from tests.programs.keys.calls import KeyCall
 
 pytestmark = pytest.mark.e2e
 
@@ -31,5 +32,6 @@ def test_a_seeded_run_of_faults_breaks_no_promise(tmp_path: Path) -> None:
     faults = [f for f in outcome.evidence.of(Fault) if not f.is_over]
     assert len(faults) >= LEAST_FAULTS
     assert len(outcome.evidence.of(Call)) >= LEAST_CALLS
+    assert any(c.op == "lock" and c.result for c in outcome.evidence.of(KeyCall))
     assert len(outcome.evidence.of(Ending)) == len(running.node_ids)
     assert (tmp_path / "run" / PAGE).stat().st_size > 0

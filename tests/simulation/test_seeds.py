@@ -41,6 +41,7 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
         ("lenient", 4),
         ("moving", 4),
         ("calls", 4),
+        ("keys", 8),
     ],
 )
 def test_seeds_without_violations(workload: str, seeds: int) -> None:

@@ -78,6 +78,13 @@ EXPECTED = {
     "follows-at-once": "found by",
     "merges-histories": "found by",
     "forgets-former-terms": "another history took the place",
+    "reads-without-barrier": "NOT LINEARIZABLE",
+    "takes-the-plain-ttl": "EARLY END",
+    "skips-the-lock-delay": "NO LOCK-DELAY",
+    "overlooks-holders": "TWO HOLDERS",
+    "ends-no-session": "OVERDUE",
+    "stamps-no-folder": "INDEX GOES BACK",
+    "wakes-no-tree": "MISSED CHANGE",
 }
 
 

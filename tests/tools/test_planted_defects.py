@@ -59,6 +59,13 @@ def cut_all_power(scene: Scene) -> None:
         scene.bed.power_cut(node_id)
 
 
+def cut_off_a_follower(scene: Scene) -> None:
+    """It answers from an old state, while the others go on."""
+    follower = scene.follower()
+    scene.bed.partition(follower, scene.others(follower))
+    scene.wait(6.0)
+
+
 def let_all_be_well(scene: Scene) -> None:
     """What shows without any fault."""
     scene.wait(2.0)
@@ -80,6 +87,10 @@ SCRIPTS: dict[str, tuple[Act, set[str]]] = {
             *("replicas", "content", "sessions", "writes", "watches"),
             "availability: .* with internal_error",
         },
+    ),
+    "take-the-plain-ttl+read-keys-without-barrier": (
+        cut_off_a_follower,
+        {"keys: EARLY END", "keys: NOT LINEARIZABLE"},
     ),
 }
 

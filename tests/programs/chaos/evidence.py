@@ -10,6 +10,8 @@ from typing import Self, TypeVar
 
 import msgspec
 
+from tests.programs.keys.calls import KeyCall
+
 DONE = "done"
 REFUSED = "refused"
 # No answer, or one that says that it may or may not have been done.
@@ -129,7 +131,7 @@ class Ending(msgspec.Struct, frozen=True, tag="ending", omit_defaults=True):
     changes: dict[str, tuple[tuple[str, str, str, str], ...]]
 
 
-Record = Run | Call | Told | Life | Fault | Look | Stuck | Ending
+Record = Run | Call | KeyCall | Told | Life | Fault | Look | Stuck | Ending
 R = TypeVar("R", bound=msgspec.Struct)
 
 _encoder = msgspec.json.Encoder()

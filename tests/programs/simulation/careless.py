@@ -41,16 +41,23 @@ from registry.health.check_writes import CheckRenewals
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.expiry_queue import ExpiryQueue, Term
+from registry.health.leases.sessions import SessionExpiry
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
+from registry.keys import transactions
+from registry.keys.commands import Verb
+from registry.keys.store import Store
 from registry.model import Breaker, Status
+from registry.protocols.consul.keys import sessions as session_paths
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
 from registry.services.callers.reporter import CallerReporter
+from registry.services.keys.barriers import SharedBarriers
+from registry.services.keys.watches import KeyWatches
 from registry.services.syncs import silence_s
 from registry.services.watch import Watch
 from registry.telemetry.catalog_events import CatalogEventLogger
@@ -425,6 +432,42 @@ def _pulses_for_the_silent() -> None:
     _replace(CallerReporter, "_steady", lambda _: [])
 
 
+def _reads_without_barrier() -> None:
+    """Plain reads of keys are answered from the replica's own state."""
+    _replace(SharedBarriers, "barrier", lambda *_: asyncio.sleep(0))
+
+
+def _takes_the_plain_ttl() -> None:
+    """A session lasts as long as its client has asked."""
+    session_paths.TTL_FACTOR = 1
+
+
+def _skips_the_lock_delay() -> None:
+    """The keys of an ended session can be locked at once."""
+    _replace(Store, "load_delay", lambda *_: None)
+
+
+def _overlooks_holders() -> None:
+    """A lock is granted although another session has it."""
+    lock = transactions._RULES[Verb.LOCK]
+    transactions._RULES[Verb.LOCK] = lambda draft, op, _: lock(draft, op, None)
+
+
+def _ends_no_session() -> None:
+    """The leader never looks at a session."""
+    _replace(SessionExpiry, "sessions_changed", lambda *_: None)
+
+
+def _stamps_no_folder() -> None:
+    """A delete leaves no trace in the index of its tree."""
+    _replace(Store, "load_stamp", lambda *_: None)
+
+
+def _wakes_no_tree() -> None:
+    """Only the reads of single keys are woken."""
+    _replace(KeyWatches, "_prefixes_of", lambda *_: ())
+
+
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "holds-late-heartbeats": (_holds_late_heartbeats, "leases"),
     "forgets-renewals": (_forgets_renewals, "leases"),
@@ -471,6 +514,13 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "follows-at-once": (_follows_at_once, "images"),
     "merges-histories": (_merges_histories, "images"),
     "forgets-former-terms": (_forgets_former_terms, "images"),
+    "reads-without-barrier": (_reads_without_barrier, "keys"),
+    "takes-the-plain-ttl": (_takes_the_plain_ttl, "keys"),
+    "skips-the-lock-delay": (_skips_the_lock_delay, "keys"),
+    "overlooks-holders": (_overlooks_holders, "keys"),
+    "ends-no-session": (_ends_no_session, "keys"),
+    "stamps-no-folder": (_stamps_no_folder, "keys"),
+    "wakes-no-tree": (_wakes_no_tree, "keys"),
 }
 
 

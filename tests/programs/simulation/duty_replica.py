@@ -240,6 +240,7 @@ class DutyReplica(Replica):
         self.context = replica_context(
             catalog, consensus, clock, observer, random=random.random
         )
+        self.consensus = consensus
         self.proposals = self.context.proposals
         self.machine = catalog
         self.catalog = catalog.catalog

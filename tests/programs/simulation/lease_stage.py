@@ -19,7 +19,11 @@ class LeaseStage:
         self,
         make_duties: Callable[..., Duties] = Duties,
         make_workload: type[LeaseWorkload] = LeaseWorkload,
+        make_machine: type[SimLeaseCatalog] = SimLeaseCatalog,
+        make_replica: type[DutyReplica] = DutyReplica,
     ) -> None:
+        self._make_machine = make_machine
+        self._make_replica = make_replica
         self._make_workload = make_workload
         self._make_duties = make_duties
         self._workload: LeaseWorkload | None = None
@@ -32,14 +36,14 @@ class LeaseStage:
     def machine(self) -> SimLeaseCatalog:
         """Make the state machine of one life."""
         assert self._workload is not None
-        return SimLeaseCatalog(self._workload.lease_judge)
+        return self._make_machine(self._workload.lease_judge)
 
     def replica(
         self, config: ClusterConfig, machine: StateMachine, surroundings: Surroundings
     ) -> DutyReplica:
         """Make the replica of one life."""
         assert self._workload is not None
-        return DutyReplica(
+        return self._make_replica(
             config,
             machine,
             surroundings,

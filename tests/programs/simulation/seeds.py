@@ -21,6 +21,8 @@ from tests.programs.simulation.catalog_clients import CatalogWorkload, SimCatalo
 from tests.programs.simulation.check_clients import CheckWorkload
 from tests.programs.simulation.clients import MakeMachine, MakeWorkload
 from tests.programs.simulation.instance_clients import InstanceWorkload
+from tests.programs.simulation.key_clients import KeyWorkload
+from tests.programs.simulation.key_replica import KeyReplica, SimKeysCatalog
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
 from tests.programs.simulation.list_clients import ListWorkload
@@ -34,6 +36,7 @@ from tests.programs.simulation.profiles import (
     draw_for_catalog,
     draw_for_images,
     draw_for_instances,
+    draw_for_keys,
     draw_for_leases,
     draw_for_members,
     draw_for_moving,
@@ -98,6 +101,12 @@ def outage_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_outages)
 
 
+def key_stage() -> Stage:
+    """Make the stage of one run with keys and sessions."""
+    parts = LeaseStage(Duties, KeyWorkload, SimKeysCatalog, KeyReplica)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_keys)
+
+
 def lenient_stage() -> Stage:
     """Make the stage of one run with duties and lenient checks."""
     parts = LeaseStage(make_workload=partial(LeaseWorkload, draw=draw_lenient))
@@ -128,6 +137,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "lenient": lenient_stage,
     "moving": moving_stage,
     "calls": call_stage,
+    "keys": key_stage,
     "members": lambda: Stage(
         ListMachine, ListWorkload, _replica, draw=draw_for_members
     ),

@@ -27,7 +27,9 @@ from registry.catalog.state import State
 from registry.cli import main
 from registry.health.leases.clock import LeaseClock
 from registry.node.leader_duties import Duties
+from registry.protocols.consul.keys import sessions
 from registry.services.discovery import Consistency, Discovery, Provenance
+from registry.services.keys.barriers import SharedBarriers
 
 # How long the hasty one waits for the log before it answers all the same.
 HASTE_S = 0.001
@@ -125,6 +127,16 @@ def _break_at_some_reads() -> None:
     setattr(Discovery, "reach", fragile)  # noqa: B010
 
 
+def _take_the_plain_ttl() -> None:
+    """A session lasts as long as its client has asked, and not twice as long."""
+    sessions.TTL_FACTOR = 1
+
+
+def _read_keys_without_barrier() -> None:
+    """A replica answers from its own state."""
+    setattr(SharedBarriers, "barrier", lambda *_: asyncio.sleep(0))  # noqa: B010
+
+
 DEFECTS: dict[str, Callable[[], None]] = {
     "acknowledge-before-commit": _acknowledge_before_commit,
     "serve-before-catch-up": _serve_before_catch_up,
@@ -132,6 +144,8 @@ DEFECTS: dict[str, Callable[[], None]] = {
     "skip-syncs": _skip_syncs,
     "skip-some-deregisters": _skip_some_deregisters,
     "break-at-some-reads": _break_at_some_reads,
+    "take-the-plain-ttl": _take_the_plain_ttl,
+    "read-keys-without-barrier": _read_keys_without_barrier,
 }
 
 if __name__ == "__main__":

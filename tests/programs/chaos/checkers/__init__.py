@@ -5,6 +5,7 @@ from collections.abc import Callable
 from tests.programs.chaos.checkers.answers import check_answers
 from tests.programs.chaos.checkers.availability import check_availability
 from tests.programs.chaos.checkers.content import check_content
+from tests.programs.chaos.checkers.keys import check_keys
 from tests.programs.chaos.checkers.linearizable import check_linearizable
 from tests.programs.chaos.checkers.lives import check_lives
 from tests.programs.chaos.checkers.replicas import check_replicas
@@ -24,6 +25,7 @@ CHECKERS: dict[str, Callable[[Evidence], list[Finding]]] = {
     "availability": check_availability,
     "replicas": check_replicas,
     "watches": check_watches,
+    "keys": check_keys,
 }
 
 

@@ -9,6 +9,7 @@ from tests.programs.chaos.evidence import Recorder
 from tests.programs.chaos.workload import (
     contended,
     kept,
+    keys,
     lives,
     lookers,
     readers,
@@ -137,4 +138,5 @@ def _askers(scene: Scene) -> Iterator[Script]:
     for replica in scene.bed.node_ids:
         yield readers.read_at(Client(f"reader-{replica}", scene), replica)
         yield lookers.look_at(Client(f"looker-{replica}", scene), replica)
+    yield keys.use_keys(scene)
     yield readers.read_moving(Client("reader-moving", scene))

@@ -29,7 +29,7 @@ class Answer:
     """What came back, read whole."""
 
     status: int
-    # ``X-Registry-Index``; 0 where there is none.
+    # ``X-Registry-Index``, or Consul's index; 0 where there is none.
     index: int
     body: bytes
 
@@ -75,5 +75,6 @@ async def exchange(
         headers=_JSON if body is not None else None,
         timeout=_TIMEOUTS[deadline_s],
     ) as answer:
-        index = int(answer.headers.get("X-Registry-Index", 0))
+        headers = answer.headers
+        index = int(headers.get("X-Consul-Index") or headers.get("X-Registry-Index", 0))
         return Answer(answer.status, index, await answer.read())

@@ -1,0 +1,1 @@
+"""Clients of keys and sessions, and their judge. Simulation and chaos share them."""
