@@ -167,6 +167,7 @@ TERMS = Terms(
     ttl_text="10s",
     node_checks=("serfHealth",),
     service_checks=("ttl",),
+    checks=("serfHealth", "ttl"),
 )
 FLAGS = 2**64 - 1
 SESSIONS = ("lives", "destroyed", "silent", "failed")
