@@ -21,7 +21,7 @@ REGISTERS = ("plain", "deep/er/key", "deep/tree/")
 LOCKS = ("locks/one", "locks/two")
 WRITERS, HOLDERS, WATCHERS = 3, 3, 3
 MAX_CALLS_PER_KEY, MAX_UNKNOWN_PER_KEY = 150, 4
-TTL_S = 1.0
+TTL_S, LONG_TTL_S = 1.0, 3600.0
 LOCK_DELAYS_S = (0.0, 0.5, 1.0)
 WAIT_S = 3.0
 PAUSE_S = 0.25
@@ -91,7 +91,7 @@ class KeyClients:
                 while await self._has_sessions():
                     await self._pause()
                 overdue = "no session can be made"
-                while not (session := await self._open(0.0, 0.0)):
+                while not (session := await self._open(LONG_TTL_S, 0.0)):
                     await self._pause()
             for key in list(self._used):
                 overdue = f"{key} cannot be read or locked"

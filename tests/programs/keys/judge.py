@@ -86,12 +86,11 @@ def _life(calls: list[KeyCall]) -> Life:
     alive = [c for c in calls if c.result and c.op != "destroy"]
     renewed_s = max(c.invoked_s for c in alive if c.op in ("open", "renew"))
     ends_s = [call.invoked_s for call in calls if call.op == "destroy"]
-    if opened.ttl_s:
-        ends_s.append(renewed_s + TTLS_PER_LIFE * opened.ttl_s)
+    ends_s.append(renewed_s + TTLS_PER_LIFE * opened.ttl_s)
     signs = (("renew", False), ("info", False), ("destroy", True))
     gone = [call for call in calls if (call.op, call.result) in signs]
     first_gone = min(gone, key=attrgetter("returned_s"), default=None)
-    return Life(opened, min(ends_s, default=inf), alive[-1], first_gone)
+    return Life(opened, min(ends_s), alive[-1], first_gone)
 
 
 def _judge_life(life: Life) -> Iterator[Violation]:
@@ -150,8 +149,7 @@ def _judge_order(
         to_s = None if life.gone is None else life.gone.returned_s
         if to_s is not None:
             from_s = min(from_s, to_s)  # That is reported already.
-        if from_s < inf:
-            operations.append(Operation(key, "end", life.opened, True, from_s, to_s))
+        operations.append(Operation(key, "end", life.opened, True, from_s, to_s))
     operations.sort(key=attrgetter("invoked_s"))
     finding = check_key(key, operations, _step, initial=_State())
     if finding is None:

@@ -49,7 +49,7 @@ from registry.keys import transactions
 from registry.keys.commands import Verb
 from registry.keys.store import Store
 from registry.model import Breaker, Status
-from registry.protocols.consul.keys import sessions as session_paths
+from registry.protocols.consul.keys import session_terms
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
@@ -439,7 +439,7 @@ def _reads_without_barrier() -> None:
 
 def _takes_the_plain_ttl() -> None:
     """A session lasts as long as its client has asked."""
-    session_paths.TTL_FACTOR = 1
+    session_terms.TTL_FACTOR /= 2
 
 
 def _skips_the_lock_delay() -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import secrets
 from collections.abc import Mapping
+from dataclasses import replace
 from random import Random
 
 from cluster.errors import ClusterError
@@ -13,6 +14,7 @@ from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.key_replica import DEADLINE_S, KeyReplica
 from tests.programs.simulation.lease_calm import replica_of
 from tests.programs.simulation.lease_clients import LeaseWorkload
+from tests.programs.simulation.profiles import LEASE_PROFILES, Conditions, draw
 from tests.support.oracles import key_invariants
 from tests.support.simulation.host import NodeDown, ReplicaPort
 from tests.support.simulation.node import SimNode
@@ -20,6 +22,16 @@ from tests.support.simulation.node import SimNode
 GIVES_UP_S = DEADLINE_S + 1.0
 # In a healed cluster, a session and then its lock-delay are over within 3 s.
 OVER_WITHIN_S = 6.0
+
+
+def draw_for_keys(
+    profile: str, random: Random, *, nodes: int | None, seconds: float
+) -> Conditions:
+    """Draw the conditions of one seed. The workload brings its own clients."""
+    if profile == "mixed":
+        profile = random.choice(LEASE_PROFILES)
+    drawn = draw(profile, random, nodes=nodes, seconds=seconds)
+    return replace(drawn, clients=2, client_gap_s=0.5)
 
 
 class KeyWorkload(LeaseWorkload):
@@ -65,7 +77,11 @@ class KeyWorkload(LeaseWorkload):
     ) -> Response | None:
         async def inside(replica: ReplicaPort) -> Response:
             assert isinstance(replica, KeyReplica)
-            return await replica.answer(method, target, body)
+            try:
+                return await replica.answer(method, target, body)
+            except Exception as error:
+                self.caller.judge.violated(f"{method} {target} raises {error!r}")
+                raise
 
         if not (node := self._nodes[node_id]).serving:
             return None

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable
 from dataclasses import fields
 from typing import Any, cast
+from unittest.mock import Mock
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
@@ -48,10 +49,6 @@ class _Connection:
     caller = Caller(remote)
 
 
-class _NoTokens:
-    tokens = None
-
-
 class KeyReplica(DutyReplica):
     """Adds the handlers."""
 
@@ -63,7 +60,8 @@ class KeyReplica(DutyReplica):
             "config": Config(request_deadline_seconds=DEADLINE_S),
             "consensus": self.consensus,
             "discovery": self.discovery,
-            "gate": _NoTokens(),
+            "gate": Mock(tokens=None),
+            "metrics": Mock(),
         }
         context = Context(**parts)
         self._watchers = Watchers(cast(Any, None))

@@ -282,16 +282,6 @@ def draw_for_calls(
     return _perhaps_upgraded(drawn, random)
 
 
-def draw_for_keys(
-    profile: str, random: Random, *, nodes: int | None, seconds: float
-) -> Conditions:
-    """Draw the conditions of one seed with keys. Its clients are its own."""
-    if profile == "mixed":
-        profile = random.choice(LEASE_PROFILES)
-    drawn = draw(profile, random, nodes=nodes, seconds=seconds)
-    return replace(drawn, clients=2, client_gap_s=0.5)
-
-
 def draw_for_members(
     profile: str, random: Random, *, nodes: int | None, seconds: float
 ) -> Conditions:

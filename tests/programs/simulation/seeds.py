@@ -21,7 +21,7 @@ from tests.programs.simulation.catalog_clients import CatalogWorkload, SimCatalo
 from tests.programs.simulation.check_clients import CheckWorkload
 from tests.programs.simulation.clients import MakeMachine, MakeWorkload
 from tests.programs.simulation.instance_clients import InstanceWorkload
-from tests.programs.simulation.key_clients import KeyWorkload
+from tests.programs.simulation.key_clients import KeyWorkload, draw_for_keys
 from tests.programs.simulation.key_replica import KeyReplica, SimKeysCatalog
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
@@ -36,7 +36,6 @@ from tests.programs.simulation.profiles import (
     draw_for_catalog,
     draw_for_images,
     draw_for_instances,
-    draw_for_keys,
     draw_for_leases,
     draw_for_members,
     draw_for_moving,

@@ -27,7 +27,7 @@ from registry.catalog.state import State
 from registry.cli import main
 from registry.health.leases.clock import LeaseClock
 from registry.node.leader_duties import Duties
-from registry.protocols.consul.keys import sessions
+from registry.protocols.consul.keys import session_terms
 from registry.services.discovery import Consistency, Discovery, Provenance
 from registry.services.keys.barriers import SharedBarriers
 
@@ -129,7 +129,7 @@ def _break_at_some_reads() -> None:
 
 def _take_the_plain_ttl() -> None:
     """A session lasts as long as its client has asked, and not twice as long."""
-    sessions.TTL_FACTOR = 1
+    session_terms.TTL_FACTOR /= 2
 
 
 def _read_keys_without_barrier() -> None:
