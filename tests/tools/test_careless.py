@@ -84,7 +84,7 @@ EXPECTED = {
     "overlooks-holders": "TWO HOLDERS",
     "ends-no-session": "OVERDUE",
     "stamps-no-folder": "INDEX GOES BACK",
-    "wakes-no-tree": "MISSED CHANGE",
+    "wakes-only-trees": "MISSED CHANGE",
 }
 
 

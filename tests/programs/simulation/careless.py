@@ -57,7 +57,7 @@ from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
 from registry.services.callers.reporter import CallerReporter
 from registry.services.keys.barriers import SharedBarriers
-from registry.services.keys.watches import KeyWatches
+from registry.services.keys.watches import KeyWatches, Kind
 from registry.services.syncs import silence_s
 from registry.services.watch import Watch
 from registry.telemetry.catalog_events import CatalogEventLogger
@@ -463,9 +463,10 @@ def _stamps_no_folder() -> None:
     _replace(Store, "load_stamp", lambda *_: None)
 
 
-def _wakes_no_tree() -> None:
-    """Only the reads of single keys are woken."""
-    _replace(KeyWatches, "_prefixes_of", lambda *_: ())
+def _wakes_only_trees() -> None:
+    """The reads of single keys wait until their time is over."""
+    wake = KeyWatches._wake
+    _replace(KeyWatches, "_wake", lambda own, s: s[0] is Kind.KEY or wake(own, s))
 
 
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
@@ -520,7 +521,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "overlooks-holders": (_overlooks_holders, "keys"),
     "ends-no-session": (_ends_no_session, "keys"),
     "stamps-no-folder": (_stamps_no_folder, "keys"),
-    "wakes-no-tree": (_wakes_no_tree, "keys"),
+    "wakes-only-trees": (_wakes_only_trees, "keys"),
 }
 
 

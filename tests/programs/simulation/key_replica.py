@@ -64,6 +64,7 @@ class KeyReplica(DutyReplica):
             "metrics": Mock(),
         }
         context = Context(**parts)
+        vars(context)["refusal_log"] = Mock()
         self._watchers = Watchers(cast(Any, None))
         queries = Queries(context)
         writes, sessions = KeyWritePaths(context), SessionPaths(context, queries)
