@@ -19,6 +19,10 @@ from registry.services.keys.watches import Subject
 
 # Set once a request has passed a barrier. Every later state is current enough for it.
 _HAS_PASSED = web.RequestKey("has_passed_barrier", bool)
+# How long a read waits once the leader has been silent for a whole request deadline.
+# `consul lock` ends its child only after four failed reads. With the full deadline for
+# each, its session could end first. With no wait at all, Patroni would ask in a loop.
+CUT_OFF_WAIT_S = 1.0
 
 
 class Queries:
@@ -40,8 +44,15 @@ class Queries:
         if self.is_stale(request):
             await context.reach()
         elif _HAS_PASSED not in request or not context.discovery.is_fresh():
-            await context.barriers.barrier(context.deadline_s())
+            await context.barriers.barrier(self._deadline_s())
             request[_HAS_PASSED] = True
+
+    def _deadline_s(self) -> float:
+        context = self._context
+        wait_s = context.config.request_deadline_seconds
+        if (context.view().contact_age_s or 0.0) > wait_s:
+            wait_s = min(wait_s, CUT_OFF_WAIT_S)
+        return context.clock.now_s() + wait_s
 
     def held(self, request: Request, subject: Subject, position: int) -> Held | None:
         """Return the wait of a client that knows the answer at ``position`` already.
