@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.clients.lock_site import LockSite
 from tests.clients.site import Site
 from tests.support.figures import Tell
 
@@ -13,4 +14,10 @@ from tests.support.figures import Tell
 def site(tmp_path: Path, tell: Tell) -> Iterator[Site]:
     """Return a site for this test alone, as each test kills a leader."""
     with Site(tmp_path, tell) as site:
+        yield site
+
+
+@pytest.fixture
+def lock_site(tmp_path: Path, tell: Tell) -> Iterator[LockSite]:
+    with LockSite(tmp_path, tell) as site:
         yield site

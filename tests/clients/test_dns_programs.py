@@ -3,8 +3,6 @@
 All three share one cluster and one story, as starting it takes most of the time.
 """
 
-import os
-import shutil
 import subprocess
 import threading
 import time
@@ -16,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.clients.running import on_path
 from tests.clients.site import Shop
 from tests.support.figures import FIGURE
 from tests.support.pages import block_with, replaced
@@ -55,14 +54,6 @@ http {{
 Uses = Callable[[], set[str]]
 
 
-def installed(name: str) -> str:
-    found = shutil.which(name, path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin")
-    if found is None:
-        assert os.environ.get("CI") != "true", f"{name} is not installed"
-        pytest.skip(f"{name} is not installed")
-    return found
-
-
 @dataclass
 class Platform:
     """Replicas, instances on addresses of loopback with one port, and programs."""
@@ -92,7 +83,7 @@ class Platform:
 
     def dig(self, *arguments: str) -> str:
         port = dns_address(self.replica).partition(":")[2]
-        command = [installed("dig"), "-r", f"@{LOOPBACK}", "-p", port, *arguments]
+        command = [on_path("dig"), "-r", f"@{LOOPBACK}", "-p", port, *arguments]
         return subprocess.check_output(command, text=True, timeout=END_S)
 
     def haproxy(self) -> int:
@@ -104,7 +95,7 @@ class Platform:
         text = block_with("haproxy", "resolvers", PAGE)
         file = self.folder / "haproxy.cfg"
         file.write_text(replaced(text, servers | {":8080": f"{LOOPBACK}:{port}"}))
-        self.stack.enter_context(running(installed("haproxy"), "-db", "-f", file))
+        self.stack.enter_context(running(on_path("haproxy"), "-db", "-f", file))
         return port
 
     def nginx(self) -> int:
@@ -117,7 +108,7 @@ class Platform:
         server = replaced(block_with("nginx", "resolver", PAGE), words)
         file = self.folder / "nginx.conf"
         file.write_text(NGINX.format(server=server))
-        command = (installed("nginx"), "-e", "stderr", "-p", self.folder, "-c", file)
+        command = (on_path("nginx"), "-e", "stderr", "-p", self.folder, "-c", file)
         self.stack.enter_context(running(*command))
         return port
 
