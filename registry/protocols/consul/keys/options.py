@@ -1,9 +1,17 @@
-"""Reads the key, the options and the body of a request about keys."""
+"""Reads the key, the options and the body of a request about keys.
 
+Consul redirects a path with the parts ``//``, ``.`` or ``..`` to its clean form. Reads
+follow that redirect, so they get the clean key here, too. Writes go wrong there: Go
+turns them into a GET, and Python drops the body. Here they are refused, since a path
+with an empty variable in it must not change or delete what it does not name.
+"""
+
+import posixpath
 import re
 from urllib.parse import unquote_to_bytes
 
 from registry.errors import InvalidField
+from registry.http.access.pages import READS
 from registry.http.reading import parse
 from registry.http.request import Request
 from registry.keys.limits import MAX_KEY_BYTES
@@ -19,27 +27,14 @@ _NUMBER = re.compile(r"[0-9]{1,20}").fullmatch
 
 def key_of(request: Request) -> str:
     """Return the key or prefix in the path, which may be empty. Raises InvalidField."""
-    key = request.match_info["key"]
+    key = request.match_info.get("key", "")
     if "%" in key:  # The router leaves escapes that are not UTF-8 as they are.
-        path = unquote_to_bytes(request.raw_path.partition("?")[0])
+        path = unquote_to_bytes(request.rel_url.raw_path)
         try:
             key = path.decode().partition("/v1/kv/")[2]
         except UnicodeDecodeError:
             raise InvalidField("Invalid key: it is not UTF-8", field="key") from None
-    return checked(key)
-
-
-def checked(key: str) -> str:
-    """Return a key or prefix, if it may be stored. Raises InvalidField."""
-    if key.startswith("/"):
-        raise InvalidField(
-            f"Invalid key {shown(key)}: it must not begin with a slash", field="key"
-        )
-    if len(key.encode()) > MAX_KEY_BYTES:
-        raise InvalidField(
-            f"Invalid key {shown(key)}: it may have {MAX_KEY_BYTES} bytes", field="key"
-        )
-    return key
+    return checked(_cleaned(key)) if request.method in READS else writable(key)
 
 
 def named_key(request: Request) -> str:
@@ -47,6 +42,39 @@ def named_key(request: Request) -> str:
     if key := key_of(request):
         return key
     raise InvalidField("Missing key name", field="key")
+
+
+def checked(key: str) -> str:
+    """Return a key or prefix, if a client may name it. Raises InvalidField."""
+    if key.startswith("/"):
+        raise _invalid(key, "it must not begin with a slash")
+    if len(key.encode()) > MAX_KEY_BYTES:
+        raise _invalid(key, f"it may have {MAX_KEY_BYTES} bytes")
+    return key
+
+
+def writable(key: str) -> str:
+    """Like ``checked``, but a GET must also be able to find the key."""
+    if _cleaned(checked(key)) != key:
+        raise _invalid(key, "it must not have // in it, or . or .. as a part")
+    return key
+
+
+def _cleaned(key: str) -> str:
+    """Return a key as Go's router cleans it.
+
+    >>> _cleaned("/a//b/../c/"), _cleaned("/"), _cleaned("a/.lock")
+    ('a/c/', '', 'a/.lock')
+    """
+    path = "/" + key
+    if "//" not in path and "/." not in path:
+        return key
+    clean = posixpath.normpath(path).lstrip("/")
+    return clean + "/" if clean and key.endswith("/") else clean
+
+
+def _invalid(key: str, rule: str) -> InvalidField:
+    return InvalidField(f"Invalid key {shown(key)}: {rule}", field="key")
 
 
 def number(request: Request, option: str) -> int:

@@ -52,10 +52,12 @@ class KeyPaths:
         """Return the paths of keys, sessions and transactions."""
         context = self._context
         queries = Queries(context)
+        reads = KeyReads(context, queries)
         writes, sessions = KeyWritePaths(context), SessionPaths(context, queries)
         first, write = Priority.FIRST, Priority.REGISTRATION
         table: tuple[tuple[str, str, RouteHandler, Priority], ...] = (
-            ("GET", _KEY, KeyReads(context, queries).get, first),
+            ("GET", _KEY, reads.get, first),
+            ("GET", "/v1/kv", reads.get, first),
             ("PUT", _KEY, writes.put, write),
             ("DELETE", _KEY, writes.delete, write),
             ("PUT", "/v1/txn", TransactionPath(context, queries).put, write),
