@@ -1,22 +1,25 @@
 """``PUT /v1/txn``: several operations on keys, which take effect together."""
 
 from base64 import b64decode
+from contextlib import suppress
 
 from registry.catalog.outcomes import Code
 from registry.errors import BodyTooLarge, InvalidField, InvalidJson, NotPermitted
 from registry.http.answers import Answer, Headers
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
-from registry.keys.commands import WRITING, Operation, Verb
-from registry.keys.limits import KIB, MAX_OPERATIONS, MAX_VALUE_BYTES
+from registry.keys.commands import STORING, WRITING, Operation, Verb
+from registry.keys.limits import KIB, MAX_OPERATIONS
 from registry.keys.transactions import Failure, Report, transact
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import json_reply, pair_document
 from registry.protocols.consul.keys.queries import Queries
-from registry.protocols.consul.writing.document import Document
+from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
+from registry.texts.visible import visible
 
+# No value in such a body can be too large.
 MAX_BODY_BYTES = 512 * KIB
 
 _VERBS = {
@@ -34,6 +37,9 @@ _VERBS = {
     "check-session": Verb.CHECK_SESSION,
     "check-not-exists": Verb.CHECK_ABSENT,
 }
+_PLACES = ("Namespace", "Partition")
+_FIELDS = ("Verb", "Key", "Value", "Flags", "Index", "Session")
+_KNOWN, _ONLY_KV = key_set(_FIELDS + _PLACES), key_set(["KV"])
 _WITH_VALUES = (Verb.GET, Verb.GET_OR_EMPTY, Verb.GET_TREE)
 # Consul's words for each failure.
 _FAILURES = {
@@ -63,6 +69,10 @@ _FAILURES = {
 _FOREIGN = "Permission denied: the session belongs to a token with another name"
 
 
+# The places of operations, each with the text of its failure.
+_Errors = list[tuple[int, str]]
+
+
 class TransactionPath:
     def __init__(self, context: Context, queries: Queries) -> None:
         self._context = context
@@ -73,7 +83,7 @@ class TransactionPath:
         context = self._context
         too_large = f"Request body too large, max size: {MAX_BODY_BYTES} bytes"
         body = await options.secret_body(context, request, MAX_BODY_BYTES, too_large)
-        operations, errors = _operations(body), []
+        operations, errors = operations_in(body)
         rights.name_for_audit(request, operations)
         for place, operation in enumerate(operations):
             try:
@@ -92,8 +102,7 @@ class TransactionPath:
             context.key_writes.within_limits(report.code)
             headers = self._queries.contact()
         if report.failures:
-            errors = [(f.place, _text(operations[f.place], f)) for f in report.failures]
-            return _refusal(request, errors, headers)
+            return _refusal(request, errors_in(report, operations), headers)
         return json_reply(request, _results(request, report), headers)
 
 
@@ -107,19 +116,30 @@ def _results(request: Request, report: Report) -> object:
     return {"Results": results, "Errors": None}
 
 
-def _refusal(
-    request: Request, errors: list[tuple[int, str]], headers: Headers
-) -> Answer:
+def _refusal(request: Request, errors: _Errors, headers: Headers) -> Answer:
     listed = [{"OpIndex": place, "What": text} for place, text in errors]
     return json_reply(request, {"Results": None, "Errors": listed}, headers, 409)
+
+
+def errors_in(report: Report, operations: list[Operation]) -> _Errors:
+    """Word the failures. Consul stops at lock-delays, before it tries anything."""
+    delayed = [each for each in report.failures if each.code is Code.LOCK_DELAYED]
+    return [
+        (failure.place, _text(operations[failure.place], failure))
+        for failure in delayed or report.failures
+    ]
 
 
 def _text(operation: Operation, failure: Failure) -> str:
     if failure.code is Code.FOREIGN_SESSION:
         return _FOREIGN
+    needs_session = operation.verb in (Verb.LOCK, Verb.UNLOCK)
+    is_delayed = failure.code is Code.LOCK_DELAYED
+    if needs_session and not operation.session_id and not is_delayed:
+        return "missing session"
     found = failure.found
     return _FAILURES[operation.verb, failure.code].format(
-        key=shown(operation.key),
+        key=_quoted(operation.key),
         session=shown(operation.session_id),
         index=operation.position,
         holder=shown("" if found is None else found.session_id),
@@ -127,30 +147,63 @@ def _text(operation: Operation, failure: Failure) -> str:
     )
 
 
-def _operations(body: bytes) -> list[Operation]:
-    """Parse a body. Raises subclasses of BadRequest, which never repeat a value."""
-    sent = parse_json(body)
+def _quoted(key: str) -> str:
+    """Return a whole key as Go quotes it. Long keys often differ only at their end."""
+    escaped = key.replace("\\", "\\\\").replace('"', '\\"')
+    return f'"{visible(escaped)}"'
+
+
+def operations_in(body: bytes) -> tuple[list[Operation], _Errors]:
+    """Parse a body. Return either its operations, or Consul's words for wrong ones.
+
+    Raises subclasses of BadRequest, which never repeat a value.
+    """
+    # Go sends null for a list to which nothing was added.
+    sent = parse_json(body) if body else {}
+    sent = [] if sent is None else sent
     if not isinstance(sent, list) or not all(isinstance(each, dict) for each in sent):
         raise InvalidJson('Failed to parse body: send a list of {"KV": {...}}')
     if len(sent) > MAX_OPERATIONS:
         raise BodyTooLarge(
             f"Transaction contains too many operations ({len(sent)} > {MAX_OPERATIONS})"
         )
-    return [_operation(Document(each, f"[{at}].")) for at, each in enumerate(sent)]
+    operations, errors = [], []
+    for place, each in enumerate(sent):
+        fields = _fields(Document(each, f"[{place}]."))
+        verb = _VERBS.get(name := fields.free_text("Verb"))
+        if not _key(fields) and verb is not Verb.DELETE_TREE:
+            errors.append((place, "Must provide key"))
+        elif verb is None:
+            errors.append((place, f"unknown KV verb {shown(name)}"))
+        else:
+            operations.append(_operation(verb, fields))
+    return [] if errors else operations, errors
 
 
-def _operation(item: Document) -> Operation:
-    if not item.get("KV"):
-        raise item.invalid("KV", "is missing: a transaction here is only for keys")
+def _fields(item: Document) -> Document:
+    """Refuse unknown fields. A misspelt Key would let delete-tree delete all keys."""
+    if not item.has("KV") or item.keys_beside(_ONLY_KV):
+        raise item.invalid("KV", "must be the only field: transactions are for keys")
     fields = item.child("KV")
-    if (verb := _VERBS.get(fields.free_text("Verb"))) is None:
-        raise fields.invalid("Verb", f"must be one of {', '.join(_VERBS)}")
-    key = options.checked(fields.free_text("Key"))
-    if not key and verb not in (Verb.DELETE_TREE, Verb.GET_TREE):
-        raise fields.invalid("Key", "is missing")
+    if fields.keys_beside(_KNOWN):
+        raise item.invalid("KV", f"may only have the fields {', '.join(_FIELDS)}")
+    for place in _PLACES:
+        if fields.get(place) not in (None, "default"):
+            raise fields.invalid(place, "must be left out: this registry has none")
+    return fields
+
+
+def _key(fields: Document) -> str:
+    if isinstance(key := fields.as_sent("Key", ""), str):
+        return key
+    raise fields.invalid("Key", "must be a string")
+
+
+def _operation(verb: Verb, fields: Document) -> Operation:
+    check = options.writable if verb in STORING else options.checked
     return Operation(
         verb,
-        key,
+        check(_key(fields)),
         _value(fields),
         fields.integer("Flags", options.MAX_NUMBER),
         fields.integer("Index", options.MAX_NUMBER),
@@ -159,12 +212,11 @@ def _operation(item: Document) -> Operation:
 
 
 def _value(fields: Document) -> bytes:
-    text = fields.get("Value") or ""
-    try:
-        if isinstance(text, str):  # The command base64 breaks its lines.
-            value = b64decode(text.replace("\n", "").replace("\r", ""), validate=True)
-            if len(value) <= MAX_VALUE_BYTES:
-                return value
-    except ValueError:
-        pass
+    """Go reads bytes from base64, which may have line breaks, or from a list."""
+    sent = fields.as_sent("Value", "")
+    with suppress(ValueError, TypeError):
+        if isinstance(sent, str):
+            return b64decode(sent.replace("\n", "").replace("\r", ""), validate=True)
+        if isinstance(sent, list):
+            return bytes(sent)
     raise InvalidField(f"{fields.name('Value')} must be base64", field="Value")

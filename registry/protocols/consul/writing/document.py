@@ -182,9 +182,12 @@ class Document:
 
     def strict_text(self, key: str, max_length: int) -> str:
         """Return a printable text. Other empty values, such as 0, are refused."""
+        return fields.printable(self.as_sent(key, ""), self.name(key), max_length)
+
+    def as_sent(self, key: str, default: object) -> object:
+        """Like ``get``, but empty values other than null stay as they are."""
         self.skip(key)
-        value = self._sent[self._written[_FOLDED[key]]] if self.has(key) else ""
-        return fields.printable(value, self.name(key), max_length)
+        return self._sent[self._written[_FOLDED[key]]] if self.has(key) else default
 
     def free_text(self, key: str) -> str:
         """Return a text that may have several lines."""
