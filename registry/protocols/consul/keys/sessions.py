@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import orjson
 from msgspec.structs import replace
 
-from registry.errors import InvalidField, NotFound, UnknownSession
+from registry.errors import InvalidField, MethodNotAllowed, NotFound, UnknownSession
 from registry.http.access.grants import Right
 from registry.http.answers import JSON_TYPE, Answer, Reply, body_of
 from registry.http.guard import judged_grant
@@ -30,6 +30,10 @@ from registry.protocols.plain_errors import shown
 from registry.services.keys.watches import ALL_SESSIONS, Kind
 
 _NEVER_ENDS = "this session outlives its client: give it a TTL or a check"
+_METHODS = {
+    **dict.fromkeys(("create", "renew", "destroy"), "PUT"),
+    **dict.fromkeys(("list", "info", "node"), "GET"),
+}
 
 
 class SessionPaths:
@@ -121,20 +125,27 @@ class SessionPaths:
         position = store.sessions_changed_at
         if held := queries.held(request, ALL_SESSIONS, position):
             return held
-        pieces = await self._listed(list(store.sessions.values()), node)
+        option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
+        pieces = await self._listed(list(store.sessions.values()), node, option)
         return Reply(200, (*queries.headers(position), JSON_TYPE), body_of(pieces))
 
-    async def _listed(self, sessions: Iterable[Session], node: str) -> list[bytes]:
+    async def _listed(
+        self, sessions: Iterable[Session], node: str, option: int
+    ) -> list[bytes]:
         pieces = [b"["]
         async for some in self._lane.slices(sessions):
             wanted = [s for s in some if not node or s.terms.node.lower() == node]
             if wanted:
-                listed = orjson.dumps(list(map(session_document, wanted)))[1:-1]
+                documents = list(map(session_document, wanted))
+                listed = orjson.dumps(documents, option=option)[1:-1]
                 pieces.append(b"," + listed if len(pieces) > 1 else listed)
         return [*pieces, b"]"]
 
-    async def unknown(self, _request: Request) -> Answer:
-        """Refuse another path, or another method."""
+    async def unknown(self, request: Request) -> Answer:
+        """Refuse another path or method. A 404 would mean that a session has ended."""
+        method = _METHODS.get(request.match_info["path"].partition("/")[0])
+        if method is not None and method != request.method:
+            raise MethodNotAllowed(f"use {method}", allow=(method,))
         raise NotFound(
             "Use PUT with session/create, renew/ID or destroy/ID, or GET with"
             " session/list, info/ID or node/NODE."
