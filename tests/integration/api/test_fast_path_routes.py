@@ -18,12 +18,12 @@ from tests.support.api.http_bytes import get, request
 from tests.support.simulation.loop import SimLoop
 
 ALL = Settings(frontends=(ConsulFrontend, EurekaFrontend))
-TEAM = 'register = ["web*"]\ndiscover = ["web*"]\nreport = ["web"]'
+TEAM = 'register = ["web*"]\ndiscover = ["web*"]\nreport = ["web"]\nwrite_keys = ["a*"]'
 RIGHTS = {
     "admin": "admin = true",
     "team": TEAM,
     "limited": f"{TEAM}\nper_second = 25",
-    "reader": 'discover = ["*"]',
+    "reader": 'discover = ["*"]\nread_keys = ["*"]\nbackup = true',
     "other": 'register = ["api"]\ndiscover = ["api"]',
 }
 TOKENS = {name: token_file.mint() for name in (*RIGHTS, "unknown")}
@@ -112,6 +112,22 @@ ENDS = {
     "PUT /v1/catalog/deregister": {"Node": "n1"},
     "DELETE /deregister/n": None,
 }
+# Not all of these succeed. None begins a session or writes by a transaction, as those
+# commands have random ids.
+ON_KEYS = {
+    "PUT /v1/kv/a%2Fb%25?flags=1": {"name": "web"},
+    "PUT /v1/kv/b?cas=0": 1,
+    "PUT /v1/kv/a?acquire=x": None,
+    "PUT /v1/txn": [{"KV": {"Verb": "get-tree", "Key": "a"}}],
+    "PUT /v1/kv/a": 1,
+    "PUT /v1/txn?stale": [{"KV": {"Verb": "get", "Key": "ab"}}],
+    **dict.fromkeys(f"GET /v1/kv/{p}" for p in ("a?stale", "a?stale&raw", "b", "c")),
+    **dict.fromkeys(f"GET /v1/kv{p}" for p in ("/a//b%25", "/a?recurse", "?keys")),
+    "PUT /v1/session/create": {"TTL": "25h"},
+    **dict.fromkeys(f"PUT /v1/session/{p}" for p in ("renew/x", "destroy/x", "list")),
+    **dict.fromkeys(f"GET /v1/session/{p}" for p in ("info/x", "node/x", "list", "x")),
+    "DELETE /v1/kv/a?recurse": None,
+}
 
 
 def sent(operation, body=None, headers=(), option=""):
@@ -153,6 +169,8 @@ def test_every_fast_route_answers_and_audits_as_in_aiohttp(client):
             assert audit[::2] == audit[1::2]
             if client in ("admin", "open", "socket"):
                 assert told.answers[9:10] == b"2" or "/e1" in step[0], told
+        for step in ON_KEYS.items():
+            await sides.agree([sent(*step, headers, option)] * 2, fast=2)
         context = sides.fast.context
         asked = {
             " ".join(k[:2]) for k in context.metrics.counts["registry_requests_total"]
