@@ -40,6 +40,7 @@ from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
 from tests.programs.fuzz import (
     consul,
     consul_filters,
+    consul_keys,
     definition_files,
     dns_packets,
     eureka,
@@ -237,6 +238,13 @@ TARGETS: dict[str, Target] = {
     "consul-agent": Target(consul.AGENT, consul.agent, (RegistryError,)),
     "consul-catalog": Target(consul.CATALOG, consul.catalog, (RegistryError,)),
     "consul-duration": Target(consul.DURATIONS, consul.duration),
+    "consul-transaction": Target(
+        consul_keys.TRANSACTIONS, consul_keys.transaction, (RegistryError,)
+    ),
+    "consul-session": Target(
+        consul_keys.SESSIONS, consul_keys.session, (RegistryError,)
+    ),
+    "consul-key": Target(consul_keys.PATHS, consul_keys.path, (RegistryError,)),
     "definition-files": Target(definition_files.SAMPLES, definition_files.read),
     "eureka": Target(eureka.SAMPLES, eureka.register, (RegistryError,)),
     "eureka-gzip": Target(eureka.PACKED, eureka.register_packed, (RegistryError,)),
