@@ -65,7 +65,7 @@ SAME = (
     Sent("PUT", "txn", {}, b"null"),
     txn(*[GET_A] * 64),
     txn(GET_A, stale="", consistent=""),
-    txn(operation("set", ""), operation("set", "c"), operation("get-tree", "")),
+    txn(operation("set", ""), operation("set", "c"), operation("get", "")),
     txn(operation("set", "c"), operation("put", "c")),
     txn(operation("set", "c", Value=[0, 255])),
     txn(operation("set", "c", Value="QU\r\nJD\n")),
@@ -154,7 +154,7 @@ DIFFERENT: dict[str, tuple[tuple[Sent, int, int, str], ...]] = {
         (Sent("DELETE", "kv//", {"recurse": ""}), 301, 400, ""),
         (Sent("DELETE", "kv/a//", {"recurse": ""}), 301, 400, ""),
         (Sent("DELETE", "kv/a/%2E%2E/", {"recurse": ""}), 301, 400, ""),
-        (Sent("DELETE", "kv", {"recurse": ""}), 301, 405, ""),
+        (Sent("DELETE", "kv", {"recurse": ""}), 301, 400, ""),
     ),
     "no write succeeds that a client could not read back": (
         (txn(operation("set", "c//d")), 200, 400, ""),
@@ -178,6 +178,7 @@ DIFFERENT: dict[str, tuple[tuple[Sent, int, int, str], ...]] = {
     ),
     "it does no harm": (
         (on_key("HEAD", "a"), 405, 200, ""),
+        (txn(operation("get-tree", "")), 409, 200, ""),
         (on_key("OPTIONS", "a"), 200, 405, ""),
         (on_key("PUT", "new\nline"), 400, 200, ""),
         (Sent("PUT", "kv/100%"), 400, 200, ""),

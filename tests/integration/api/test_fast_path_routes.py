@@ -126,7 +126,7 @@ ON_KEYS = {
     "PUT /v1/session/create": {"TTL": "25h"},
     **dict.fromkeys(f"PUT /v1/session/{p}" for p in ("renew/x", "destroy/x", "list")),
     **dict.fromkeys(f"GET /v1/session/{p}" for p in ("info/x", "node/x", "list", "x")),
-    "DELETE /v1/kv/a?recurse": None,
+    **dict.fromkeys(("PUT /v1/kv", "DELETE /v1/kv", "DELETE /v1/kv/a?recurse")),
 }
 
 

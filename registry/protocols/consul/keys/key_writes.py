@@ -1,7 +1,7 @@
 """``PUT`` and ``DELETE /v1/kv/KEY``. Each is a transaction of one operation."""
 
 from registry.catalog.outcomes import Code
-from registry.errors import SessionRefused
+from registry.errors import InvalidField, SessionRefused
 from registry.http.answers import Answer
 from registry.http.request import Request
 from registry.keys.commands import Operation, Verb
@@ -65,3 +65,7 @@ class KeyWritePaths:
         rights.permit_operation(request, context.gate, operation)
         code = await self._writes.write(operation, "", context.deadline_s())
         return boolean_reply(code is Code.OK)
+
+    async def without_key(self, _request: Request) -> Answer:
+        """Refuse ``/v1/kv``. Only a path with the slash names the tree of all keys."""
+        raise InvalidField("Missing key name: write /v1/kv/KEY", field="key")

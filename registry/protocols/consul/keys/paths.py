@@ -60,6 +60,8 @@ class KeyPaths:
             ("GET", "/v1/kv", reads.get, first),
             ("PUT", _KEY, writes.put, write),
             ("DELETE", _KEY, writes.delete, write),
+            ("PUT", "/v1/kv", writes.without_key, write),
+            ("DELETE", "/v1/kv", writes.without_key, write),
             ("PUT", "/v1/txn", TransactionPath(context, queries).put, write),
             ("PUT", "/v1/session/create", sessions.create, write),
             ("PUT", "/v1/session/renew/{id:.*}", sessions.renew, first),

@@ -8,7 +8,7 @@ from registry.errors import BodyTooLarge, InvalidField, InvalidJson, NotPermitte
 from registry.http.answers import Answer, Headers
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
-from registry.keys.commands import STORING, WRITING, Operation, Verb
+from registry.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
 from registry.keys.limits import KIB, MAX_OPERATIONS
 from registry.keys.transactions import Failure, Report, transact
 from registry.protocols.consul.keys import options, rights
@@ -171,7 +171,7 @@ def operations_in(body: bytes) -> tuple[list[Operation], _Errors]:
     for place, each in enumerate(sent):
         fields = _fields(Document(each, f"[{place}]."))
         verb = _VERBS.get(name := fields.free_text("Verb"))
-        if not _key(fields) and verb is not Verb.DELETE_TREE:
+        if not _key(fields) and verb not in ON_TREES:
             errors.append((place, "Must provide key"))
         elif verb is None:
             errors.append((place, f"unknown KV verb {shown(name)}"))

@@ -47,7 +47,7 @@ async def test_a_path_with_an_empty_variable_changes_nothing(plain: bool) -> Non
         for path in (b"/", b"%2F", b"a//", b"a//b", b"a/./", b"a/..", b"c/../a/b"):
             for line in (b"PUT /v1/kv/%b", b"DELETE /v1/kv/%b?recurse"):
                 assert (await send(api, line % path)).status == 400
-        assert (await send(api, b"DELETE /v1/kv?recurse")).status == 405
+        assert (await send(api, b"DELETE /v1/kv?recurse")).status == 400
 
         assert await keys(api) == ["a/b"]
 

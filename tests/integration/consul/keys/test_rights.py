@@ -265,7 +265,8 @@ async def test_requests_for_keys_count_for_the_rate_limit() -> None:
     async with filled(gate) as api:
         answers = [await api.get("/v1/kv/common", bearer("slow")) for _ in range(2)]
 
-    assert [answer.status for answer in answers] == [200, 429]
+    assert [answer.status for answer in answers] == [200, 500]
+    assert answers[1].headers["X-Registry-Code"] == "too_many_requests"
 
 
 @pytest.mark.parametrize("plain", [False, True])
