@@ -97,7 +97,7 @@ def _writes() -> list[tuple[str, bytes]]:
 async def _shown_to_operators(api: Harness, token: str) -> list[bytes]:
     paths = ("/refusals", "/metrics", "/cluster", "/why?q=a", "/why?q=127.0.0.1")
     answers = [await api.get(path, bearer(token)) for path in paths]
-    assert b"/v1/kv/" in answers[0].body
+    assert {answer.status for answer in answers} == {200}
     return [answer.body for answer in answers]
 
 
