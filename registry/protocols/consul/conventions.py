@@ -130,7 +130,12 @@ def error_response(
         # With these headers, clients of the key-value store read "no such key".
         response.headers.update(query_headers(1, view))
         return response
-    return plain_error(error, status, text)
+    response = plain_error(error, status, text)
+    if status == 500 and request.method in READS and _first_part(request.path) == "kv":
+        # Spring takes this answer for an empty folder, and watches on from its index.
+        # Without one it would send index=-1 for ever, and never get its keys.
+        response.headers[INDEX_HEADER] = "1"
+    return response
 
 
 def missing_feature(path: str) -> str:
