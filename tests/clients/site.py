@@ -114,13 +114,14 @@ class Site:
 
     # -- the registry
 
-    def start(self, *rights: Right, with_tls: bool = False) -> str:
+    def start(self, *rights: Right, with_tls: bool = False, entries: str = "") -> str:
         """Start the replicas. With rights they ask for tokens: return one with those.
 
         It may register `shop` only, and discover all, as the page advises.
+        ``entries`` are added to the file of tokens.
         """
         token, settings, headers = "", {}, {}
-        if rights:
+        if rights or entries:
             token, digest = token_file.mint()
             own, own_digest = token_file.mint()
             scopes = {r: ["shop" if r is Right.REGISTER else "*"] for r in rights}
@@ -128,6 +129,7 @@ class Site:
             file.write_text(
                 token_file.entry("client", scopes, admin=False) % digest
                 + token_file.entry("test", {}, admin=True) % own_digest
+                + entries
             )
             settings = {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}
             headers = {"Authorization": f"Bearer {own}"}

@@ -1,0 +1,18 @@
+# Programs that keep their state or configuration in keys. Only tests before a release need them.
+CONFIGURATION := $(PROGRAMS)/configuration
+test-clients: $(CLIENTS)/opentofu/.installed $(CLIENTS)/consul-template/.installed $(CLIENTS)/spring-config/.installed
+
+$(CLIENTS)/opentofu/.installed:
+	@$(call INSTALL_WITH,micromamba); \
+	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --override-channels --channel conda-forge opentofu=1.11.5 && touch $@
+
+# Neither Debian nor conda-forge has it.
+$(CLIENTS)/consul-template/.installed:
+	@$(call INSTALL_WITH,go); \
+	  GOBIN=$(CURDIR)/$(@D) $(GO_BUILD:build=install) github.com/hashicorp/consul-template@v0.41.1 && touch $@
+
+# One Maven after the other, as for Eureka.
+$(CLIENTS)/spring-config/.installed: $(CONFIGURATION)/pom.xml $(CONFIGURATION)/Settings.java | $(CLIENTS)/eureka-server/.installed
+	@$(call INSTALL_WITH,mvn); mkdir -p $(@D) && cp $^ $(@D) && (cd $(@D) && \
+	  mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=lib && \
+	  javac -proc:none -classpath 'lib/*' -d classes Settings.java) && touch $@
