@@ -84,10 +84,10 @@ def expect_no_change(look: Look, expected: object) -> None:
         time.sleep(LOOK_EVERY_S)
 
 
-def expect_changes_arrive(
+def slowest_change_s(
     site: Site, look: Look, cycle: Sequence[tuple[Changes, object]]
-) -> None:
-    """Make each change, and expect what the program must show within a second.
+) -> float:
+    """Make each change, wait until the program shows it, and return the longest wait.
 
     The last change undoes the others. So the cycle can be repeated if a busy machine
     has delayed one of them.
@@ -100,7 +100,7 @@ def expect_changes_arrive(
         if max(best_s) <= PROMISED_S:
             break
     site.tell(f"a change of keys arrives within {max(best_s):.2f} s")
-    assert max(best_s) <= PROMISED_S, best_s
+    return max(best_s)
 
 
 def write_unrelated_keys(site: Site, folder: str) -> None:

@@ -15,6 +15,8 @@ INSTALLED = TOP / ".venv" / "clients"
 SOURCES = Path(__file__).parent / "programs"
 END_S = 60.0
 SHOWN_CHARACTERS = 4000
+# A start takes about 7 s of a processor, and a busy machine gives it a small share.
+SPRING_START_S = 180.0
 
 
 def installed(name: str) -> Path:

@@ -3,7 +3,7 @@
 import pytest
 
 from registry.http.access.grants import Right
-from tests.clients.running import Program, installed, spring_command
+from tests.clients.running import SPRING_START_S, Program, installed, spring_command
 from tests.clients.site import PAGE, TTL_S, Site, answering
 from tests.support.pages import block_with, replaced
 from tests.support.processes.http import ask
@@ -15,8 +15,6 @@ pytestmark = pytest.mark.clients
 # The ttl of the load balancer's cache.
 POLLING_S = 1.0
 DISCOVERY = "--spring.cloud.consul.discovery"
-# A start takes about 7 s of a processor, and a busy machine gives it a small share.
-START_S = 180.0
 
 
 def has_started(program: Program) -> bool:
@@ -61,7 +59,9 @@ def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
         "--management.endpoints.web.exposure.include=health,serviceregistry",
     )
     wait_until(
-        lambda: has_started(first) and has_started(second), "Spring", deadline_s=START_S
+        lambda: has_started(first) and has_started(second),
+        "Spring",
+        deadline_s=SPRING_START_S,
     )
     uses, both = answering(beating, "/call"), {beating, checked}
     site.expect(uses, both)

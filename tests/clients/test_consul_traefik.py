@@ -1,7 +1,5 @@
 """Traefik with its provider consulCatalog, configured as in the docs."""
 
-from pathlib import Path
-
 import orjson
 import pytest
 import yaml
@@ -9,7 +7,7 @@ import yaml
 from registry.http.access.grants import Right
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site, answering
-from tests.integration.links.certificates import Authority
+from tests.clients.traefik import OFFLINE, default_certificate
 from tests.support.pages import block_with, replaced
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
@@ -18,20 +16,6 @@ pytestmark = pytest.mark.clients
 
 # providersThrottleDuration
 POLLING_S = 0.1
-OFFLINE = {"global": {"checkNewVersion": False, "sendAnonymousUsage": False}}
-
-
-def default_certificate(folder: Path) -> dict[str, str]:
-    """Return the settings of a file provider that gives Traefik a certificate.
-
-    Without one it generates an RSA key at each change, even if it serves no TLS. On a
-    busy machine that takes more than the second that is measured here.
-    """
-    authority = Authority(folder)
-    files = {"certFile": str(authority.ca_file), "keyFile": str(authority.write_key())}
-    stores = {"default": {"defaultCertificate": files}}
-    (folder / "tls.yaml").write_text(yaml.safe_dump({"tls": {"stores": stores}}))
-    return {"filename": str(folder / "tls.yaml")}
 
 
 @pytest.mark.realtime

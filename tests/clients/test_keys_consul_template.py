@@ -4,17 +4,17 @@ import pytest
 
 from tests.clients.configuration import (
     expect,
-    expect_changes_arrive,
     expect_no_change,
     expect_outages_change_nothing,
     rights_of,
     settings_of,
+    slowest_change_s,
     start_with_tokens,
     write,
     write_unrelated_keys,
 )
 from tests.clients.running import installed
-from tests.clients.site import Site
+from tests.clients.site import PROMISED_S, Site
 
 pytestmark = [pytest.mark.clients, pytest.mark.before_release, pytest.mark.realtime]
 
@@ -62,7 +62,7 @@ def test_consul_template_follows_its_keys(site: Site) -> None:
     expect_no_change(runs, [])  # `key` waits for its key.
     write(site, {COLOUR: "red"})
     expect(shown, "red absent")
-    expect_changes_arrive(site, shown, CYCLE)
+    assert slowest_change_s(site, shown, CYCLE) <= PROMISED_S
 
     write(site, {SIZE: "1", f"{DB}host": "db2"})
     expect(shown, "red 1 host=db2")
@@ -73,4 +73,4 @@ def test_consul_template_follows_its_keys(site: Site) -> None:
 
     write(site, {SIZE: None, DB: None})
     expect(shown, "red absent")
-    expect_changes_arrive(site, shown, CYCLE)
+    assert slowest_change_s(site, shown, CYCLE) <= PROMISED_S

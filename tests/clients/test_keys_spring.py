@@ -6,18 +6,17 @@ import pytest
 
 from tests.clients.configuration import (
     expect,
-    expect_changes_arrive,
     expect_no_change,
     expect_outages_change_nothing,
     rights_of,
     settings_of,
+    slowest_change_s,
     start_with_tokens,
     write,
     write_unrelated_keys,
 )
-from tests.clients.running import END_S, installed, spring_command
-from tests.clients.site import Site
-from tests.clients.test_consul_spring import START_S
+from tests.clients.running import END_S, SPRING_START_S, installed, spring_command
+from tests.clients.site import PROMISED_S, Site
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
@@ -53,7 +52,7 @@ class Application:
             *spring_command(folder, "example.Settings", site.folder, settings),
             JAVA_TOOL_OPTIONS=trust(site),
         )
-        wait_until(self._has_started, "Spring", deadline_s=START_S)
+        wait_until(self._has_started, "Spring", deadline_s=SPRING_START_S)
 
     def _has_started(self) -> bool:
         self.program.assert_running()
@@ -88,13 +87,13 @@ def test_spring_follows_its_keys(site: Site) -> None:
     write(site, {COLOUR: "red"})  # The folder was empty at the start.
     expect(shop.properties, "red absent absent")
     assert '"status":"UP"' in shop.get("/actuator/health")
-    expect_changes_arrive(site, shop.properties, CYCLE)
+    assert slowest_change_s(site, shop.properties, CYCLE) <= PROMISED_S
 
     before = shop.properties_and_reloads()
     write_unrelated_keys(site, FOLDER)
     expect_no_change(shop.properties_and_reloads, before)
     expect_outages_change_nothing(site, shop.properties_and_reloads)
-    expect_changes_arrive(site, shop.properties, CYCLE)
+    assert slowest_change_s(site, shop.properties, CYCLE) <= PROMISED_S
 
     write(site, {FOLDER: None})  # Spring does not reload for an empty folder.
     expect_no_change(shop.properties, "red absent absent")

@@ -6,16 +6,16 @@ import yaml
 from tests.clients.configuration import (
     Changes,
     expect,
-    expect_changes_arrive,
     expect_outages_change_nothing,
     rights_of,
     settings_of,
+    slowest_change_s,
     start_with_tokens,
     write,
 )
 from tests.clients.running import installed
-from tests.clients.site import Site, answering
-from tests.clients.test_consul_traefik import OFFLINE, default_certificate
+from tests.clients.site import PROMISED_S, Site, answering
+from tests.clients.traefik import OFFLINE, default_certificate
 from tests.support.pages import replaced
 from tests.support.processes.ports import LOOPBACK
 
@@ -61,7 +61,7 @@ def test_traefik_follows_its_keys(site: Site) -> None:
 
     write(site, route)
     expect(uses, {a})
-    expect_changes_arrive(site, uses, cycle)
+    assert slowest_change_s(site, uses, cycle) <= PROMISED_S
 
     expect_outages_change_nothing(site, uses)
-    expect_changes_arrive(site, uses, cycle)
+    assert slowest_change_s(site, uses, cycle) <= PROMISED_S
