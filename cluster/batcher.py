@@ -17,7 +17,7 @@ from typing import Any
 
 import msgspec
 
-from cluster.config import Limits, Timing
+from cluster.config import Limits, Timing, none_is_large
 from cluster.errors import (
     ClusterError,
     NoLeader,
@@ -249,11 +249,13 @@ class Batcher:
         timing: Timing,
         limits: Limits,
         schema: Callable[[], int] = lambda: 1,
+        may_be_large: Callable[[bytes, int], bool] = none_is_large,
     ) -> None:
         self._node_id = node_id
         self._incarnation = incarnation
         self._submit = submit
         self._schema = schema
+        self._may_be_large = may_be_large
         self._raise_to = 0
         self._attempt_s = timing.attempt_s
         self._limits = limits
@@ -289,9 +291,9 @@ class Batcher:
     ) -> "asyncio.Future[Applied[list[bytes]]]":
         """Like ``propose``, for a group of commands that go into one entry.
 
-        Together they may be as large as one command. Those that are ``withdrawn`` when
-        the entry is made are left out, and get the outcome LEFT_OUT. The position is
-        that of the first remaining command; 0 if none remains.
+        Several commands may have ``command_bytes`` together. Those that are
+        ``withdrawn`` when the entry is made are left out, and get the outcome LEFT_OUT.
+        The position is that of the first remaining command; 0 if none remains.
         """
         if not 0 < len(commands) <= POSITIONS_PER_INDEX:
             raise ValueError(f"a group has 1 to {POSITIONS_PER_INDEX} commands")
@@ -315,8 +317,7 @@ class Batcher:
     ) -> "asyncio.Future[Applied[Any]]":
         size_bytes = sum(map(len, commands))
         if size_bytes > self._limits.command_bytes:
-            message = f"{size_bytes} bytes are more than {self._limits.command_bytes}"
-            raise TooLarge(message)
+            self._check_large(commands, size_bytes)
         if self._closed:
             raise Stopping("this replica is shutting down")
         future: asyncio.Future[Applied[Any]] = self._loop.create_future()
@@ -328,6 +329,14 @@ class Batcher:
         if self._flight is None and self._waiting.size_bytes >= self._awaited_bytes:
             self._end_pause()
         return future
+
+    def _check_large(self, commands: Sequence[bytes], size_bytes: int) -> None:
+        """Raise TooLarge unless this is one command that may be so large."""
+        max_bytes = self._limits.command_bytes
+        if len(commands) == 1 and self._may_be_large(commands[0], self._schema()):
+            max_bytes = self._limits.large_command_bytes
+        if size_bytes > max_bytes:
+            raise TooLarge(f"{size_bytes} bytes are more than {max_bytes}")
 
     # -- the batch under way
 

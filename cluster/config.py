@@ -1,5 +1,6 @@
-"""The settings of one replica, as numbers and ids."""
+"""The settings of one replica."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 KIB = 1024
@@ -58,7 +59,10 @@ class Limits:
     entry_commands: int = 128
     entry_bytes: int = 256 * KIB
     # A larger command is refused with TooLarge.
-    command_bytes: int = 640 * KIB
+    command_bytes: int = 128 * KIB
+    # The same for a command that ``ClusterConfig.may_be_large``. One that exceeds
+    # ``entry_bytes`` has an entry to itself.
+    large_command_bytes: int = 640 * KIB
     waiting_commands: int = 16_384
     # More waiting proposals are refused with Overloaded.
     waiting_bytes: int = 64 * MIB
@@ -69,8 +73,9 @@ class Limits:
     # when it is SNAPSHOT_RATIO times the last one's size.
     snapshot_log_max_bytes: int = 64 * MIB
     # Entries kept behind a snapshot, so that a follower a little behind needs no
-    # snapshot.
+    # snapshot. Both bounds hold.
     trailing_entries: int = 1_000
+    trailing_bytes: int = 16 * MIB
     # A leader keeps more for a follower that needs it: CATCH_UP_RATIO times the last
     # snapshot's size, but at most this. A follower that needs more gets a snapshot.
     catch_up_max_bytes: int = 256 * MIB
@@ -81,6 +86,11 @@ class Limits:
     # full.
     reserve_bytes: int = 64 * MIB
     snapshot_piece_bytes: int = 256 * KIB
+
+
+def none_is_large(_command: bytes, _schema: int) -> bool:
+    """The default of ``ClusterConfig.may_be_large``."""
+    return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +108,9 @@ class ClusterConfig:
     # ``host:port`` where peers reach this replica. They learn it from the hello, since
     # their settings may be old.
     address: str = ""
+    # Gets a command and the agreed schema. It must be False for each schema that a
+    # member with a lower limit on the wire may have: that member would end the link.
+    may_be_large: Callable[[bytes, int], bool] = none_is_large
 
     @property
     def peers(self) -> tuple[str, ...]:

@@ -96,6 +96,7 @@ class Replica:
             timing=self._config.timing,
             limits=self._config.limits,
             schema=lambda: self._ledger.min_schema,
+            may_be_large=self._config.may_be_large,
         )
         self._node = node
         self._changing = MemberChanges(node, self.barrier)

@@ -10,6 +10,7 @@ one snapshot after another.
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Callable
 
 from msgspec import UNSET
@@ -178,7 +179,7 @@ class Compaction:
             self._shorten_log(self.newest)
 
     def _shorten_log(self, newest: SnapshotMeta) -> None:
-        usual = newest.index - self._limits.trailing_entries
+        usual = self._trailing_from(newest.index)
         kept_from = self._kept_from(newest, usual)
         self._is_keeping = kept_from < usual
         self._journal.compact(kept_from)
@@ -188,6 +189,16 @@ class Compaction:
         self._log_worker.submit(
             lambda: self._wal.drop_before(first), lambda _: None, self._not_dropped
         )
+
+    def _trailing_from(self, index: int) -> int:
+        """Return the oldest entry that every replica keeps behind a snapshot."""
+        oldest, first = index - self._limits.trailing_entries, self._journal.first_index
+        left_bytes = self._limits.trailing_bytes
+        trailing = self._journal.log[max(oldest - first, 0) : max(index - first + 1, 0)]
+        for command, at, _ in reversed(trailing):
+            if (left_bytes := left_bytes - len(command)) < 0:
+                return min(at + 1, index)
+        return oldest
 
     def _kept_from(self, newest: SnapshotMeta, usual: int) -> int:
         """Return the oldest entry that a follower needs and that the bound allows."""
@@ -233,7 +244,9 @@ class Compaction:
         try:
             chunks = await self._read(meta)
             if self._core.applied_index < meta.index:
-                await restore_in_slices(self._ledger, iter(chunks))
+                # Each chunk is freed as the new state grows beside the old one.
+                taken = (chunks.popleft() for _ in range(len(chunks)))
+                await restore_in_slices(self._ledger, taken)
         except Exception as error:
             self._fatal(f"a received snapshot could not be installed: {error}")
         if self._core.applied_index < meta.index:
@@ -249,12 +262,12 @@ class Compaction:
         self._report("installed a snapshot", {"index": meta.index})
         self._installed(meta.index)
 
-    async def _read(self, meta: SnapshotMeta) -> list[bytes]:
+    async def _read(self, meta: SnapshotMeta) -> deque[bytes]:
         """Return a snapshot's chunks. Without a free descriptor, try again."""
         while True:
             try:
                 return await in_worker(
-                    self._bulk_worker, lambda: list(self._store.chunks(meta))
+                    self._bulk_worker, lambda: deque(self._store.chunks(meta))
                 )
             except OSError as error:
                 if not lacking(error):

@@ -22,7 +22,8 @@ MAX_CODES = 16
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
 INCARNATION_BYTES = 8
-# Well above what a batch may hold (256 KiB, or one command of 640 KiB).
+# Well above what a batch may hold (256 KiB, or one command of 640 KiB). Version
+# 0.3.0 accepts 512 KiB: see ``ClusterConfig.may_be_large``.
 MAX_COMMAND_BYTES = 768 * 1024
 
 

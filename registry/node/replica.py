@@ -39,7 +39,7 @@ from cluster.storage.thread import ThreadWorker
 from registry.addresses import canonical_host, is_loopback
 from registry.catalog.commands import SCHEMA
 from registry.config.settings import ClusterSettings, Config
-from registry.replication.state_machine import ReplicatedCatalog
+from registry.replication.state_machine import ReplicatedCatalog, may_be_large
 from registry.telemetry import logs
 from registry.telemetry.counters import SyncTimes
 from registry.version import VERSION
@@ -147,6 +147,7 @@ class Replication:
                 cluster.advertise,
                 SCHEMA,
                 address=str(cluster.peers.get(cluster.node_id, "")),
+                may_be_large=may_be_large,
             ),
             self.machine,
             surroundings,

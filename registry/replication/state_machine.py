@@ -8,13 +8,18 @@ from itertools import chain
 
 from cluster.state_machine import POSITIONS_PER_INDEX, UnknownCommand
 from registry.catalog import snapshot as catalog_snapshot
-from registry.catalog.commands import UnknownCommandError
+from registry.catalog.commands import KEYS, UnknownCommandError
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.machine import CatalogMachine
 from registry.keys import snapshot as keys_snapshot
 from registry.keys.commands import TYPE_OFFSET, TYPE_PREFIX
 from registry.keys.limits import KEY_LIMITS, KeyLimits
 from registry.keys.machine import KeysMachine
+
+
+def may_be_large(command: bytes, agreed_schema: int) -> bool:
+    """True for the commands of keys, once no member can be a version without them."""
+    return agreed_schema >= KEYS and command.startswith(TYPE_PREFIX, TYPE_OFFSET)
 
 
 class ReplicatedCatalog(CatalogMachine):

@@ -143,6 +143,23 @@ class ListWorkload:
                 self._history.add(replace(operation, result=result))
 
 
+class LargeWorkload(ListWorkload):
+    """Also appends with commands that have an entry to themselves."""
+
+    @property
+    def kinds(self) -> Mapping[Ask, float]:
+        """See Workload."""
+        return {**super().kinds, self._large: 2.0}
+
+    async def _large(self, node: SimNode) -> None:
+        limits = self._caller.conditions.limits
+        # The command's other fields need some room.
+        sizes = range(limits.command_bytes, limits.large_command_bytes - 100)
+        padding = bytes(self._caller.random.choice(sizes))
+        if await self._propose(node, "append", self._key(), padding):
+            self._caller.judge.counts["large commands"] += 1
+
+
 def lists_of(node: SimNode) -> ListMachine:
     """Return the state machine of the node's present life."""
     return inner_of(node.machine, ListMachine)

@@ -149,6 +149,8 @@ class Conditions:
     # which each replica gets the new one.
     old_schema: int = field(default=OLD, repr=False)
     upgraded_within: float = field(default=1.1, repr=False)
+    # Whether commands may be larger than an ordinary entry.
+    has_large: bool = field(default=False, repr=False)
 
 
 def draw(
@@ -280,6 +282,19 @@ def draw_for_calls(
     room = replace(drawn.limits, command_bytes=32 * KIB, entry_bytes=64 * KIB)
     drawn = replace(drawn, pause_s=pause_s, limits=room, client_gap_s=0.5)
     return _perhaps_upgraded(drawn, random)
+
+
+def draw_for_large(
+    profile: str, random: Random, *, nodes: int | None, seconds: float
+) -> Conditions:
+    """Draw the conditions of one seed with commands that fill entries and segments."""
+    drawn = draw(profile, random, nodes=nodes, seconds=seconds)
+    limits = replace(
+        drawn.limits,
+        large_command_bytes=10 * KIB,
+        trailing_bytes=random.choice((1, 16, 64)) * KIB,
+    )
+    return replace(drawn, limits=limits, has_large=True)
 
 
 def draw_for_members(

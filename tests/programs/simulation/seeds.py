@@ -25,7 +25,7 @@ from tests.programs.simulation.key_clients import KeyWorkload, draw_for_keys
 from tests.programs.simulation.key_replica import KeyReplica, SimKeysCatalog
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
-from tests.programs.simulation.list_clients import ListWorkload
+from tests.programs.simulation.list_clients import LargeWorkload, ListWorkload
 from tests.programs.simulation.list_machine import ListMachine
 from tests.programs.simulation.outage_clients import OutageWorkload
 from tests.programs.simulation.profiles import (
@@ -36,6 +36,7 @@ from tests.programs.simulation.profiles import (
     draw_for_catalog,
     draw_for_images,
     draw_for_instances,
+    draw_for_large,
     draw_for_leases,
     draw_for_members,
     draw_for_moving,
@@ -143,6 +144,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "addresses": lambda: Stage(
         ListMachine, ListWorkload, _replica, draw=draw_for_addresses
     ),
+    "large": lambda: Stage(ListMachine, LargeWorkload, _replica, draw=draw_for_large),
     "images": lambda: Stage(ListMachine, ListWorkload, _replica, draw=draw_for_images),
 }
 

@@ -212,6 +212,7 @@ class World:
             timing=self.conditions.timing,
             schema=self.schema,
             limits=self.conditions.limits,
+            may_be_large=lambda _command, _schema: self.conditions.has_large,
         )
         node = SimNode(
             host,

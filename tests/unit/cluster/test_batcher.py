@@ -40,6 +40,7 @@ class Submissions:
             timing=Timing(),
             limits=limits or Limits(),
             schema=lambda: self.schema,
+            may_be_large=lambda command, schema: command[:1] == b"L" and schema >= 4,
         )
 
     def submit(self, payload: bytes, answer: OnVerdict) -> Callable[[], None]:
@@ -439,6 +440,23 @@ async def test_too_large_a_command_is_refused_at_once() -> None:
     with pytest.raises(TooLarge, match="11 bytes are more than 10"):
         to.batcher.propose(b"x" * 11, 1.0)
     assert to.batcher.is_idle
+
+
+@virtually
+async def test_only_single_commands_of_the_right_kind_and_schema_may_be_large() -> None:
+    to = Submissions(Limits(command_bytes=10, entry_bytes=15, large_command_bytes=20))
+
+    with pytest.raises(TooLarge, match="more than 10"):
+        to.batcher.propose(b"L" * 20, 1.0)
+    to.schema = 4
+    for commands in ([b"x" * 11], [b"L" * 21], [b"L" * 6, b"L" * 6]):
+        with pytest.raises(TooLarge):
+            to.batcher.propose_all(commands, 1.0, tuple)
+    for command in (b"L" * 20, b"x"):
+        to.batcher.propose(command, 1.0)
+    await asyncio.sleep(0)
+
+    assert to.batch().commands == [b"L" * 20]
 
 
 @virtually
