@@ -2,7 +2,8 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Sequence
+from contextlib import aclosing
 from typing import cast
 
 import msgspec
@@ -22,10 +23,14 @@ STALE_HEADER = "X-Registry-Stale"
 UNMATCHED = "unmatched"
 # A larger body is sent in pieces, which are never copied into one.
 JOINED_BYTES = 256 * 1024
+# A stream holds on to old data, so a client that reads too slowly is cut off.
+MAX_STREAM_S = 600.0
 _ENCODING = re.compile(r'-(?:gzip|br)"$')
 
 Headers = tuple[tuple[str, str], ...]
 JSON_TYPE = ("Content-Type", "application/json")
+Barrier = Callable[[], "asyncio.Future[None]"]
+AWAITED: "web.RequestKey[asyncio.Future[None]]" = web.RequestKey("awaited")
 
 
 class Source(msgspec.Struct, frozen=True, gc=False):
@@ -48,6 +53,9 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     # Returns those of the headers that tell of the contact with the leader. They stand
     # in a row, and are the same for all sources with this function.
     contact: Callable[[], Headers] | None = None
+    # Returns what each repetition of this read waits for, before the version is asked.
+    # If the handler must answer after all, the request has the future as ``AWAITED``.
+    barrier: Barrier | None = None
 
 
 class Reply(msgspec.Struct, gc=False):
@@ -72,6 +80,40 @@ class Reply(msgspec.Struct, gc=False):
         return web.Response(status=self.status, headers=self.headers, body=body or None)
 
 
+class Stream(msgspec.Struct, frozen=True):
+    """A 200 whose body is too large for memory. Each piece is made when there is room.
+
+    ``pieces`` may never be started, so it must take nothing before its first step.
+    """
+
+    headers: Headers
+    pieces: AsyncGenerator[bytes]
+    status: int = 200
+
+    async def send(self, write: Callable[[bytes], Awaitable[None]]) -> None:
+        """Write all pieces. Raises ConnectionError; then abort the connection."""
+        try:
+            async with asyncio.timeout(MAX_STREAM_S), aclosing(self.pieces):
+                async for piece in self.pieces:
+                    if piece:  # An empty chunk would end the body.
+                        await write(piece)
+        except TimeoutError as error:
+            raise ConnectionError("the client reads too slowly") from error
+
+    def response(self) -> web.Response:
+        """Convert it for aiohttp."""
+        body = _StreamPayload(self, content_type="application/json")
+        return web.Response(status=self.status, headers=self.headers, body=body)
+
+
+class _StreamPayload(Payload):
+    def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
+        raise TypeError("a stream has no whole text")
+
+    async def write(self, writer: AbstractStreamWriter) -> None:
+        await self._value.send(writer.write)
+
+
 class Held(msgspec.Struct, frozen=True):
     """In place of an answer: call the handler again after a change, or after a time.
 
@@ -85,7 +127,7 @@ class Held(msgspec.Struct, frozen=True):
     wait_s: float
 
 
-Answer = web.StreamResponse | Reply | Held
+Answer = web.StreamResponse | Reply | Stream | Held
 
 
 def body_of(pieces: Sequence[bytes]) -> bytes | Sequence[bytes]:

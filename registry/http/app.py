@@ -12,7 +12,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from registry.errors import MalformedRequest, RegistryError, Removed, SessionRefused
-from registry.http.answers import NODE_HEADER, Held, Reply, route_template
+from registry.http.answers import NODE_HEADER, Held, Reply, Stream, route_template
 from registry.http.connections.connection import MAX_LINE_BYTES, judge_long_line
 from registry.http.connections.request_queue import Priority
 from registry.http.context import ServerContext
@@ -48,8 +48,10 @@ def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Appl
             return await handler(request)
         while True:
             answer = await guard.run(request, route, mounts.owner(request), handler)
+            if isinstance(answer, Reply | Stream):
+                return answer.response()
             if not isinstance(answer, Held):
-                return answer.response() if isinstance(answer, Reply) else answer
+                return answer
             await context.watchers.sit_out(request, answer)
 
     app = web.Application(

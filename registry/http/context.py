@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 
 from registry.config.settings import Config
 from registry.errors import BodyTooLarge
@@ -11,6 +11,7 @@ from registry.http.connections.request_queue import SHARES, Priority, RequestQue
 from registry.http.connections.turn_queue import Share
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.http.reading import parse
+from registry.http.reading.large_bodies import LargeBodies
 from registry.http.refusal_log import RefusalLog
 from registry.http.request import PlainRequest, Request
 from registry.http.watchers import Watchers
@@ -59,6 +60,11 @@ class ServerContext(ReplicaContext):
     def watchers(self) -> Watchers:
         """The clients that wait for changes."""
         return Watchers(self.queues[Priority.WATCH])
+
+    @cached_property
+    def large_bodies(self) -> LargeBodies:
+        """The large bodies that are being read, or wait for the log."""
+        return LargeBodies()
 
     @cached_property
     def lookups(self) -> Lookups:
@@ -116,3 +122,15 @@ class ServerContext(ReplicaContext):
             return await self.read_body(request)
         except BodyTooLarge as error:
             raise BodyTooLarge(too_large) from error
+
+    async def read_values(
+        self, request: Request, max_bytes: int, too_large: str
+    ) -> bytes:
+        """Like ``read_large_body``, for a body that may wait long for the log.
+
+        Also raises Overloaded, if too many such bodies are held.
+        """
+        if isinstance(request, PlainRequest):
+            return await self.read_body(request)
+        read = partial(self.large_bodies.read, request, max_bytes, too_large)
+        return await parse.read_body(request, within_s=self.body_within_s, read=read)

@@ -12,6 +12,7 @@ A tombstone for each deleted key would need a clean-up, so folders get stamps in
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from operator import attrgetter
 from os.path import commonprefix
 
@@ -83,9 +84,18 @@ class Store:
 
     def last_delete_in(self, prefix: str) -> int:
         """Return the highest stamp that counts for a tree with keys."""
-        within = self.stamps.irange(prefix, _after(prefix), _HALF_OPEN)
-        own = self.stamps.get(_folder_of(prefix), NEVER_CHANGED)
-        return max(own, max(map(self.stamps.__getitem__, within), default=own))
+        return max([self.stamp_of_folder(prefix), *self.stamps_within(prefix)])
+
+    def stamp_of_folder(self, prefix: str) -> int:
+        """Return the stamp of the folder in which a prefix ends."""
+        return self.stamps.get(_folder_of(prefix), NEVER_CHANGED)
+
+    def stamps_within(self, prefix: str, step: int = 1_000) -> Iterator[int]:
+        """Yield the highest of each ``step`` stamps of a tree. The caller may pause."""
+        stamps, start, end = self.stamps, prefix, _after(prefix)
+        while folders := list(islice(stamps.irange(start, end, _HALF_OPEN), step)):
+            yield max(map(stamps.__getitem__, folders))
+            start = folders[-1] + "\0"
 
     # -- changing keys
 

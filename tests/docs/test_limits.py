@@ -23,6 +23,7 @@ from registry.health.probes import aliases, http, resolver
 from registry.health.probes import bodies as probe_bodies
 from registry.http import server, watchers
 from registry.http.access import audit, gate, logins, token_file
+from registry.http.answers import MAX_STREAM_S
 from registry.http.connections import connection, open_files
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.sockets import DEAD_AFTER_MS
@@ -33,6 +34,7 @@ from registry.http.fast.cached_answers import (
 )
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
+from registry.http.reading import large_bodies
 from registry.keys.limits import (
     KEY_LIMITS,
     MAX_KEY_BYTES,
@@ -42,7 +44,7 @@ from registry.keys.limits import (
 from registry.node import issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
-from registry.protocols.consul.keys import session_terms, transactions
+from registry.protocols.consul.keys import session_terms, transactions, tree_reads
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.callers import MAX_FOLLOWERS
@@ -111,6 +113,8 @@ from registry.services import (
 from registry.services.callers import lookups
 from registry.services.callers.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
+from registry.services.keys import trees
+from registry.services.keys import writes as key_writes
 from registry.services.keys.writes import MAX_DELETE_ROUNDS
 from registry.services.machines import MAX_AT_AN_ADDRESS
 from registry.services.states.series import MAX_DOWN, MAX_VERSIONS
@@ -174,6 +178,12 @@ BOUNDS = {
     "addresses whose": f"{patience.MAX_ADDRESSES:,}",
     "heartbeats that wait": f"{heartbeats.MAX_WAITING:,}",
     "registrations that wait": f"{write_queue.MAX_WAITING:,}",
+    "bodies above 64 KiB": _size(large_bodies.MAX_HELD_BYTES),
+    "waiting writes of up to 16 KiB": _size(key_writes.SMALL_WAITING_BYTES),
+    "waiting writes that are larger": _size(key_writes.LARGE_WAITING_BYTES),
+    "copies of lists": _size(trees.MAX_BYTES),
+    "part of a list": _size(tree_reads.MAX_SHARED_BYTES),
+    "time to read a list": f"{MAX_STREAM_S:g} s",
     "lists of `GET": f"{prometheus.MAX_AT_ONCE}",
     # Requests and connections
     "open HTTP": "open files allowed, less "

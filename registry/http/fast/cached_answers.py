@@ -20,7 +20,14 @@ import msgspec
 
 from registry.cache import Cache
 from registry.http.access.grants import Grant, RateLimit
-from registry.http.answers import Headers, Reply, Source, is_unchanged, without_type
+from registry.http.answers import (
+    Barrier,
+    Headers,
+    Reply,
+    Source,
+    is_unchanged,
+    without_type,
+)
 from registry.http.connections.turn_queue import TurnQueue
 from registry.http.context import ServerContext
 from registry.http.fast.encoding import Encoder, lines_of
@@ -50,6 +57,9 @@ TARGET_COST = 10
 # The whole answers of a period. Each counts as more than it is, which keeps them so few
 # that the end of a period is no burst.
 MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
+# A read with a barrier is known under its identity and this, so only ``answer_after``
+# finds it.
+_AFTER_BARRIER = "\0"
 
 
 class _Answer(msgspec.Struct, gc=False, eq=False):
@@ -82,6 +92,7 @@ class _Read(msgspec.Struct, gc=False, eq=False):
     asked: Asked | None
     # The names or addresses of the callers that were noted lately.
     noted: set[str]
+    barrier: Barrier | None = None
 
 
 class CachedAnswers:
@@ -141,6 +152,8 @@ class CachedAnswers:
             answer.source = source  # The former one may have ended.
             if len(body) > answer.body_bytes:
                 self._resize(answer, source, len(body))
+        if source.barrier is not None:  # Its time includes the wait.
+            identity, is_timed = identity + _AFTER_BARRIER, False
         key = (sent.target, sent.head.variant, identity)
         if grant is None:
             read = _Read(answer, route, None, None, is_timed, asked, set())
@@ -148,7 +161,21 @@ class CachedAnswers:
             read = _Read(
                 answer, route, grant.rate_limit, grant.expires_s, is_timed, asked, set()
             )
+        read.barrier = source.barrier
         self._reads.put(key, read, sum(map(len, key)))
+
+    def barrier_of(self, sent: Sent, identity: str) -> Barrier | None:
+        """Return what a GET must wait for, if it was answered with a barrier before."""
+        key = (sent.target, sent.head.variant, identity + _AFTER_BARRIER)
+        read = self._reads.get(key)
+        is_valid = self._tokens is self._gate.tokens
+        return read.barrier if read is not None and is_valid else None
+
+    def answer_after(
+        self, sent: Sent, identity: str, address: str, now_s: float
+    ) -> bytes | None:
+        """Like ``answer``, for a read that has passed its barrier."""
+        return self.answer(sent, identity + _AFTER_BARRIER, address, now_s)
 
     def answer(
         self, sent: Sent, identity: str, address: str, now_s: float, is_new: bool = True

@@ -14,6 +14,7 @@ _STATUS_LINES = {
     for status in HTTPStatus
 }
 _WITHOUT_LENGTH = (204, 304)
+LAST_CHUNK = b"0\r\n\r\n"
 
 
 class Encoder:
@@ -46,6 +47,11 @@ class Encoder:
             headers = (*headers, ("Content-Length", str(body_bytes)))
         return _STATUS_LINES[status] + lines_of(headers)
 
+    def chunked_head(self, status: int, headers: Headers) -> bytes:
+        """Return the head of an answer whose length is not known."""
+        headers = (*headers, self._node, ("Transfer-Encoding", "chunked"))
+        return _STATUS_LINES[status] + lines_of(headers) + self.ending()
+
     def ending(self) -> bytes:
         """Return the rest of each head in this second."""
         if (second := time() // 1) != self._second:
@@ -61,6 +67,11 @@ def lines_of(headers: Headers) -> bytes:
     if not lines.count("\n") == lines.count("\r") == len(headers):
         raise ValueError("a header has a line break")
     return lines.encode()
+
+
+def chunk(piece: bytes) -> bytes:
+    """Frame a piece of a chunked body."""
+    return b"%x\r\n%b\r\n" % (len(piece), piece)
 
 
 def last(answer: bytes) -> bytes:

@@ -1,6 +1,6 @@
 """Answers plain requests without aiohttp, for each route that ``is_fast``.
 
-    a GET that was answered before --> cached bytes
+    a GET that was answered before --> its barrier, if it has one --> cached bytes
     any other request --> queue --> guard --> the route's handler --> bytes
                                       ^                  \\--> Held: it waits, without
                                       \\---- a change <-------/      a task
@@ -21,11 +21,12 @@ from math import inf
 from time import perf_counter
 from typing import Protocol
 
-from registry.http.answers import Held, Reply
+from registry.http.answers import AWAITED, Held, Reply, Stream
 from registry.http.app import COUNTED_STATUS, completed, refused
 from registry.http.connections.request_queue import Priority
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
+from registry.http.fast import encoding
 from registry.http.fast.cached_answers import CachedAnswers
 from registry.http.fast.encoding import Encoder
 from registry.http.fast.jobs import Job, Jobs
@@ -49,6 +50,8 @@ from registry.http.warnings import NOTED
 SHARE = Share(512, 1, inf)
 # A read that its handler answers, or a chunk that goes to aiohttp.
 HANDLER_COSTS = 8
+# A read that is answered from the cache after a barrier.
+BARRIER_COSTS = 2
 # A write costs this, and 1 for each so many bytes of its body.
 WRITE_COSTS, BODY_BYTES = 2, 64
 # An answer costs 1 more for each so many bytes.
@@ -70,8 +73,14 @@ class Answered(Client, Protocol):
     def answer(self, sent: Sent, data: bytes, more: Sequence[bytes] = ()) -> None:
         """Send the answer."""
 
+    async def send(self, data: bytes) -> None:
+        """Send a part of the answer, and wait for room. Raises ConnectionError."""
+
     def close(self) -> None:
         """End without an answer."""
+
+    def cut_off(self) -> None:
+        """End at once, without what is not sent yet."""
 
 
 class FastPath:
@@ -115,14 +124,45 @@ class FastPath:
         self, sent: Sent, connection: Answered, request: PlainRequest | None = None
     ) -> None:
         """Run the handler in the next turn, and answer or close the connection."""
-        if request is None:
-            request = PlainRequest()
-            request.sent, request.protocol = sent, connection
-        costs = HANDLER_COSTS if sent.method == "GET" else WRITE_COSTS
+        costs, barrier = WRITE_COSTS, None
+        if sent.method == "GET":
+            if request is None and not sent.body:
+                barrier = self.cached.barrier_of(sent, connection.identity)
+            costs = HANDLER_COSTS if barrier is None else BARRIER_COSTS
         self.queue.room -= costs + len(sent.body) // BODY_BYTES
-        job = Job(self._serve(request, sent.route, connection).__await__())
+        if barrier is not None:
+            work = self._serve_after(barrier(), sent, connection)
+        else:
+            if request is None:
+                request = PlainRequest()
+                request.sent, request.protocol = sent, connection
+            work = self._serve(request, sent.route, connection)
+        job = Job(work.__await__())
         connection.abandon = job.cancel
         self._jobs.add(job)
+
+    async def _serve_after(
+        self, barrier: "asyncio.Future[None]", sent: Sent, connection: Answered
+    ) -> None:
+        """Send cached bytes after a barrier, or else let the handler answer."""
+        began_s = perf_counter()
+        try:
+            await barrier
+        except asyncio.CancelledError:
+            connection.close()
+            return
+        except Exception:
+            data = None  # The handler meets the same error.
+        else:
+            identity, now_s = connection.identity, self._loop.time()
+            data = self.cached.answer_after(sent, identity, connection.remote, now_s)
+        if data:
+            sent.route.latencies.observe(perf_counter() - began_s)
+            self._unsent.append((connection, sent, data))
+            return
+        request = PlainRequest({AWAITED: barrier})
+        request.sent, request.protocol = sent, connection
+        await self._serve(request, sent.route, connection)
 
     async def _serve(
         self, request: PlainRequest, fast: FastRoute, connection: Answered
@@ -140,6 +180,12 @@ class FastPath:
                 )
             if isinstance(answer, Held):
                 self._hold(request, connection, answer)
+                return
+            if isinstance(answer, Stream):
+                fast.statuses[answer.status] += 1
+                if "index" not in sent.query:
+                    fast.latencies.observe(perf_counter() - began_s)
+                await self._stream(sent, connection, answer)
                 return
         except asyncio.CancelledError:
             connection.close()
@@ -171,6 +217,19 @@ class FastPath:
         except Exception as defect:
             unexpected(defect, sent.method, sent.target)
             connection.close()
+
+    async def _stream(self, sent: Sent, connection: Answered, stream: Stream) -> None:
+        """Send a stream. After its head, an error can only end the connection."""
+        head = self._encoder.chunked_head(stream.status, stream.headers)
+        try:
+            await connection.send(encoding.last(head) if sent.head.closes else head)
+            await stream.send(lambda piece: connection.send(encoding.chunk(piece)))
+        except Exception as error:
+            if not isinstance(error, ConnectionError):
+                unexpected(error, sent.method, sent.target)
+            connection.cut_off()
+        else:
+            connection.answer(sent, b"", (encoding.LAST_CHUNK,))
 
     def _send_all(self) -> None:
         unsent, self._unsent = self._unsent, []

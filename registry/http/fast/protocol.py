@@ -53,6 +53,8 @@ class FastProtocol(Connection):
         self._is_busy = False
         # The client must read first.
         self._is_paused = False
+        # A stream waits for the end of that pause.
+        self._resumed: asyncio.Future[None] | None = None
         self._held: deque[bytes] | None = None
         self._held_bytes = 0
         self._is_reading_paused = False
@@ -162,6 +164,15 @@ class FastProtocol(Connection):
         else:
             self._is_busy = False
 
+    async def send(self, data: bytes) -> None:
+        """See ``Answered``."""
+        if self.transport.is_closing():
+            raise ConnectionResetError("the client has gone")
+        self.transport.write(data)
+        if self._is_paused:
+            self._resumed = self._loop.create_future()
+            await self._resumed  # ``abandon`` cancels it.
+
     def _has_more(self) -> bool:
         has_more = bool(self._held) or sockets.has_unread(self.transport)
         return has_more and not self.is_stopped
@@ -226,6 +237,8 @@ class FastProtocol(Connection):
             self._aiohttp.resume_writing()
             return
         self._is_paused, self._answered_s = False, self._loop.time()
+        if self._resumed is not None and not self._resumed.done():
+            self._resumed.set_result(None)
         if not self._is_busy:
             self._put_back([])
 

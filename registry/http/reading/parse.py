@@ -4,6 +4,7 @@ The content type does not matter, since clients of the earlier registry send any
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable
 
 from aiohttp import ClientError, web
 
@@ -38,14 +39,19 @@ _SUBJECT = KnownFields(
 _PLAIN = frozenset(("", "identity", "none", "utf-8", "utf8"))
 
 
-async def read_body(request: web.Request, *, within_s: float) -> bytes:
-    """Read the whole body.
+async def read_body(
+    request: web.Request,
+    *,
+    within_s: float,
+    read: Callable[[], Awaitable[bytes]] | None = None,
+) -> bytes:
+    """Read the whole body, with ``read`` in place of aiohttp's method.
 
     Raises BodyTooLarge, BodyTimeout, MalformedRequest or EncodedBody.
     """
     try:
         async with asyncio.timeout(within_s):
-            body = await request.read()
+            body = await (read or request.read)()
     except web.HTTPRequestEntityTooLarge as error:
         raise body_too_large() from error
     except TimeoutError as error:

@@ -1,7 +1,8 @@
 """Puts the writes of keys and sessions into the log, and explains their refusals.
 
-Writes of keys wait in a queue that counts bytes, so that heartbeats and renewals never
-stand behind more than one large value of each replica.
+Writes of keys wait in queues that count bytes, so that heartbeats and renewals never
+stand behind more than one large value of each replica. Small writes have a queue of
+their own, so the same holds for them, and large ones cannot take their room.
 """
 
 import secrets
@@ -39,8 +40,10 @@ from registry.services.command_groups import CommandGroups
 from registry.services.write_queue import WriteQueue
 
 # The writes of keys that one replica has on their way into the log, and that wait.
-MAX_UNDER_WAY_BYTES = 512 * KIB
-MAX_WAITING_BYTES = 64 * MIB
+SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES = 256 * KIB, 16 * MIB
+LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
+# A write is small if its values and the keys that it touches count no more than this.
+SMALL_WRITE_BYTES = 16 * KIB
 # In the queue, each command counts as so much larger than it is, and each key of a tree
 # or of a session as this much. That bounds the time which an entry takes to apply.
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
@@ -57,14 +60,8 @@ class KeyWrites(KeysListener):
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._keys = context.keys
-        queue = WriteQueue(
-            context.clock,
-            context.proposals.has_leader,
-            MAX_UNDER_WAY_BYTES,
-            MAX_WAITING_BYTES,
-            unit="bytes of keys",
-        )
-        self._queued = CommandGroups(context.proposals, queue, counts_bytes=True)
+        self._small = _queued(context, SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES)
+        self._large = _queued(context, LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES)
         self._urgent = CommandGroups(context.proposals)
         # By ticket, while the transaction is on its way.
         self._reports: dict[bytes, Report | None] = {}
@@ -124,7 +121,7 @@ class KeyWrites(KeysListener):
         session_id = str(UUID(bytes=secrets.token_bytes(16)))
         at_ms = self._context.clock.wall_ms()
         command = OpenSession(session_id=session_id, terms=terms, at_ms=at_ms)
-        self.within_limits(await self._propose(self._queued, command, deadline_s))
+        self.within_limits(await self._propose(command, deadline_s))
         return session_id
 
     async def renew(
@@ -132,8 +129,9 @@ class KeyWrites(KeysListener):
     ) -> Session | None:
         """Renew a session, and return it; None if it has ended."""
         command = RenewSession(session_id=session_id, client=client)
-        code = await self._propose(self._urgent, command, deadline_s)
-        if self.within_limits(code) is not Code.OK:
+        answer, place = self._urgent.add(command, _is_abandoned, deadline_s)
+        _, failed = await answer
+        if self.within_limits(failed.get(place) or Code.OK) is not Code.OK:
             return None
         return self._keys.store.sessions.get(session_id)
 
@@ -146,7 +144,7 @@ class KeyWrites(KeysListener):
         )
         held = len(self._keys.store.held.get(session_id, ()))
         existed = session_id in self._keys.store.sessions
-        code = await self._propose(self._queued, command, deadline_s, held)
+        code = await self._propose(command, deadline_s, held)
         if code is Code.FOREIGN_SESSION:
             raise NotPermitted(
                 f"the client {client!r} may end the session of another client only if"
@@ -162,24 +160,37 @@ class KeyWrites(KeysListener):
         return code
 
     async def _transact(self, command: Transact, deadline_s: float) -> Code:
-        count = self._keys.store.count
-        trees = [count(op.key) for op in command.operations if op.verb in ON_TREES]
-        touched = sum(trees) + len(command.operations)
-        return await self._propose(self._queued, command, deadline_s, touched)
+        touched = data_bytes = 0
+        for operation in command.operations:
+            key = operation.key
+            touched += 1 + (operation.verb in ON_TREES and self._keys.store.count(key))
+            data_bytes += len(key) + len(operation.value)
+        return await self._propose(command, deadline_s, touched, data_bytes)
 
     async def _propose(
         self,
-        groups: CommandGroups,
         command: AnyKeyCommand,
         deadline_s: float,
         touched_keys: int = 0,
+        data_bytes: int = 0,
     ) -> Code:
-        extra_bytes = 0
-        if groups is self._queued:
-            extra_bytes = COMMAND_BYTES + TOUCHED_KEY_BYTES * touched_keys
+        touched_bytes = TOUCHED_KEY_BYTES * touched_keys
+        is_small = data_bytes + touched_bytes <= SMALL_WRITE_BYTES
+        groups = self._small if is_small else self._large
+        extra_bytes = COMMAND_BYTES + touched_bytes
         answer, place = groups.add(command, _is_abandoned, deadline_s, extra_bytes)
         _, failed = await answer
         return failed.get(place) or Code.OK
+
+
+def _queued(
+    context: ReplicaContext, under_way_bytes: int, waiting_bytes: int
+) -> CommandGroups:
+    clock, has_leader = context.clock, context.proposals.has_leader
+    queue = WriteQueue(
+        clock, has_leader, under_way_bytes, waiting_bytes, unit="bytes of keys"
+    )
+    return CommandGroups(context.proposals, queue, counts_bytes=True)
 
 
 def _is_abandoned() -> bool:

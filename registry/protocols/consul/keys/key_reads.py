@@ -1,19 +1,18 @@
-"""``GET /v1/kv/KEY``: one key, the pairs of a tree, or the names in it."""
+"""``GET /v1/kv/KEY``: one key. It passes the reads of trees on."""
 
-from collections.abc import Callable
 from functools import partial
 
 import orjson
 
 from registry.http.access.grants import Right
-from registry.http.answers import JSON_TYPE, Answer, Reply, Source, body_of
+from registry.http.answers import JSON_TYPE, Answer, Reply
 from registry.http.guard import permit
 from registry.http.request import Request
-from registry.keys.records import Pair
 from registry.keys.store import NEVER_CHANGED
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import pair_document
 from registry.protocols.consul.keys.queries import Queries
+from registry.protocols.consul.keys.tree_reads import TreeReads
 from registry.protocols.frontend import Context
 from registry.services.keys.watches import Kind
 
@@ -30,7 +29,7 @@ class KeyReads:
         self._context = context
         self._keys = context.keys
         self._queries = queries
-        self._lane = context.pacer.lane("lists of keys")
+        self._trees = TreeReads(context, queries)
 
     async def get(self, request: Request) -> Answer:
         """Answer a read. The options count by their presence."""
@@ -38,7 +37,7 @@ class KeyReads:
         if "keys" in query or "recurse" in query:
             if rights.is_hidden(request, prefix := options.key_of(request)):
                 return await self._hidden_tree(request, prefix)
-            return await self._tree(request, prefix)
+            return await self._trees.get(request, prefix)
         key, queries = options.named_key(request), self._queries
         permit(request, Right.READ_KEYS, key)
         await queries.reach(request)
@@ -50,12 +49,10 @@ class KeyReads:
         render = partial(self._render, key, "raw" in query, "pretty" in query)
         if (reply := render()) is None:
             return Reply(404, queries.headers(position))
-        if "stale" in query and "index" not in query and "max_stale" not in query:
-            version = partial(self._version, key)
-            reply.source = Source(
-                (Kind.KEY, *render.args), version, render, contact=queries.contact
-            )
-        return reply
+        version = partial(self._version, key)
+        return queries.repeatable(
+            request, reply, (Kind.KEY, *render.args), version, render
+        )
 
     async def _hidden_tree(self, request: Request, prefix: str) -> Answer:
         queries = self._queries
@@ -76,39 +73,3 @@ class KeyReads:
         option = orjson.OPT_INDENT_2 if is_pretty else 0
         body = orjson.dumps([pair_document(pair)], option=option)
         return Reply(200, (*headers, JSON_TYPE), body)
-
-    async def _tree(self, request: Request, prefix: str) -> Answer:
-        queries, query = self._queries, request.query
-        await queries.reach(request)
-        store = self._keys.store
-        pairs = list(store.walk(prefix))
-        if pairs:
-            newest = max([pair.modified_at for pair in pairs])
-            position = max(newest, store.last_delete_in(prefix))
-        else:
-            position = store.position_of_absent(prefix)
-        if held := queries.held(request, (Kind.TREE, prefix), position):
-            return held
-        is_readable = rights.readable_in(request, prefix)
-        show: Callable[[Pair], object] = pair_document
-        if "keys" in query:
-            # Consul also takes the spelling with which it first offered the option.
-            separator = query.get("separator", query.get("seperator", ""))
-            show = partial(_name, len(prefix), separator)
-        pieces: list[bytes] = []
-        last: object = None
-        async for pair in self._lane.paced(pairs):
-            if (is_readable is None or is_readable(pair.key)) and (
-                shown := show(pair)
-            ) != last:
-                pieces += (b"," if pieces else b"[", orjson.dumps(last := shown))
-        headers = queries.headers(position)
-        if not pieces and (prefix or "keys" not in query):
-            return Reply(404, headers)
-        return Reply(200, (*headers, JSON_TYPE), body_of([*(pieces or [b"["]), b"]"]))
-
-
-def _name(start: int, separator: str, pair: Pair) -> str:
-    """Return a key up to the first separator behind the prefix."""
-    at = pair.key.find(separator, start) if separator else -1
-    return pair.key if at < 0 else pair.key[: at + len(separator)]

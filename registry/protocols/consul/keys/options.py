@@ -102,6 +102,6 @@ async def secret_body(
 ) -> bytes:
     """Read a body that holds values. The logs of requests must not look into it."""
     try:
-        return await context.read_large_body(request, max_bytes, too_large)
+        return await context.read_values(request, max_bytes, too_large)
     finally:
         request.pop(parse.BODY, None)

@@ -4,12 +4,14 @@ A read takes a barrier unless it says ``stale``. Consul asks its leader for each
 read, so Patroni, Vault and OpenTofu rely on that without saying ``consistent``.
 """
 
+import asyncio
+from collections.abc import Callable, Hashable
 from functools import partial
 
 from aiohttp import web
 
 from registry.catalog.records import POSITION_BITS
-from registry.http.answers import Headers, Held
+from registry.http.answers import AWAITED, Headers, Held, Reply, Source
 from registry.http.request import Request
 from registry.http.watchers import HAS_WAITED
 from registry.protocols.consul import conventions
@@ -23,6 +25,8 @@ _HAS_PASSED = web.RequestKey("has_passed_barrier", bool)
 # `consul lock` ends its child only after four failed reads. With the full deadline for
 # each, its session could end first. With no wait at all, Patroni would ask in a loop.
 CUT_OFF_WAIT_S = 1.0
+# A longer answer is kept for the fast path only if it is read with ``stale``.
+MAX_KEPT_BYTES = 16 * 1024
 
 
 class Queries:
@@ -44,8 +48,11 @@ class Queries:
         if self.is_stale(request):
             await context.reach()
         elif _HAS_PASSED not in request or not context.discovery.is_fresh():
-            await context.barriers.barrier(self._deadline_s())
+            await (request.pop(AWAITED, None) or self._barrier())
             request[_HAS_PASSED] = True
+
+    def _barrier(self) -> "asyncio.Future[None]":
+        return self._context.barriers.barrier(self._deadline_s())
 
     def _deadline_s(self) -> float:
         context = self._context
@@ -53,6 +60,26 @@ class Queries:
         if (context.view().contact_age_s or 0.0) > wait_s:
             wait_s = min(wait_s, CUT_OFF_WAIT_S)
         return context.clock.now_s() + wait_s
+
+    def repeatable(
+        self,
+        request: Request,
+        reply: Reply,
+        key: Hashable,
+        version: Callable[[], Hashable],
+        render: Callable[[], Reply | None],
+    ) -> Reply:
+        """Let the fast path repeat an answer, if it can. See ``Source``."""
+        if "index" in request.query or "max_stale" in request.query:
+            return reply
+        if self.is_stale(request):
+            reply.source = Source(key, version, render, contact=self.contact)
+        elif len(reply.body) <= MAX_KEPT_BYTES:
+            short = partial(_if_short, render)
+            reply.source = Source(
+                (key, "current"), version, short, None, self.contact, self._barrier
+            )
+        return reply
 
     def held(self, request: Request, subject: Subject, position: int) -> Held | None:
         """Return the wait of a client that knows the answer at ``position`` already.
@@ -78,3 +105,8 @@ class Queries:
     def contact(self) -> Headers:
         """Return the headers that tell of the contact with the leader."""
         return conventions.contact_headers(self._context.view())
+
+
+def _if_short(render: Callable[[], Reply | None]) -> Reply | None:
+    reply = render()
+    return reply if reply is not None and len(reply.body) <= MAX_KEPT_BYTES else None

@@ -12,8 +12,9 @@ from registry.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
 from registry.keys.limits import KIB, MAX_OPERATIONS
 from registry.keys.transactions import Failure, Report, transact
 from registry.protocols.consul.keys import options, rights
-from registry.protocols.consul.keys.documents import json_reply, pair_document
+from registry.protocols.consul.keys.documents import json_reply
 from registry.protocols.consul.keys.queries import Queries
+from registry.protocols.consul.keys.results import results_answer
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
@@ -40,7 +41,6 @@ _VERBS = {
 _PLACES = ("Namespace", "Partition")
 _FIELDS = ("Verb", "Key", "Value", "Flags", "Index", "Session")
 _KNOWN, _ONLY_KV = key_set(_FIELDS + _PLACES), key_set(["KV"])
-_WITH_VALUES = (Verb.GET, Verb.GET_OR_EMPTY, Verb.GET_TREE)
 # Consul's words for each failure.
 _FAILURES = {
     (Verb.SET_IF, Code.KEY_CHANGED): "failed to set key {key}, index is stale",
@@ -103,17 +103,8 @@ class TransactionPath:
             headers = self._queries.contact()
         if report.failures:
             return _refusal(request, errors_in(report, operations), headers)
-        return json_reply(request, _results(request, report), headers)
-
-
-def _results(request: Request, report: Report) -> object:
-    is_readable = rights.readable_in(request, "")
-    results = [
-        {"KV": pair_document(pair, with_value=verb in _WITH_VALUES)}
-        for verb, pair in report.results
-        if is_readable is None or is_readable(pair.key)
-    ]
-    return {"Results": results, "Errors": None}
+        lane = context.pacer.lane("results of transactions")
+        return results_answer(request, report.results, headers, lane)
 
 
 def _refusal(request: Request, errors: _Errors, headers: Headers) -> Answer:

@@ -1,0 +1,54 @@
+"""Bounds the memory of large bodies, however many clients send them at once.
+
+A body counts with its announced length, from before it is read until its request ends.
+So a body that was admitted is never refused halfway. A refused one is read and thrown
+away by aiohttp, which lets its client read the answer.
+"""
+
+import asyncio
+
+from aiohttp import web
+
+from registry.errors import BodyTooLarge, Overloaded
+from registry.http.problems import MAX_BODY_BYTES
+
+MAX_HELD_BYTES = 32 * 1024 * 1024
+
+
+class LargeBodies:
+    """Bodies of the ordinary size do not count, and are never refused here."""
+
+    def __init__(self) -> None:
+        self.held_bytes = 0
+
+    async def read(self, request: web.Request, max_bytes: int, too_large: str) -> bytes:
+        """Read a body. Raises BodyTooLarge with the text given, or Overloaded.
+
+        Unlike aiohttp's method, it leaves no copy for as long as the connection idles.
+        """
+        announced_bytes = request.content_length or 0
+        if announced_bytes > max_bytes:
+            raise BodyTooLarge(too_large)
+        if announced_bytes > MAX_BODY_BYTES:
+            self._admit(announced_bytes)
+        body = bytearray()
+        while chunk := await request.content.readany():
+            size_bytes = len(body) + len(chunk)
+            if size_bytes > max_bytes:
+                raise BodyTooLarge(too_large)
+            if not announced_bytes and len(body) <= MAX_BODY_BYTES < size_bytes:
+                self._admit(max_bytes)
+            body += chunk
+        return bytes(body)
+
+    def _admit(self, size_bytes: int) -> None:
+        if self.held_bytes + size_bytes > MAX_HELD_BYTES:
+            raise Overloaded("too many large values are on their way already")
+
+        def release(_task: object) -> None:
+            self.held_bytes -= size_bytes
+
+        task = asyncio.current_task()  # aiohttp starts one for each request.
+        assert task is not None
+        task.add_done_callback(release)
+        self.held_bytes += size_bytes

@@ -1,0 +1,75 @@
+"""Renders lists of pairs or names in pieces, each of which takes about a millisecond.
+
+Each piece that is not empty begins with a comma. So a reader can go on at any place.
+"""
+
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
+
+import orjson
+
+from registry.keys.limits import KIB
+from registry.keys.records import Pair
+from registry.protocols.consul.keys.documents import pair_document
+
+# A piece ends after so many pairs, or once their keys and values have this size.
+PIECE_PAIRS, PIECE_BYTES = 250, 128 * KIB
+
+
+class Form(NamedTuple):
+    """How a client wants to see a tree."""
+
+    # None: whole pairs. Otherwise names, each up to this text if it is not empty.
+    separator: str | None
+    is_pretty: bool
+
+    @property
+    def ending(self) -> bytes:
+        """What follows the last piece."""
+        return b"\n]" if self.is_pretty else b"]"
+
+
+def piece_of(documents: Iterable[object], *, is_pretty: bool = False) -> bytes:
+    """Return some items of a list."""
+    if not (items := list(documents)):
+        return b""
+    text = memoryview(orjson.dumps(items, option=orjson.OPT_INDENT_2 * is_pretty))
+    return b"," + text[1 : -2 if is_pretty else -1]
+
+
+def pieces_of_tree(
+    pairs: list[Pair],
+    prefix: str,
+    form: Form,
+    is_readable: Callable[[str], bool] | None,
+    at: int = 0,
+) -> Iterator[tuple[bytes, int]]:
+    """Yield the pieces from ``at`` on, each with the place of the next pair."""
+    separator = form.separator
+    while at < len(pairs):
+        documents: list[object] = []
+        size_bytes = 0
+        for _ in range(PIECE_PAIRS):
+            if at == len(pairs) or size_bytes >= PIECE_BYTES:
+                break
+            pair, at = pairs[at], at + 1
+            if is_readable is not None and not is_readable(pair.key):
+                continue
+            size_bytes += len(pair.key)
+            if separator is None:
+                size_bytes += len(pair.value)
+                documents.append(pair_document(pair))
+            elif separator and (end := pair.key.find(separator, len(prefix))) >= 0:
+                documents.append(folder := pair.key[: end + len(separator)])
+                at = _behind(pairs, folder, at)
+            else:
+                documents.append(pair.key)
+        yield piece_of(documents, is_pretty=form.is_pretty), at
+
+
+def _behind(pairs: list[Pair], folder: str, at: int) -> int:
+    """Return the first place from ``at`` on whose key is not in a folder."""
+    if at == len(pairs) or not pairs[at].key.startswith(folder):
+        return at
+    return bisect_right(pairs, folder, at, key=lambda pair: pair.key[: len(folder)])

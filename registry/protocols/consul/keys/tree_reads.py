@@ -1,0 +1,146 @@
+"""``GET /v1/kv/PREFIX`` with ``recurse`` or ``keys``.
+
+Clients with the same prefix, form and rights share one rendering. A long answer is a
+stream. Only its beginning is shared; each client renders the rest as it reads.
+"""
+
+from collections.abc import AsyncGenerator, Callable, Hashable, Iterator
+from functools import partial
+
+from registry.http.access.grants import Right
+from registry.http.answers import JOINED_BYTES, JSON_TYPE, Answer, Reply, Stream
+from registry.http.request import Request
+from registry.keys.limits import KIB, MIB
+from registry.protocols.consul.keys import rights
+from registry.protocols.consul.keys.long_lists import Form, pieces_of_tree
+from registry.protocols.consul.keys.queries import Queries
+from registry.protocols.frontend import Context
+from registry.services.keys.trees import Tree, Trees
+from registry.services.keys.watches import Kind
+
+MAX_SHARED_BYTES = 4 * MIB
+# What a rendering costs in addition to its text, about.
+RENDERING_BYTES = 2 * KIB
+
+# Like ``pieces_of_tree``; it gets the place at which to begin.
+Pieces = Callable[[int], Iterator[tuple[bytes, int]]]
+
+
+class _Rendering:
+    """The shared beginning of an answer. Without pieces, the list is empty."""
+
+    def __init__(self, pieces_from: Pieces, count: int, ending: bytes) -> None:
+        self.pieces_from = pieces_from
+        self.ending = ending
+        self.pieces: list[bytes] = []
+        # The whole answer, if it is short and not empty.
+        self.body = b""
+        # The place of the first pair that is not in the pieces.
+        self.rest_at = 0
+        self._count = count
+        self._size_bytes = 0
+
+    @property
+    def is_done(self) -> bool:
+        return self.rest_at == self._count or self._size_bytes >= MAX_SHARED_BYTES
+
+    def steps(self) -> Iterator[int]:
+        """Add pieces, and yield their sizes. Several callers may take turns."""
+        while not self.is_done:
+            piece, self.rest_at = next(self.pieces_from(self.rest_at))
+            if piece:
+                self.pieces.append(piece if self.pieces else b"[" + piece[1:])
+                self._size_bytes += len(piece)
+            if self.rest_at == self._count and 0 < self._size_bytes <= JOINED_BYTES:
+                self.body, self.pieces = b"".join((*self.pieces, self.ending)), []
+            yield len(piece)
+
+
+class TreeReads:
+    def __init__(self, context: Context, queries: Queries) -> None:
+        self._keys = context.keys
+        self._queries = queries
+        self._lane = context.pacer.lane("lists of keys")
+        self._trees = Trees(context.keys, self._lane)
+
+    async def get(self, request: Request, prefix: str) -> Answer:
+        """Answer with the pairs of a tree, or the names in it."""
+        queries = self._queries
+        await queries.reach(request)
+        tree, position = await self._trees.read(prefix)
+        # A tree that has changed meanwhile must not wait for a further change.
+        is_current = tree is None or not tree.change.done()
+        if is_current and (
+            held := queries.held(request, (Kind.TREE, prefix), position)
+        ):
+            return held
+        form = _form_of(request)
+        if tree is not None:
+            key, rendering = await self._rendered(request, tree, form)
+            if rendering.pieces:
+                headers = (*queries.headers(position), JSON_TYPE)
+                return Stream(headers, self._streamed(tree, rendering))
+            if rendering.body:
+                reply = self._reply(rendering, position)
+                again = partial(self._again, prefix, key)
+                return queries.repeatable(
+                    request, reply, (Kind.TREE, prefix, key), self._version, again
+                )
+        if prefix or form.separator is None:
+            return Reply(404, queries.headers(position))
+        return Reply(200, (*queries.headers(position), JSON_TYPE), b"[]")
+
+    async def _rendered(
+        self, request: Request, tree: Tree, form: Form
+    ) -> tuple[Hashable, _Rendering]:
+        """Return the rendering that this client shares with others, and its key."""
+        is_readable = rights.readable_in(request, tree.prefix)
+        key = (form, is_readable and rights.patterns(request, Right.READ_KEYS))
+        rendering: _Rendering | None = tree.renderings.get(key)
+        if rendering is not None and rendering.is_done:
+            return key, rendering
+        with self._trees.using(tree):
+            if rendering is None:
+                self._trees.grow(tree, RENDERING_BYTES + len(form.separator or ""))
+                pieces = partial(
+                    pieces_of_tree, tree.pairs, tree.prefix, form, is_readable
+                )
+                rendering = _Rendering(pieces, len(tree.pairs), form.ending)
+                tree.renderings[key] = rendering
+            # Counted at once, since the pause that follows a step may be cancelled.
+            grow = partial(self._trees.grow, tree)
+            async for _ in self._lane.paced(map(grow, rendering.steps())):
+                pass
+        return key, rendering
+
+    async def _streamed(
+        self, tree: Tree, rendering: _Rendering
+    ) -> AsyncGenerator[bytes]:
+        with self._trees.using(tree):
+            async for piece in self._lane.paced(rendering.pieces):
+                yield piece
+            rest = rendering.pieces_from(rendering.rest_at)
+            async for piece, _ in self._lane.paced(rest):
+                yield piece
+        yield rendering.ending
+
+    def _reply(self, rendering: _Rendering, position: int) -> Reply:
+        return Reply(200, (*self._queries.headers(position), JSON_TYPE), rendering.body)
+
+    def _version(self) -> int:
+        return self._keys.store.keys_changed_at
+
+    def _again(self, prefix: str, key: Hashable) -> Reply | None:
+        """Return a short answer, if it is rendered and its tree has not changed."""
+        if (tree := self._trees.current(prefix)) is None:
+            return None
+        if (rendering := tree.renderings.get(key)) is None or not rendering.body:
+            return None
+        return self._reply(rendering, self._trees.position(tree))
+
+
+def _form_of(request: Request) -> Form:
+    query = request.query
+    # Consul also takes the spelling with which it first offered the option.
+    separator = query.get("separator", query.get("seperator", ""))
+    return Form(separator if "keys" in query else None, "pretty" in query)
