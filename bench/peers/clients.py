@@ -102,6 +102,10 @@ class ConsulClient(Client):
         }
         return self.request("PUT", "/v1/catalog/register", body)
 
+    def put_key(self, key: str, value: bytes) -> bytes:
+        """Write a key; ``key`` may end in options."""
+        return request("PUT", f"/v1/kv/{key}", value, headers=self._headers)
+
     def read(self, service: str, options: str = "") -> bytes:
         """Ask for the passing instances; ``options`` begins with ``&``."""
         return self.request("GET", f"/v1/health/service/{service}?passing=1{options}")

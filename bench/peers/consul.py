@@ -39,6 +39,7 @@ SERVERS = 3
 # The rights of our own secured cluster's token; `leader` needs the last line.
 RULES = f"""
 service_prefix "{TEAM}" {{ policy = "write" }}
+key_prefix "{TEAM}" {{ policy = "write" }}
 node_prefix "node-{TEAM}" {{ policy = "write" }}
 node_prefix "" {{ policy = "read" }}
 agent_prefix "" {{ policy = "read" }}

@@ -47,7 +47,7 @@ def open_and_secured(setting: Setting) -> Iterator[tuple[Peer, Peer]]:
 def secured(setting: Setting) -> Iterator[Peer]:
     """Run a cluster whose clients need TLS and a team's token; it logs at `info`."""
     folder = setting.own_folder("secured")
-    tokens, token = _tokens_file(folder, f"{TEAM}*")
+    tokens, token = _tokens_file(folder, f"{TEAM}*", with_keys=True)
     files = certificate(folder)
     tls = {
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
@@ -123,9 +123,16 @@ def with_token(folder: Path) -> tuple[dict[str, str], TokenWords]:
     return settings, TokenWords(token)
 
 
-def _tokens_file(folder: Path, services: str) -> tuple[dict[str, str], str]:
+def _tokens_file(
+    folder: Path, names: str, *, with_keys: bool = False
+) -> tuple[dict[str, str], str]:
     token, digest = token_file.mint()
-    rights = {Right.REGISTER: [services], Right.DISCOVER: [services]}
+    rights = {Right.REGISTER: [names], Right.DISCOVER: [names]}
+    text = ""
+    if with_keys:  # They can be written only if some token is for backups.
+        rights[Right.WRITE_KEYS] = [names]
+        backup = token_file.entry("backup", {}, admin=False, backup=True)
+        text = backup % token_file.mint()[1]
     file = folder / "tokens.toml"
-    file.write_text(token_file.entry("bench", rights, admin=False) % digest)
+    file.write_text(text + token_file.entry("bench", rights, admin=False) % digest)
     return {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}, token

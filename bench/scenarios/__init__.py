@@ -56,6 +56,8 @@ SCENARIOS = {
     "sync-kubernetes": Scenario("sync_kubernetes"),
     "protocols": Scenario("protocols"),
     "beside-consul": Scenario("beside_consul", peers=("consul",)),
+    "keys": Scenario("keys", peers=("consul",)),
+    "large-values": Scenario("large_values"),
     "beside-eureka": Scenario("beside_eureka", peers=("eureka",)),
     "beside-etcd": Scenario("beside_etcd", peers=("etcd",)),
     "commit": Scenario("commit"),

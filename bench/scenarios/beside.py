@@ -88,9 +88,10 @@ def outcome(
     workload: str,
     openings: Sequence[Opening],
     compare: Callable[[Comparison], None],
+    name: str = "",
 ) -> Outcome:
     """Start the peer's clusters and ours on all cores, and compare them."""
-    name = f"beside-{peer}"
+    name = name or f"beside-{peer}"
     if reason := too_slow_for_quick(stage, peer):
         return Outcome(name, workload, absent=reason)
     shared = setting(stage, ALL_CORES)
