@@ -30,6 +30,8 @@ class SharedBarriers:
         self._joined = self._waiting = 0
         # How many waited when the last barrier ended, and how long that took.
         self._crowd, self._took_s = 0, 0.0
+        # Barriers that share an entry end in a row. The first one sees the crowd.
+        self._has_ended = False
         self._has_gathered = asyncio.Event()
 
     def barrier(self, deadline_s: float) -> "asyncio.Future[None]":
@@ -53,7 +55,7 @@ class SharedBarriers:
                 wait_s = min(max(self._took_s, MIN_GATHER_S), MAX_GATHER_S)
                 async with asyncio.timeout(wait_s):
                     await self._has_gathered.wait()
-        self._next, joined = None, self._joined
+        self._next, self._has_ended, joined = None, False, self._joined
         now_s = asyncio.get_running_loop().time
         began_s = now_s()
         try:
@@ -63,5 +65,7 @@ class SharedBarriers:
         else:
             answer.set_result(None)
         finally:
-            self._crowd, self._took_s = self._waiting, now_s() - began_s
+            if not self._has_ended:
+                self._crowd, self._took_s = self._waiting, now_s() - began_s
+            self._has_ended = True
             self._waiting -= joined

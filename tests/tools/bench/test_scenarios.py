@@ -56,3 +56,16 @@ def test_unused_peer_is_reported(tmp_path: Path) -> None:
     (outcome,) = load(path).outcomes
     assert outcome.figures
     assert outcome.absent == ("etcd: picks does not measure this peer",)
+
+
+@pytest.mark.before_release
+@pytest.mark.realtime
+def test_large_values_cause_no_election_and_end_nothing(tmp_path: Path) -> None:
+    path = tmp_path / "run.json"
+
+    assert main(["--quick", "large-values", "--json", str(path)]) == 0
+    (outcome,) = load(path).outcomes
+    found = {one.name: one.value for one in outcome.figures}
+    assert found["elections"] == found["leases and sessions that ended"] == 0
+    assert found["p99 of heartbeats"] < 1_000
+    assert found["large values"] > 0
