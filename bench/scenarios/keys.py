@@ -55,7 +55,7 @@ def _compare(found: beside.Comparison) -> None:
 
     for peer in (*found.ours, *found.theirs):
         _fill(peer)
-    measure = partial(found.measure, pace=pace(found.stage, seconds=1.0))
+    measure = partial(found.measure, pace=pace(found.stage))
     measure("writes", writes, floor=WRITE_FLOOR)
     measure("reads", partial(reads, "0"), floor=READ_FLOOR)
     measure("stale reads", partial(reads, "0?stale="), floor=STALE_FLOOR)
