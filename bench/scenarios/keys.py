@@ -24,9 +24,11 @@ NAME = "keys"
 WORKLOAD = (
     "64 connections write new values of 256 bytes to 1,000 keys, and read one key and "
     "a tree of 10, plainly and with stale. Both sides have three durable servers, once "
-    "open and once with a token and TLS."
+    "open and once with a token and TLS. Plain reads also come from 256 connections."
 )
 WRITE_FLOOR, READ_FLOOR, STALE_FLOOR = 1.5, 2.0, 5.0
+# More readers share a barrier. Their turns are longer, as the handshakes count.
+CROWD = 256
 KEYS, TREE_KEYS = 1_000, 10
 VALUE = NUMBER + b"v" * 240
 TREE = f"{TEAM}config/"
@@ -58,6 +60,12 @@ def _compare(found: beside.Comparison) -> None:
     measure = partial(found.measure, pace=pace(found.stage))
     measure("writes", writes, floor=WRITE_FLOOR)
     measure("reads", partial(reads, "0"), floor=READ_FLOOR)
+    measure(
+        f"reads, {CROWD} connections",
+        partial(reads, "0"),
+        pace=pace(found.stage, connections=CROWD, seconds=4.0),
+        floor=READ_FLOOR,
+    )
     measure("stale reads", partial(reads, "0?stale="), floor=STALE_FLOOR)
     measure("lists", partial(reads, "?recurse="), floor=READ_FLOOR)
     measure("stale lists", partial(reads, "?recurse=&stale="), floor=STALE_FLOOR)
