@@ -276,7 +276,7 @@ async def test_a_tree_that_changes_while_it_is_scanned_has_an_index_before_that(
         store, lane = api.context.keys.store, api.context.pacer.lane("test")
         filled_at = store.keys_changed_at
         reading = asyncio.create_task(trees.Trees(api.context.keys, lane).read("t/"))
-        await until(lambda: bool(lane.waiting))
+        await asyncio.sleep(0)  # It copies the tree, and uses up its turn.
 
         await _apply(api, Verb.DELETE, ["t/00000"], b"")
 
