@@ -24,7 +24,7 @@ from registry.errors import (
 from registry.http.access.grants import EVERY, PER_KEY, STRANGER, Grant, Right
 from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
-from registry.http.access.token_file import Tokens
+from registry.http.access.token_file import MAX_HOLDERS, Tokens, digest_of
 from registry.http.request import Caller
 from registry.texts.text_files import toml_texts
 
@@ -52,10 +52,21 @@ class Gate:
         self.wall_s = wall_s
         self.logins = Logins()
         self._renewing = threading.Lock()
+        # The tokens with rights for keys that were removed while this process runs, by
+        # their digests, oldest first.
+        self._removed: dict[bytes, Grant] = {}
 
     def renew(self, tokens: Tokens | None = None) -> None:
         """Have all clients judged again, by new tokens or new keys; in any thread."""
         with self._renewing:
+            if tokens is not None and self.tokens is not None:
+                removed = self._removed | {
+                    digest: grant
+                    for digest, grant in self.tokens.by_digest.items()
+                    if grant.services[Right.READ_KEYS]
+                    and digest not in tokens.by_digest
+                }
+                self._removed = dict(list(removed.items())[-MAX_HOLDERS:])
             self.tokens = copy(self.tokens) if tokens is None else tokens
 
     def longest_wait_s(self, grant: Grant | None, wanted_s: float) -> float:
@@ -125,8 +136,8 @@ class Gate:
     ) -> Grant | None:
         """Like ``admit``, but a client that has the right for nothing is ``STRANGER``.
 
-        It raises only for a signed token whose account has the right. That client
-        counts on a true answer, even if its token has expired or cannot be checked.
+        It raises only for a signed token whose account has the right, and for a token
+        that had the right until it was removed. Such a client counts on a true answer.
         """
         with suppress(Unauthenticated, KeysMissing):
             grant = self.admit(caller, authorization)
@@ -135,6 +146,10 @@ class Gate:
             if grant.expires_s is not None:  # Its signed token is valid.
                 return STRANGER
         tokens, token = self.tokens, token_of(authorization or "")
+        former = self._removed.get(digest_of(token)) if self._removed else None
+        is_unknown = tokens is not None and tokens.of_token(token) is None
+        if former is not None and former.patterns(right) and is_unknown:
+            raise UnknownToken(f"the token of {former.name!r} was removed")
         if (
             tokens is not None
             and _may_be_of_account(token, tokens)

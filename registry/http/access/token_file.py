@@ -168,7 +168,7 @@ class Tokens:
         The look-up uses the digest, which a client cannot choose. So its duration
         reveals nothing about valid tokens.
         """
-        return self.by_digest.get(_digest(token))
+        return self.by_digest.get(digest_of(token))
 
     def of_certificate(self, names: Iterable[str]) -> Grant | None:
         """Return what the first known name permits; None: none is known."""
@@ -388,10 +388,11 @@ def names_in(text: str) -> set[str]:
 def mint() -> tuple[str, str]:
     """Return a new token of 256 random bits, and its digest for the file."""
     token = TOKEN_PREFIX + secrets.token_urlsafe(TOKEN_BYTES)
-    return token, _digest(token).hex()
+    return token, digest_of(token).hex()
 
 
-def _digest(token: str) -> bytes:
+def digest_of(token: str) -> bytes:
+    """Return what ``Tokens.by_digest`` knows a token by."""
     return hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
 
 

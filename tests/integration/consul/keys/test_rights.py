@@ -322,6 +322,18 @@ async def test_a_held_query_that_has_lost_its_right_fails(
         assert (await query).status == 403
 
 
+async def test_a_removed_token_is_refused_instead_of_finding_no_keys() -> None:
+    gate = gate_with()
+    async with filled(gate) as api:
+        for _ in range(2):
+            gate.renew(token_file.read("# There are no tokens."))
+            assert refusal(await api.get("/v1/kv/shop/a", VIEWER))[0] == 403
+        assert (await api.get("/v1/kv/shop/a", bearer("other"))).status == 404
+
+        gate.renew(token_file.read(FILE))
+        assert (await api.get("/v1/kv/shop/a", VIEWER)).status == 200
+
+
 async def test_a_held_query_ends_with_its_token() -> None:
     gate, expires_s = trusting(ACCOUNTS), int(time.time()) + 86_400
     by, path = bearer(CLUSTER.token(exp=expires_s)), "/v1/kv/shop/a?raw"
