@@ -4,12 +4,12 @@ from dataclasses import replace
 
 from cluster.config import ClusterConfig
 from cluster.identity import Standing, first_index
+from cluster.ledger import raises_schema
 from cluster.raft import library
 from cluster.raft.hello import REFUSALS
 from cluster.raft.high_water import HIGH_WATER_DAMAGED
 from cluster.raft.missing_files import FILES_MISSING
 from cluster.raft.node import RaftNode
-from cluster.ledger import raises_schema
 from cluster.status import (
     HELLO_REFUSED,
     LAGGING,

@@ -15,7 +15,14 @@ from typing import NoReturn
 from cluster.batcher import Batcher
 from cluster.config import ClusterConfig
 from cluster.describe import LEADER_SILENT_S, before_start, counters, describe, glance
-from cluster.errors import DiskLow, NoLeader, Refused, Removed, SchemaNotAgreed, Stopping
+from cluster.errors import (
+    DiskLow,
+    NoLeader,
+    Refused,
+    Removed,
+    SchemaNotAgreed,
+    Stopping,
+)
 from cluster.fail_stop import FailStopWorker
 from cluster.ledger import Ledger
 from cluster.member_changes import MemberChanges

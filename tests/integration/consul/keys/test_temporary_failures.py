@@ -43,7 +43,8 @@ async def send(api: Harness, line: str, token: str = "") -> Answer:
 def failure(answer: Answer) -> tuple[int, str]:
     # Patroni takes these words for the end of its session.
     assert not answer.body.lower().startswith(b"invalid session")
-    assert "X-Consul-Index" not in answer.headers
+    # Spring needs an index. Any higher one would let it miss a change.
+    assert answer.headers.get("X-Consul-Index", "1") == "1"
     return answer.status, answer.headers["X-Registry-Code"]
 
 

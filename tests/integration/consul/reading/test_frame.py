@@ -104,11 +104,11 @@ async def test_another_web_page_cannot_write() -> None:
 
 async def test_what_is_not_offered_says_so() -> None:
     async with reader() as consul:
-        key = await consul.get("kv/config/shop/?recurse&token=")
+        query = await consul.get("query?token=")
         method = await consul.api.get(REGISTER.replace("service/", "check/"))
 
-    assert (key.status, key.headers["X-Consul-Index"]) == (404, "1")
-    assert b"no key-value store" in key.body
+    assert (query.status, query.headers["X-Consul-Index"]) == (404, "1")
+    assert b"no prepared queries" in query.body
     assert (method.status, method.headers["Allow"]) == (405, "PUT")
 
 
