@@ -172,7 +172,7 @@ storage:
   size: 2Gi
   storageClass: ""
 # Set no CPU limit: to the others, a throttled replica looks like a dead one.
-# This memory has room for about 50 MiB of keys. A full store needs 2Gi more: docs/sizing.md#keys
+# This memory limits keys to 61 MiB. A full store needs 2Gi more: docs/sizing.md#keys
 resources:
   requests: {cpu: 100m, memory: 256Mi}
   limits: {memory: 512Mi}

@@ -73,6 +73,8 @@ class Transact(KeyCommand, frozen=True, gc=False, tag="keys.transact", kw_only=T
     client: str = ""
     # If it is not empty, the proposer recognizes the report by it.
     ticket: bytes = b""
+    # See ``KeysMachine.room_pct``.
+    room_pct: int = 100
 
 
 class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=True):

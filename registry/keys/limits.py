@@ -33,5 +33,9 @@ class KeyLimits:
     reserve_bytes: int = 16 * MIB
     small_growth_bytes: int = 4 * KIB
 
+    def in_room(self, room_pct: int) -> tuple[int, int]:
+        """Return ``keys`` and ``size_bytes`` for a replica with room for this share."""
+        return self.keys * room_pct // 100, self.size_bytes * room_pct // 100
+
 
 KEY_LIMITS = KeyLimits()

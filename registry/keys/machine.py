@@ -60,6 +60,9 @@ class KeysMachine:
 
     def __init__(self, limits: KeyLimits = KEY_LIMITS) -> None:
         self.store = Store(limits)
+        # The share of the limits that fits into this replica's memory. It decides only
+        # through the commands that this replica proposes, so all replicas apply alike.
+        self.room_pct = 100
         self._listeners: list[KeysListener] = []
         self._replaced: Store | None = None
 
@@ -72,7 +75,9 @@ class KeysMachine:
         command = decode(encoded)
         if not isinstance(command, Transact):
             return _ENCODED[_HANDLERS[type(command)](self.store, position, command)]
-        report = transact(self.store, position, command.operations, command.client)
+        report = transact(
+            self.store, position, command.operations, command.client, command.room_pct
+        )
         if command.ticket:
             for listener in self._listeners:
                 listener.transacted(command.ticket, report)

@@ -36,7 +36,11 @@ class Report(msgspec.Struct):
 
 
 def transact(
-    store: Store, position: int, operations: Sequence[Operation], client: str = ""
+    store: Store,
+    position: int,
+    operations: Sequence[Operation],
+    client: str = "",
+    room_pct: int = 100,
 ) -> Report:
     """Carry out operations. ``client`` is as in ``Session.may_be_used_by``."""
     draft, failures = _Draft(store, position, client), []
@@ -49,7 +53,7 @@ def transact(
             failures.append(Failure(place, code, found))
     if failures:
         return Report(failures[0].code, failures, [])
-    if (code := draft.exceeded_limit()) is not None:
+    if (code := draft.exceeded_limit(room_pct)) is not None:
         return Report(code, [], [])
     draft.commit()
     return Report(Code.OK, failures, draft.results)
@@ -188,7 +192,7 @@ class _Draft:
 
     # -- the end
 
-    def exceeded_limit(self) -> Code | None:
+    def exceeded_limit(self, room_pct: int) -> Code | None:
         """Return the limit that forbids the changes. No limit forbids shrinking."""
         store, limits = self._store, self._store.limits
         more_keys = more_bytes = 0
@@ -204,7 +208,7 @@ class _Draft:
                 adds_unlocked |= former is None
             elif former is None or former.session_id != pair.session_id:
                 locked.append(pair.session_id)
-        max_keys, max_bytes = limits.keys, limits.size_bytes
+        max_keys, max_bytes = limits.in_room(room_pct)
         if not adds_unlocked and more_bytes <= limits.small_growth_bytes:
             max_keys += limits.reserve_keys
             max_bytes += limits.reserve_bytes

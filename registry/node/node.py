@@ -34,7 +34,7 @@ from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
 from registry.kubernetes.pod import Pod
 from registry.model import Status
-from registry.node import garbage, health_checks, log_shipping, systemd
+from registry.node import garbage, health_checks, log_shipping, memory, systemd
 from registry.node.certificate_expiry import RAFT
 from registry.node.event_loop import new_event_loop
 from registry.node.issuer_fetch import fetch
@@ -212,6 +212,7 @@ class RegistryNode:
             shipper.start()
         loop = asyncio.get_running_loop()
         replica, machine = self.replication.replica, self.replication.machine
+        machine.keys.room_pct = memory.room_for_keys_pct(memory.memory_limit_bytes())
         self._clock = clock = LoopClock(loop)
         self.consensus = ReplicaConsensus(
             replica, loop, self.replication.links.problems

@@ -49,11 +49,12 @@ class KeyMeter(KeysListener):
     def usage(self) -> KeyUsage:
         """Return the present totals."""
         store = self._keys.store
+        max_keys, max_size_bytes = store.limits.in_room(self._keys.room_pct)
         return KeyUsage(
             keys=len(store.pairs),
-            max_keys=store.limits.keys,
+            max_keys=max_keys,
             size_bytes=store.size_bytes,
-            max_size_bytes=store.limits.size_bytes,
+            max_size_bytes=max_size_bytes,
             sessions=len(store.sessions) + len(store.delays),
             max_sessions=store.limits.sessions,
             endless_sessions=len(self._endless),

@@ -31,8 +31,8 @@ from registry.keys.commands import (
     Transact,
     Verb,
 )
-from registry.keys.limits import KIB, MIB, KeyLimits
-from registry.keys.machine import KeysListener
+from registry.keys.limits import KIB, MIB
+from registry.keys.machine import KeysListener, KeysMachine
 from registry.keys.records import Session, Terms
 from registry.keys.transactions import Report
 from registry.replication.context import ReplicaContext
@@ -49,6 +49,8 @@ SMALL_WRITE_BYTES = 16 * KIB
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
 # A tree that others fill as fast as it is deleted is given up after so many commands.
 MAX_DELETE_ROUNDS = 100
+
+_LITTLE_MEMORY = "delete some, or give the replicas more memory"
 
 
 class KeyWrites(KeysListener):
@@ -78,7 +80,9 @@ class KeyWrites(KeysListener):
 
     async def write(self, operation: Operation, client: str, deadline_s: float) -> Code:
         """Carry out one operation. Return OK, or the condition that it has missed."""
-        command = Transact(operations=(operation,), client=client)
+        command = Transact(
+            operations=(operation,), client=client, room_pct=self._keys.room_pct
+        )
         return self.within_limits(await self._transact(command, deadline_s))
 
     async def transact(
@@ -86,7 +90,12 @@ class KeyWrites(KeysListener):
     ) -> Report:
         """Carry out all operations or none, and report on each."""
         ticket = secrets.token_bytes(12)
-        command = Transact(operations=tuple(operations), client=client, ticket=ticket)
+        command = Transact(
+            operations=tuple(operations),
+            client=client,
+            ticket=ticket,
+            room_pct=self._keys.room_pct,
+        )
         self._reports[ticket] = None
         try:
             code = await self._transact(command, deadline_s)
@@ -155,7 +164,7 @@ class KeyWrites(KeysListener):
 
     def within_limits(self, code: Code) -> Code:
         """Return a code, unless it stands for an error."""
-        if code is not Code.OK and (error := _error(code, self._keys.store.limits)):
+        if code is not Code.OK and (error := _error(code, self._keys)):
             raise error
         return code
 
@@ -197,14 +206,17 @@ def _is_abandoned() -> bool:
     return False
 
 
-def _error(code: Code, limits: KeyLimits) -> RegistryError | None:
+def _error(code: Code, keys: KeysMachine) -> RegistryError | None:
+    limits = keys.store.limits
+    max_keys, max_bytes = limits.in_room(keys.room_pct)
+    remedy = "delete some" if keys.room_pct == 100 else _LITTLE_MEMORY
     match code:
         case Code.TOO_MANY_KEYS:
-            return TooManyKeys(f"there may be {limits.keys} keys: delete some")
+            return TooManyKeys(f"there may be {max_keys} keys: {remedy}")
         case Code.TOO_MANY_KEY_BYTES:
             return TooManyKeyBytes(
-                f"all keys and values may have {limits.size_bytes // MIB} MiB together:"
-                " delete some"
+                f"all keys and values may have {max_bytes // MIB} MiB together:"
+                f" {remedy}"
             )
         case Code.TOO_MANY_SESSIONS:
             return TooManySessions(

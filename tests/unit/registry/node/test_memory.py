@@ -1,0 +1,36 @@
+"""The limits of keys follow the memory that a replica may use."""
+
+from pathlib import Path
+
+import pytest
+
+from registry.keys.limits import MIB
+from registry.node.memory import memory_limit_bytes, room_for_keys_pct
+
+
+@pytest.mark.parametrize(
+    ("groups", "files"),
+    [
+        ("0::/", {"memory.max": 512 * MIB}),
+        ("0::/a/b", {"a/b/memory.max": "max", "a/memory.max": 512 * MIB}),
+        ("4:memory:/docker/x\n1:cpu:/", {"memory/memory.limit_in_bytes": 512 * MIB}),
+    ],
+    ids=["a pod", "a unit in a slice", "a container under cgroup v1"],
+)
+def test_the_lowest_limit_counts(tmp_path: Path, groups: str, files: dict) -> None:
+    texts = {f"sys/fs/cgroup/{name}": limit for name, limit in files.items()}
+    for name, text in (texts | {"proc/self/cgroup": groups}).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+
+    assert memory_limit_bytes(tmp_path) == 512 * MIB
+
+
+def test_without_control_groups_the_machine_is_the_limit(tmp_path: Path) -> None:
+    assert memory_limit_bytes(tmp_path) > 512 * MIB
+
+
+def test_the_room_grows_with_the_memory() -> None:
+    rooms = [room_for_keys_pct(mib * MIB) for mib in (128, 512, 1024, 2304, 65_536)]
+
+    assert rooms == [1, 12, 37, 100, 100]
