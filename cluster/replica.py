@@ -8,6 +8,7 @@ has an unknown outcome, is tried again until the caller's deadline.
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import NoReturn
@@ -245,6 +246,22 @@ class Replica:
         """
         batcher = await self._started(deadline_s)
         return (await batcher.barrier(deadline_s)).index
+
+    async def read_barrier(self, *, deadline_s: float) -> int:
+        """Like ``barrier``, but it usually writes nothing; see `read_index`.
+
+        So it does not wait for the commands that this replica has yet to propose.
+        """
+        await self._started(deadline_s)
+        if (asking := self._running().read_index.begin()) is not None:
+            now_s = asyncio.get_running_loop().time()
+            until_s = min(deadline_s, now_s + 2 * self._config.timing.append_period_s)
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(until_s):
+                    index = await asking
+                if await self.wait_applied(index, deadline_s=until_s):
+                    return index
+        return await self.barrier(deadline_s=deadline_s)
 
     async def finalize(self, *, deadline_s: float) -> int:
         """End an upgrade: see `SchemaAgreement`. Raises as ``propose`` does."""

@@ -95,6 +95,9 @@ class Consensus(Protocol):
         Returns the index. Raises like ``propose``.
         """
 
+    async def read_barrier(self, *, deadline_s: float) -> int:
+        """Like ``barrier``, but cheaper: this replica's waiting commands may follow."""
+
     async def wait_applied(self, index: int, *, deadline_s: float) -> bool:
         """Return True once ``index`` is applied here; False at the deadline."""
 

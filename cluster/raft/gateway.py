@@ -19,6 +19,7 @@ from cluster.raft.leader_contact import LeaderContact
 from cluster.raft.nearness import Nearness
 from cluster.raft.outbox import Outbox
 from cluster.raft.peers import Peers
+from cluster.raft.read_index import ReadIndex
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
 from cluster.raft.snapshot_receiver import SnapshotReceiver
@@ -51,6 +52,8 @@ _ROUTINE = (
     *_STATUS_MESSAGES,
     wire.IndexQuery,
     wire.IndexAnswer,
+    wire.ReadQuery,
+    wire.ReadAnswer,
 )
 # Each handler takes one class of messages, which a table's type cannot express.
 _Handler = Callable[[str, Any], None]  # type: ignore[explicit-any]
@@ -68,6 +71,7 @@ class Node(Protocol):
     election: Election
     leader_contact: LeaderContact
     nearness: Nearness
+    read_index: ReadIndex
     founding: Founding
     removal: Removal
     rollback: Rollback
@@ -144,6 +148,8 @@ class Gateway:
             wire.Condition: self._on_condition,
             wire.IndexQuery: node.nearness.on_query,
             wire.IndexAnswer: node.nearness.on_answer,
+            wire.ReadQuery: node.read_index.on_query,
+            wire.ReadAnswer: node.read_index.on_answer,
         }
 
     # -- receiving (LinkEvents)
@@ -170,6 +176,7 @@ class Gateway:
                 logs=self._logs(),
                 knows_condition=True,
                 knows_index_query=True,
+                knows_read_query=True,
             )
         )
 

@@ -79,6 +79,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     knows_condition: bool = False
     # True if its version answers the message `IndexQuery`.
     knows_index_query: bool = False
+    # True if its version answers the message `ReadQuery`.
+    knows_read_query: bool = False
 
     @property
     def member_list(self) -> Members:

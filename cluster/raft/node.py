@@ -32,6 +32,7 @@ from cluster.raft.log_writer import LogWriter
 from cluster.raft.missing_files import MissingFiles
 from cluster.raft.nearness import Nearness
 from cluster.raft.outbox import Outbox
+from cluster.raft.read_index import ReadIndex
 from cluster.raft.recovery import Recovery
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
@@ -169,6 +170,14 @@ class RaftNode:
             config.timing,
             identity=lambda: self.identity,
             report=surroundings.report,
+        )
+        self.read_index = ReadIndex(
+            self.core,
+            self.journal.member_lists,
+            self.peers,
+            self.gateway.put,
+            knows_its_votes=self._knows_its_votes,
+            first_number=request_base,
         )
         self.removal = Removal(
             config.node_id,
@@ -393,6 +402,13 @@ class RaftNode:
 
     def _may_campaign(self) -> bool:
         return self.eligibility.may_campaign() and self.rollback.may_campaign()
+
+    def _knows_its_votes(self) -> bool:
+        return (
+            self.identity.standing is Standing.MEMBER
+            and self.leader_contact.caught_up
+            and not self.rollback.is_behind
+        )
 
     # -- what peers once had
 

@@ -213,6 +213,21 @@ class IndexAnswer(Message, frozen=True, gc=False, tag=21):
     index: Count
 
 
+class ReadQuery(Message, frozen=True, gc=False, tag=22):
+    """Begins a round of `read_index`. Goes only to peers that know this message."""
+
+    number: Count
+
+
+class ReadAnswer(Message, frozen=True, gc=False, tag=23):
+    """The sender's term and list of members. Only a leader's ``index`` is not 0."""
+
+    number: Count
+    term: Count
+    epoch: Count
+    index: Count
+
+
 AnyMessage = (
     Append
     | Ack
@@ -235,6 +250,8 @@ AnyMessage = (
     | Condition
     | IndexQuery
     | IndexAnswer
+    | ReadQuery
+    | ReadAnswer
 )
 
 _encoder = msgspec.msgpack.Encoder()

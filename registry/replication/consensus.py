@@ -106,6 +106,15 @@ class ReplicaConsensus:
         self._look_again_if_behind()
         return index
 
+    async def read_barrier(self, *, deadline_s: float) -> int:
+        """The same without an entry in the log; see ``Consensus``."""
+        try:
+            index = await self._replica.read_barrier(deadline_s=deadline_s)
+        except cluster_errors.ClusterError as error:
+            raise _translated(error) from error
+        self._look_again_if_behind()
+        return index
+
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
         """Let a replica join; see ``Operated``."""
         roster = await self._changed(self._replica.add_member, node_id, deadline_s)

@@ -39,6 +39,8 @@ MESSAGES: tuple[wire.AnyMessage, ...] = (
     wire.Condition("1.2.3", 1234, ["disk_low"]),
     wire.IndexQuery(1),
     wire.IndexAnswer(1, 2),
+    wire.ReadQuery(1),
+    wire.ReadAnswer(1, 2, 3, 4),
 )
 HELLO = hello.Hello(
     format=1,
@@ -57,6 +59,7 @@ HELLO = hello.Hello(
 # The "Hello" in the file is of a version that did not tell where its peers are, and the
 # "FullHello" of one that did not compare logs, and the "ComparingHello" of one that did
 # not tell its condition, and the "TellingHello" of one that knew no `IndexQuery`.
+# The "AnsweringHello" is of a version that knew no `ReadQuery`.
 FULL_HELLO = msgspec.structs.replace(HELLO, peer_addresses={"b": "10.0.0.2:8101"})
 COMPARING_HELLO = msgspec.structs.replace(
     FULL_HELLO,
@@ -69,18 +72,19 @@ COMPARING_HELLO = msgspec.structs.replace(
 )
 TELLING_HELLO = msgspec.structs.replace(COMPARING_HELLO, knows_condition=True)
 ANSWERING_HELLO = msgspec.structs.replace(TELLING_HELLO, knows_index_query=True)
+READING_HELLO = msgspec.structs.replace(ANSWERING_HELLO, knows_read_query=True)
 
 
 def frames() -> dict[str, str]:
     """Return each message as this version sends it."""
     found = {type(one).__name__: wire.encode(LIFE, one).hex() for one in MESSAGES}
-    return found | {"AnsweringHello": hello.encode(ANSWERING_HELLO).hex()}
+    return found | {"ReadingHello": hello.encode(READING_HELLO).hex()}
 
 
 def test_messages_are_sent_as_released_versions_send_them() -> None:
     samples = json.loads(SAMPLES.read_text())
     del samples["Hello"], samples["FullHello"], samples["ComparingHello"]
-    del samples["TellingHello"]
+    del samples["TellingHello"], samples["AnsweringHello"]
     # Since 0.4.0 it has a fifth field, `is_near`, which released versions pass over.
     samples["Condition"] = samples["Condition"].replace("9413", "9513", 1) + "c2"
 
@@ -95,6 +99,7 @@ def test_messages_of_released_versions_keep_their_meaning() -> None:
     assert hello.decode(samples.pop("ComparingHello")) == COMPARING_HELLO
     assert hello.decode(samples.pop("TellingHello")) == TELLING_HELLO
     assert hello.decode(samples.pop("AnsweringHello")) == ANSWERING_HELLO
+    assert hello.decode(samples.pop("ReadingHello")) == READING_HELLO
     assert [wire.decode(frame)[1] for frame in samples.values()] == list(MESSAGES)
 
 

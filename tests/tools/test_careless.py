@@ -21,6 +21,7 @@ FIRST = {
     "overlooks-new-addresses": 8,
     "pulses-for-the-silent": 3,
     "trusts-late-appends": 35,
+    "reads-without-a-majority": 12,
     "admits-late-writes": 2,
     "hands-out-late": 24,
     "keeps-permits": 6,
@@ -35,6 +36,7 @@ FIRST = {
 EXPECTED = {
     "holds-late-heartbeats": "but its lease ends",
     "forgets-renewals": "FALSE EVICTION",
+    "reads-without-a-majority": "not linearizable",
     "forgets-reports": "ends CheckExpiry",
     "hurries-strict-checks": "PROBED TOO SOON",
     "splits-nothing": "is not split",

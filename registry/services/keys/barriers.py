@@ -59,7 +59,7 @@ class SharedBarriers:
         now_s = asyncio.get_running_loop().time
         began_s = now_s()
         try:
-            await self._consensus.barrier(deadline_s=deadline_s)
+            await self._consensus.read_barrier(deadline_s=deadline_s)
         except Exception as error:
             answer.fail(error)
         else:

@@ -19,6 +19,7 @@ from cluster.raft.high_water import HighWater
 from cluster.raft.history import History
 from cluster.raft.journal import RaftJournal
 from cluster.raft.nearness import Nearness
+from cluster.raft.read_index import ReadIndex
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
 from registry.catalog import (
@@ -437,6 +438,20 @@ def _reads_without_barrier() -> None:
     _replace(SharedBarriers, "barrier", lambda *_: asyncio.sleep(0))
 
 
+def _reads_without_a_majority() -> None:
+    """A leader takes its own commit index for current, and asks no other replica."""
+    begin = ReadIndex.begin
+
+    def alone(self: ReadIndex) -> "asyncio.Future[int] | None":
+        if not (index := self._own_index()):
+            return begin(self)
+        answer = asyncio.get_running_loop().create_future()
+        answer.set_result(index)
+        return answer
+
+    _replace(ReadIndex, "begin", alone)
+
+
 def _takes_the_plain_ttl() -> None:
     """A session lasts as long as its client has asked."""
     session_terms.TTL_FACTOR /= 2
@@ -516,6 +531,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "merges-histories": (_merges_histories, "images"),
     "forgets-former-terms": (_forgets_former_terms, "images"),
     "reads-without-barrier": (_reads_without_barrier, "keys"),
+    "reads-without-a-majority": (_reads_without_a_majority, "lists"),
     "takes-the-plain-ttl": (_takes_the_plain_ttl, "keys"),
     "skips-the-lock-delay": (_skips_the_lock_delay, "keys"),
     "overlooks-holders": (_overlooks_holders, "keys"),

@@ -199,7 +199,10 @@ class Caller:
         began_s, wait_s = self._sim.time(), self._wait_s()
 
         async def ask(replica: ReplicaPort) -> tuple[T]:
-            index = await replica.barrier(deadline_s=node.now_s() + wait_s)
+            self.judge.counts["barriers asked"] += 1
+            is_in_log = self.judge.counts["barriers asked"] % 3 == 0
+            barrier = replica.barrier if is_in_log else replica.read_barrier
+            index = await barrier(deadline_s=node.now_s() + wait_s)
             self.judge.on_read(replica.status(), index)
             return (look(),)
 

@@ -138,6 +138,8 @@ class ReleasedReplica:
         """See ReplicaPort."""
         return (await self.propose(b"", deadline_s=deadline_s)).index
 
+    read_barrier = barrier
+
     async def wait_applied(self, index: int, *, deadline_s: float) -> bool:
         """See ReplicaPort."""
         loop = asyncio.get_running_loop()

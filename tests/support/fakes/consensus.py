@@ -245,6 +245,10 @@ class FakeConsensus:
         await self._wait_for_leader(deadline_s)
         return self._index
 
+    async def read_barrier(self, *, deadline_s: float) -> int:
+        """There is no log, so the two kinds of barrier are alike."""
+        return await self.barrier(deadline_s=deadline_s)
+
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
         """Have one more member."""
         await self._wait_for_leader(deadline_s)

@@ -41,6 +41,9 @@ class ReplicaPort(Protocol):
     async def barrier(self, *, deadline_s: float) -> int:
         """Wait until everything acknowledged before now is applied here."""
 
+    async def read_barrier(self, *, deadline_s: float) -> int:
+        """The same, usually without an entry in the log."""
+
     async def finalize(self, *, deadline_s: float) -> int:
         """Have everything written that all members know by now."""
 

@@ -96,6 +96,20 @@ async def test_a_barrier_is_an_index_that_was_applied() -> None:
 
 
 @virtually
+async def test_a_read_barrier_needs_the_log_only_until_the_replica_has_led() -> None:
+    one = One()
+    await one.replica.start()
+    first = await one.replica.read_barrier(deadline_s=one.loop.time() + 1.0)
+    await one.propose(b"x")
+    written = one.replica.applied_index
+
+    index = await one.replica.read_barrier(deadline_s=one.loop.time() + 1.0)
+
+    assert 0 < first < written == index == one.replica.status().last_index
+    await one.replica.stop()
+
+
+@virtually
 async def test_with_little_disk_writes_are_refused_and_reads_are_not() -> None:
     one = One()
     await one.replica.start()

@@ -34,6 +34,8 @@ def test_every_message_comes_back_as_it_was() -> None:
         wire.Condition("1.2.3", 1234, ["disk_low"]),
         wire.IndexQuery(1),
         wire.IndexAnswer(1, 2),
+        wire.ReadQuery(1),
+        wire.ReadAnswer(1, 2, 3, 4),
     ]
 
     for message in messages:

@@ -1,0 +1,121 @@
+"""Finds the index that a linearizable read must wait for, without a write to the log.
+
+This is ReadIndex (Raft dissertation, 6.4), except that the reading replica collects the
+majority itself. So a follower needs one round trip, too. A round succeeds if, after it
+has begun:
+
+1. the leader of this replica's term names its commit index, and has applied an entry of
+   its own term, so that index covers all earlier terms;
+2. a majority of the voters, the leader and this replica among them, is still in that
+   term. So no later leader had acknowledged a write when the round began;
+3. all of them have the same list of members, and no change of it is under way.
+
+A replica that may have forgotten a vote, because its disk was lost or went back in
+time, neither asks nor answers. No clock is involved. A round may never end, so its user
+needs a deadline, and then a barrier in the log.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cluster.raft.core import RaftCore
+from cluster.raft.member_lists import MemberLists
+from cluster.raft.peers import Peers
+from cluster.raft.wire import Message, ReadAnswer, ReadQuery
+
+
+@dataclass(slots=True)
+class _Round:
+    answer: asyncio.Future[int]
+    term: int
+    epoch: int
+    # The voters that were asked and have not confirmed yet, and how many of them must.
+    asked: set[str]
+    needed: int
+    # The leader's commit index; 0 until it is known.
+    index: int
+
+
+class ReadIndex:
+    """Asks for this replica's reads, and answers its peers."""
+
+    def __init__(
+        self,
+        core: RaftCore,
+        lists: MemberLists,
+        peers: Peers,
+        send: Callable[[str, Message], bool],
+        *,
+        knows_its_votes: Callable[[], bool],
+        first_number: int,
+    ) -> None:
+        """``first_number`` is random, so that no answer to a former process counts."""
+        self._core = core
+        self._lists = lists
+        self._peers = peers
+        self._send = send
+        self._knows_its_votes = knows_its_votes
+        self._number = first_number
+        self._rounds: dict[int, _Round] = {}
+
+    def begin(self) -> "asyncio.Future[int] | None":
+        """Return a future of the index, which its user cancels to give the round up.
+
+        None if no round can succeed now.
+        """
+        core, index = self._core, self._own_index()
+        voters = [str(voter) for voter in core.quorum.voters]
+        asked, needed = set(filter(self._may_ask, voters)), (len(voters) + 1) // 2
+        if not self._counts() or len(asked) < needed:
+            return None
+        if not index:
+            if core.leader not in asked:
+                return None
+            if needed == 1:
+                asked = {str(core.leader)}
+        answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        if not needed:  # This is the only voter.
+            answer.set_result(index)
+            return answer
+        number = self._number = self._number + 1
+        epoch = self._lists.present.epoch
+        self._rounds[number] = _Round(answer, core.term, epoch, asked, needed, index)
+        answer.add_done_callback(lambda _: self._rounds.pop(number))
+        for peer in sorted(asked):
+            self._send(peer, ReadQuery(number))
+        return answer
+
+    def on_query(self, peer: str, query: ReadQuery) -> None:
+        """Tell the present term, and as leader the commit index."""
+        if self._counts():
+            term, epoch = self._core.term, self._lists.present.epoch
+            self._send(peer, ReadAnswer(query.number, term, epoch, self._own_index()))
+
+    def on_answer(self, peer: str, answer: ReadAnswer) -> None:
+        """Count a voter that agrees on the term and on the members."""
+        found = self._rounds.get(answer.number)
+        if found is None or found.answer.done() or peer not in found.asked:
+            return
+        if (answer.term, answer.epoch) != (found.term, found.epoch):
+            return
+        found.asked.remove(peer)
+        found.needed -= 1
+        found.index = found.index or answer.index
+        if found.needed <= 0 and found.index:
+            found.answer.set_result(found.index)
+
+    def _counts(self) -> bool:
+        is_voter = self._core.quorum.is_voter
+        return is_voter and self._lists.is_settled and self._knows_its_votes()
+
+    def _own_index(self) -> int:
+        """Return the commit index if this replica leads, and may tell it; else 0."""
+        core = self._core
+        may_tell = core.is_leader and core.applied_term == core.term
+        return core.committed_index if may_tell else 0
+
+    def _may_ask(self, peer: str) -> bool:
+        known = self._peers.find(peer)
+        said = known.hello
+        return known.is_connected and said is not None and said.knows_read_query
