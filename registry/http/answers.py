@@ -3,7 +3,7 @@
 import asyncio
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Sequence
-from contextlib import aclosing
+from contextlib import AbstractContextManager, aclosing, nullcontext
 from typing import cast
 
 import msgspec
@@ -88,15 +88,26 @@ class Stream(msgspec.Struct, frozen=True):
 
     headers: Headers
     pieces: AsyncGenerator[bytes]
+    # Is entered while the stream is sent, and gets a function that cuts it off.
+    holding: Callable[[Callable[[], None]], AbstractContextManager[object]] = (
+        nullcontext
+    )
     status: int = 200
 
     async def send(self, write: Callable[[bytes], Awaitable[None]]) -> None:
         """Write all pieces. Raises ConnectionError; then abort the connection."""
+        limit = asyncio.timeout(MAX_STREAM_S)
+
+        def cut_off() -> None:
+            if not limit.expired():
+                limit.reschedule(0)
+
         try:
-            async with asyncio.timeout(MAX_STREAM_S), aclosing(self.pieces):
-                async for piece in self.pieces:
-                    if piece:  # An empty chunk would end the body.
-                        await write(piece)
+            async with limit, aclosing(self.pieces):
+                with self.holding(cut_off):
+                    async for piece in self.pieces:
+                        if piece:  # An empty chunk would end the body.
+                            await write(piece)
         except TimeoutError as error:
             raise ConnectionError("the client reads too slowly") from error
 

@@ -21,6 +21,7 @@ from registry.keys.commands import (
     decode,
 )
 from registry.keys.limits import KEY_LIMITS, KeyLimits
+from registry.keys.records import Pair
 from registry.keys.store import Store
 from registry.keys.transactions import Report, transact
 
@@ -44,6 +45,10 @@ class KeysListener(ABC):
 
     def keys_changed(self, keys: list[str]) -> None:
         """After an entry: these keys came, changed or went. Keys may repeat."""
+        return
+
+    def pairs_replaced(self, pairs: list[Pair]) -> None:
+        """After an entry: these pairs were replaced or deleted."""
         return
 
     def sessions_changed(self, session_ids: list[str]) -> None:
@@ -90,6 +95,10 @@ class KeysMachine:
             store.changed_keys = []
             for listener in self._listeners:
                 listener.keys_changed(keys)
+        if pairs := store.replaced_pairs:
+            store.replaced_pairs = []
+            for listener in self._listeners:
+                listener.pairs_replaced(pairs)
         if session_ids := store.changed_sessions:
             store.changed_sessions = []
             for listener in self._listeners:

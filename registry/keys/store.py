@@ -55,6 +55,7 @@ class Store:
         # What the present log entry has changed, for the listeners.
         self.changed_keys: list[str] = []
         self.changed_sessions: list[str] = []
+        self.replaced_pairs: list[Pair] = []
 
     @property
     def was_used(self) -> bool:
@@ -122,6 +123,7 @@ class Store:
 
     def _take_out(self, pair: Pair) -> None:
         self._sorted.remove(pair)
+        self.replaced_pairs.append(pair)
         self.size_bytes -= pair.size_bytes
         if pair.session_id:
             self.held[pair.session_id].remove(pair.key)

@@ -17,6 +17,7 @@ from registry.routing.policies.policies import Policies
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.drains import Drains
 from registry.services.keys.barriers import SharedBarriers
+from registry.services.keys.old_values import OldValues
 from registry.services.keys.usage import KeyMeter
 from registry.services.keys.watches import KeyWatches
 from registry.services.keys.writes import KeyWrites
@@ -53,6 +54,11 @@ class Context(ServerContext):
     def key_writes(self) -> KeyWrites:
         """Changes keys and sessions."""
         return KeyWrites(self)
+
+    @cached_property
+    def old_values(self) -> OldValues:
+        """The replaced values that long answers still need."""
+        return OldValues(self.keys)
 
     @cached_property
     def key_watches(self) -> KeyWatches:

@@ -113,7 +113,7 @@ from registry.services import (
 from registry.services.callers import lookups
 from registry.services.callers.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
 from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
-from registry.services.keys import trees
+from registry.services.keys import old_values, trees
 from registry.services.keys import writes as key_writes
 from registry.services.keys.writes import MAX_DELETE_ROUNDS
 from registry.services.machines import MAX_AT_AN_ADDRESS
@@ -183,6 +183,7 @@ BOUNDS = {
     "waiting writes that are larger": _size(key_writes.LARGE_WAITING_BYTES),
     "copies of lists": _size(trees.MAX_BYTES),
     "part of a list": _size(tree_reads.MAX_SHARED_BYTES),
+    "replaced values that": _size(old_values.MAX_BYTES),
     "time to read a list": f"{MAX_STREAM_S:g} s",
     "lists of `GET": f"{prometheus.MAX_AT_ONCE}",
     # Requests and connections

@@ -1,15 +1,18 @@
 """The answer to a transaction that has succeeded. A long one is a stream."""
 
 from collections.abc import AsyncGenerator, Callable, Iterator
+from functools import partial
 
 from registry.http.answers import JSON_TYPE, Answer, Headers, Stream
 from registry.http.request import Request
 from registry.keys.commands import Verb
 from registry.keys.records import Pair
+from registry.keys.store import common_prefix
 from registry.pacer import Lane
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.keys.documents import json_reply, pair_document
 from registry.protocols.consul.keys.long_lists import PIECE_BYTES, PIECE_PAIRS, piece_of
+from registry.protocols.frontend import Context
 
 _WITH_VALUES = (Verb.GET, Verb.GET_OR_EMPTY, Verb.GET_TREE)
 
@@ -17,14 +20,17 @@ Results = list[tuple[Verb, Pair]]
 
 
 def results_answer(
-    request: Request, results: Results, headers: Headers, lane: Lane
+    request: Request, results: Results, headers: Headers, context: Context
 ) -> Answer:
     """Show the results that the client may read. A stream is never indented."""
     is_readable = rights.readable_in(request, "")
     if len(results) <= PIECE_PAIRS and sum(map(_shown_bytes, results)) <= PIECE_BYTES:
         shown = list(_documents(results, is_readable))
         return json_reply(request, {"Results": shown, "Errors": None}, headers)
-    return Stream((*headers, JSON_TYPE), _streamed(results, is_readable, lane))
+    keys = [pair.key for _, pair in results]
+    holding = partial(context.old_values.holding, common_prefix(min(keys), max(keys)))
+    lane = context.pacer.lane("results of transactions")
+    return Stream((*headers, JSON_TYPE), _streamed(results, is_readable, lane), holding)
 
 
 def _shown_bytes(result: tuple[Verb, Pair]) -> int:

@@ -103,8 +103,7 @@ class TransactionPath:
             headers = self._queries.contact()
         if report.failures:
             return _refusal(request, errors_in(report, operations), headers)
-        lane = context.pacer.lane("results of transactions")
-        return results_answer(request, report.results, headers, lane)
+        return results_answer(request, report.results, headers, context)
 
 
 def _refusal(request: Request, errors: _Errors, headers: Headers) -> Answer:

@@ -59,6 +59,7 @@ class _Rendering:
 class TreeReads:
     def __init__(self, context: Context, queries: Queries) -> None:
         self._keys = context.keys
+        self._old_values = context.old_values
         self._queries = queries
         self._lane = context.pacer.lane("lists of keys")
         self._trees = Trees(context.keys, self._lane)
@@ -79,7 +80,8 @@ class TreeReads:
             key, rendering = await self._rendered(request, tree, form)
             if rendering.pieces:
                 headers = (*queries.headers(position), JSON_TYPE)
-                return Stream(headers, self._streamed(tree, rendering))
+                holding = partial(self._old_values.holding, prefix)
+                return Stream(headers, self._streamed(tree, rendering), holding)
             if rendering.body:
                 reply = self._reply(rendering, position)
                 again = partial(self._again, prefix, key)

@@ -3,7 +3,7 @@
 import asyncio
 from base64 import b64decode
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from itertools import count
 from typing import Any
 
@@ -20,7 +20,7 @@ from registry.keys.commands import Operation, Transact, Verb
 from registry.keys.limits import KIB, MAX_VALUE_BYTES, MIB
 from registry.protocols.consul.keys import long_lists, tree_reads
 from registry.replication.proposals import encode
-from registry.services.keys import trees, writes
+from registry.services.keys import old_values, trees, writes
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Harness, reset
 from tests.support.api.http_bytes import get
@@ -305,6 +305,41 @@ async def test_slow_readers_of_old_lists_are_bounded(
             if (await api.get("/v1/kv/t/0001?recurse")).status == 200:
                 break
             assert attempt < 1_000
+
+
+@both_paths
+@pytest.mark.parametrize("is_txn", [False, True], ids=["list", "txn"])
+@pytest.mark.parametrize(
+    ("replaced", "is_whole"),
+    [(_numbered(3), False), (["t/00000"] * 3, True), (_numbered(3, "u/"), True)],
+    ids=["its-keys", "one-key-often", "other-keys"],
+)
+async def test_a_slow_reader_is_cut_off_when_it_keeps_too_many_old_values(
+    plain: bool,
+    is_txn: bool,
+    replaced: list[str],
+    is_whole: bool,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(old_values, "MAX_BYTES", MIB)
+    request = b"GET /v1/kv/t/?recurse HTTP/1.1\r\n%b\r\n"
+    if is_txn:
+        request = b"PUT /v1/txn HTTP/1.1\r\n%bContent-Length: 39\r\n\r\n"
+        request += b'[{"KV":{"Verb":"get-tree","Key":"t/"}}]'
+    async with running_consul(plain=plain) as api:
+        await _fill(api, _numbered(40) + _numbered(3, "u/"), LARGEST)
+        reader, writer = await asyncio.open_connection(LOOPBACK, api.port)
+        writer.write(request % b"Host: x\r\nConnection: close\r\n")
+        assert (await reader.readline()).startswith(b"HTTP/1.1 200")
+
+        for number, key in enumerate(replaced):
+            await _fill(api, [key], bytes([number + 1]) * MAX_VALUE_BYTES)
+
+        rest = b""
+        with suppress(ConnectionError):
+            rest = await reader.read()
+        assert rest.endswith(b"\r\n0\r\n\r\n") is is_whole
+        reset(writer)
 
 
 @both_paths
