@@ -68,13 +68,11 @@ class RefusalLog:
             sent["peer"], error.code
         ):
             return  # A flood must not push out other refusals.
-        # The readers of refusals need no right for keys, and a detail may name some.
-        detail = "" if "key" in request.match_info else error.detail
         self._refusals.note(
             Refusal(
                 at_ms=self._clock.wall_ms(),
                 code=error.code,
-                detail=detail or error.title,
+                detail=error.detail or error.title,
                 **sent,
             )
         )

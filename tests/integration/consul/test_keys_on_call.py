@@ -112,6 +112,14 @@ async def test_refusals_name_no_key_to_a_token_for_services() -> None:
         assert "private" not in str(await read(api, "/refusals", by("ops")))
 
 
+async def test_warnings_name_no_session_to_a_token_for_services() -> None:
+    async with serving(gate=gate_with('discover = ["*"]')) as api:
+        await session(api, Name="private")
+
+        for path in ("/refusals", "/why/private"):
+            assert b"outlives" not in (await api.get(path, by("guest"))).body
+
+
 async def test_the_doctor_says_that_keys_are_open_once_there_are_some() -> None:
     async with serving() as api, serving(gate=gate_with("")) as secured:
         assert await doctor(api) == {}

@@ -60,9 +60,10 @@ class SessionPaths:
         elif not terms.lasts_s:
             warnings.append(_NEVER_ENDS)
         session_id = await context.key_writes.open_session(terms, context.deadline_s())
-        # Only in a header, as clients expect no further field in the body.
-        context.refusal_log.note_warnings(request, texts := bounded(warnings))
-        return json_reply(request, {"ID": session_id}, tuple(header_of(texts).items()))
+        # Only in a header: clients expect no further field in the body, and the readers
+        # of `GET /why` need no right for keys.
+        headers = tuple(header_of(bounded(warnings)).items())
+        return json_reply(request, {"ID": session_id}, headers)
 
     def _ties(
         self, request: Request, named: list[str], node: str, client: Client
