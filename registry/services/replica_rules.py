@@ -95,4 +95,6 @@ def not_founded(running: int, total: int) -> Finding:
 
 def without_majority(*, can_read: bool) -> str:
     """Say what clients notice while no majority runs."""
-    return "Reads go on, writes fail" if can_read else "Reads and writes fail"
+    if can_read:
+        return "Reads of services go on, but writes fail, and so do reads of keys"
+    return "Reads and writes fail"

@@ -73,8 +73,8 @@ def test_without_a_majority_it_says_what_still_works() -> None:
 
     assert majority.code == "majority_unreachable"
     assert majority.text == (
-        "a reaches 1 of 3 replicas, itself included, and 2 are needed. Reads go on,"
-        " writes fail"
+        "a reaches 1 of 3 replicas, itself included, and 2 are needed. Reads of"
+        " services go on, but writes fail, and so do reads of keys"
     )
     assert majority.advice.startswith("bring b, c back.")
     assert [one.node_id for one in others] == ["b", "c"]
