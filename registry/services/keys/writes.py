@@ -14,6 +14,7 @@ from registry.errors import (
     BodyTooLarge,
     InternalRefusal,
     NotPermitted,
+    NotReplicated,
     OutcomeUnknown,
     RegistryError,
     TooManyHeldKeys,
@@ -115,15 +116,20 @@ class KeyWrites(KeysListener):
         """Delete a tree. A large one takes several commands, each with a deadline."""
         whole = Transact(operations=(Operation(Verb.DELETE_TREE, prefix),))
         some = Transact(operations=(Operation(Verb.DELETE_SOME, prefix),))
-        for _ in range(MAX_DELETE_ROUNDS):
-            code = await self._transact(whole, deadline_s())
-            if code is not Code.TOO_MANY_TOUCHED:
-                self.within_limits(code)
-                return
-            self.within_limits(await self._transact(some, deadline_s()))
-        raise OutcomeUnknown(
-            "only a part of the tree is deleted, as other clients keep adding keys"
-        )
+        has_begun, why = False, "other clients keep adding keys"
+        try:
+            for _ in range(MAX_DELETE_ROUNDS):
+                code = await self._transact(whole, deadline_s())
+                if code is not Code.TOO_MANY_TOUCHED:
+                    self.within_limits(code)
+                    return
+                self.within_limits(await self._transact(some, deadline_s()))
+                has_begun = True
+        except NotReplicated as error:  # It would promise that nothing has changed.
+            if not has_begun:
+                raise
+            why = error.detail or error.title
+        raise OutcomeUnknown(f"only a part of the tree is deleted: {why}")
 
     async def open_session(self, terms: Terms, deadline_s: float) -> str:
         """Begin a session, and return its id."""

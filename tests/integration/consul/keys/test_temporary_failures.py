@@ -12,8 +12,10 @@ from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
+from registry.keys.machine import KeysListener
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
+from tests.support.api.key_store import limit, put
 from tests.support.api.tokens import bearer
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.until import until
@@ -77,6 +79,27 @@ async def test_an_unknown_outcome_is_neither_true_nor_false() -> None:
         api.consensus.loses_answers = True
         for line in WRITES:
             assert failure(await send(api, line)) == (500, "outcome_unknown"), line
+
+
+async def test_a_tree_that_is_deleted_in_part_has_an_unknown_outcome() -> None:
+    class Stopper(KeysListener):
+        def keys_restored(self) -> None:
+            pass
+
+        def keys_changed(self, keys: list[str]) -> None:
+            api.consensus.refuses = Overloaded
+
+    async with running_consul() as api:
+        await put(api, "a", "b", "c")
+        limit(api, touched_keys=1)
+        api.context.keys.listen(Stopper())
+
+        assert failure(await send(api, "DELETE kv/?recurse")) == (
+            500,
+            "outcome_unknown",
+        )
+        assert failure(await send(api, "DELETE kv/?recurse")) == (500, "overloaded")
+        assert list(api.context.keys.store.pairs) == ["b", "c"]
 
 
 @both_paths
