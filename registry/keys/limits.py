@@ -20,8 +20,10 @@ class KeyLimits:
     """Tests use smaller ones."""
 
     keys: int = 500_000
-    # Keys, values and the stamps of folders together.
+    # Keys, values, the stamps of folders and the keys of lock-delays together.
     size_bytes: int = 512 * MIB
+    # A key in a lock-delay counts as so much more than its length, even if deleted.
+    delayed_key_bytes: int = 100
     # Ended sessions count until their lock-delay is over.
     sessions: int = 100_000
     keys_per_session: int = 1_000

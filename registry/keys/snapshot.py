@@ -192,12 +192,7 @@ class Reader:
                 store.sessions.update({each.id: each for each in chunk.items})
             case _Delays():
                 for part in chunk.items:
-                    self._take_delay(part)
-
-    def _take_delay(self, part: LockDelay) -> None:
-        if (earlier := self._store.delays.get(part.session_id)) is not None:
-            part = msgspec.structs.replace(part, keys=earlier.keys + part.keys)
-        self._store.load_delay(part)
+                    store.load_delay(part)
 
     def finish(self) -> Store:
         """Return the complete store; an unused one if there was no chunk."""

@@ -168,6 +168,7 @@ class Store:
         """Let the keys of an ended session be locked again."""
         if (delay := self.delays.pop(session_id, None)) is not None:
             self.delayed.difference_update(delay.keys)
+            self.size_bytes -= self._delayed_bytes(delay.keys)
             self.changed_sessions.append(session_id)
 
     # -- snapshots
@@ -191,9 +192,15 @@ class Store:
         self.stamps[folder] = position
 
     def load_delay(self, delay: LockDelay) -> None:
-        """Keep the keys of an ended session from being locked."""
-        self.delays[delay.session_id] = delay
+        """Keep keys of an ended session from being locked, besides earlier ones."""
         self.delayed.update(delay.keys)
+        self.size_bytes += self._delayed_bytes(delay.keys)
+        if (earlier := self.delays.get(delay.session_id)) is not None:
+            delay = replace(delay, keys=earlier.keys + delay.keys)
+        self.delays[delay.session_id] = delay
+
+    def _delayed_bytes(self, keys: tuple[str, ...]) -> int:
+        return sum(map(len, keys)) + self.limits.delayed_key_bytes * len(keys)
 
     def begin_cluster_at(self, position: int) -> None:
         """Mark every key as changed at ``position``; see ``ReplicatedCatalog``."""

@@ -19,6 +19,7 @@ def check(store: Store) -> None:
     assert sorted(store.delayed) == sorted(delayed)
     assert not store.delays.keys() & store.sessions.keys()
     assert not any(store.delayed & keys for keys in held.values())
-    assert store.size_bytes == pair_bytes + sum(map(len, store.stamps))
+    delayed_bytes = sum(len(key) + store.limits.delayed_key_bytes for key in delayed)
+    assert store.size_bytes == pair_bytes + sum(map(len, store.stamps)) + delayed_bytes
     assert all(store.count(folder) for folder in store.stamps if folder != ROOT)
     assert store.last_delete_in(ROOT) == max(store.stamps.values(), default=1)

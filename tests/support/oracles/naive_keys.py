@@ -179,6 +179,8 @@ class NaiveKeys:
         limits, before = self.limits, self.pairs
         growth = _bytes(pairs) - _bytes(before)
         size = _bytes(pairs) + sum(map(len, self.stamps))
+        for delay in self.delays.values():
+            size += sum(len(key) + limits.delayed_key_bytes for key in delay.keys)
         has_reserve = growth <= limits.small_growth_bytes and all(
             pairs[key].session_id for key in pairs.keys() - before.keys()
         )

@@ -29,6 +29,7 @@ CLIENTS = ("", "", "anna", "ben")
 SMALL = KeyLimits(
     keys=7,
     size_bytes=70,
+    delayed_key_bytes=2,
     sessions=3,
     keys_per_session=2,
     touched_keys=5,
