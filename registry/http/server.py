@@ -38,6 +38,9 @@ from registry.http.mounts import Mount, Mounts
 from registry.http.watchers import WATCHERS_SHARE
 
 BACKLOG = 1024
+# The kernel's buffer of a connection; Linux doubles it. The first read takes all that is
+# there, before any handler can refuse a body, and thousands may send at the same moment.
+RECEIVED_BYTES = 32 * 1024
 # Connections that are accepted in one turn of the event loop, which takes one per
 # listening descriptor. With a single descriptor, many clients that connect for each
 # request would wait for seconds.
@@ -184,6 +187,7 @@ class ApiServer:
             sockets += await self._listen_by_ipv4(admit)
         for listening in sockets:
             _detect_dead_peers(listening)
+            listening.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVED_BYTES)
         for listening in sockets * (ACCEPTED_AT_ONCE - 1):
             again = socket.socket(fileno=os.dup(listening.fileno()))
             beside = await loop.create_server(admit, sock=again, backlog=BACKLOG)

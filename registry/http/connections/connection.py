@@ -32,6 +32,8 @@ MAX_LINE_BYTES = 8 * 1024
 MAX_EXPLAINED_LINE_BYTES = 256 * 1024
 _EXPLANATION = re.compile(r"[?&](?:crashed|note|reason)=[^&]*")
 MAX_HEADERS = 64
+# aiohttp stops reading a body when twice as much waits for its handler.
+READ_BUFFER_BYTES = 16 * 1024
 READS = ("GET", "HEAD")
 # aiohttp has no exception class for too many headers, only this message.
 TOO_MANY_HEADERS = "Too many headers received"
@@ -141,6 +143,7 @@ class ApiProtocol(web.RequestHandler):
             max_line_size=MAX_EXPLAINED_LINE_BYTES,
             max_field_size=MAX_LINE_BYTES,
             max_headers=MAX_HEADERS,
+            read_bufsize=READ_BUFFER_BYTES,
             # A small compressed body can unpack to a huge one. Such bodies are refused.
             auto_decompress=False,
         )

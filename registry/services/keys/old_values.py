@@ -1,6 +1,6 @@
 """Bounds the memory of replaced values that long answers still need.
 
-A long answer shows the keys of one moment, so it keeps their values until its client has
+A long answer shows the keys of one moment, and keeps their values until its client has
 read them. A value counts once it is replaced or deleted, if an answer in progress could
 hold it. An answer is cut off when too much was counted since it began. So the oldest
 answers go first, and all together keep no more than the bound.

@@ -15,6 +15,7 @@ from registry.http import answers
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
+from registry.http.fast.protocol import FastProtocol
 from registry.http.reading import large_bodies
 from registry.keys.commands import Operation, Transact, Verb
 from registry.keys.limits import KIB, MAX_VALUE_BYTES, MIB
@@ -125,6 +126,23 @@ async def test_large_bodies_are_bounded_and_small_ones_pass(
         api.consensus.release()
         assert await asyncio.gather(small, *held) == [200] * 3
         await until(lambda: bodies.held_bytes == 0)
+
+
+async def test_a_large_body_arrives_in_small_chunks(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # Each connection of a crowd holds its first chunk until its handler can refuse it.
+    sizes: list[int] = []
+    take = FastProtocol.data_received
+    monkeypatch.setattr(
+        FastProtocol,
+        "data_received",
+        lambda self, data: sizes.append(len(data)) or take(self, data),
+    )
+    async with running_consul() as api:
+        assert await _put(api, "k", LARGEST) == 200
+
+    assert max(sizes) <= 96 * KIB
 
 
 async def test_a_body_that_breaks_off_frees_its_room() -> None:
