@@ -44,7 +44,12 @@ from registry.keys.limits import (
 from registry.node import issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
-from registry.protocols.consul.keys import session_terms, transactions, tree_reads
+from registry.protocols.consul.keys import (
+    key_reads,
+    session_terms,
+    transactions,
+    tree_reads,
+)
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
 from registry.protocols.consul.reading import live_query, query_cache
 from registry.protocols.consul.reading.callers import MAX_FOLLOWERS
@@ -182,6 +187,7 @@ BOUNDS = {
     "waiting writes of up to 16 KiB": _size(key_writes.SMALL_WAITING_BYTES),
     "waiting writes that are larger": _size(key_writes.LARGE_WAITING_BYTES),
     "copies of lists": _size(trees.MAX_BYTES),
+    "answers with one value": _size(key_reads.MAX_SHARED_BYTES),
     "part of a list": _size(tree_reads.MAX_SHARED_BYTES),
     "replaced values that": _size(old_values.MAX_BYTES),
     "time to read a list": f"{MAX_STREAM_S:g} s",

@@ -4,10 +4,13 @@ from functools import partial
 
 import orjson
 
+from registry.cache import Cache
 from registry.http.access.grants import Right
 from registry.http.answers import JSON_TYPE, Answer, Reply
 from registry.http.guard import permit
 from registry.http.request import Request
+from registry.keys.limits import KIB, MIB
+from registry.keys.records import Pair
 from registry.keys.store import NEVER_CHANGED
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import pair_document
@@ -16,6 +19,8 @@ from registry.protocols.consul.keys.tree_reads import TreeReads
 from registry.protocols.frontend import Context
 from registry.services.keys.watches import Kind
 
+# The readers of a larger value share its JSON: a change may wake thousands of them.
+SHARED_FROM_BYTES, MAX_SHARED_BYTES = 8 * KIB, 16 * MIB
 # A raw value has the origin of the console, so no browser may take it for a page.
 _RAW = (
     ("Content-Type", "text/plain"),
@@ -30,6 +35,9 @@ class KeyReads:
         self._keys = context.keys
         self._queries = queries
         self._trees = TreeReads(context, queries)
+        self._shared: Cache[tuple[str, bool], tuple[Pair, bytes]] = Cache(
+            MAX_SHARED_BYTES
+        )
 
     async def get(self, request: Request) -> Answer:
         """Answer a read. The options count by their presence."""
@@ -70,6 +78,16 @@ class KeyReads:
         headers = self._queries.headers(pair.modified_at)
         if is_raw:
             return Reply(200, headers + _RAW, pair.value)
+        return Reply(200, (*headers, JSON_TYPE), self._json(pair, is_pretty))
+
+    def _json(self, pair: Pair, is_pretty: bool) -> bytes:
+        is_large = len(pair.value) > SHARED_FROM_BYTES
+        known = self._shared.get((pair.key, is_pretty)) if is_large else None
+        if known is not None and known[0] is pair:
+            return known[1]
         option = orjson.OPT_INDENT_2 if is_pretty else 0
         body = orjson.dumps([pair_document(pair)], option=option)
-        return Reply(200, (*headers, JSON_TYPE), body)
+        if is_large:
+            size_bytes = pair.size_bytes + len(body)
+            self._shared.put((pair.key, is_pretty), (pair, body), size_bytes)
+        return body

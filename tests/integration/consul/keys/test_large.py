@@ -19,7 +19,7 @@ from registry.http.fast.protocol import FastProtocol
 from registry.http.reading import large_bodies
 from registry.keys.commands import Operation, Transact, Verb
 from registry.keys.limits import KIB, MAX_VALUE_BYTES, MIB
-from registry.protocols.consul.keys import long_lists, tree_reads
+from registry.protocols.consul.keys import key_reads, long_lists, tree_reads
 from registry.replication.proposals import encode
 from registry.services.keys import old_values, trees, writes
 from tests.support.api.consul import running_consul
@@ -172,6 +172,27 @@ async def test_a_small_write_passes_a_full_queue_of_large_ones(
         assert b"leader" in api.consensus.proposed[1]
         api.consensus.release()
         assert sorted(await asyncio.gather(small, *large)) == [200, 200, 200, 500]
+
+
+async def test_watchers_of_a_large_value_share_one_rendering(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    sizes: list[int] = []
+    render = key_reads.pair_document
+    monkeypatch.setattr(
+        key_reads, "pair_document", lambda p: sizes.append(len(p.value)) or render(p)
+    )
+    async with running_consul() as api:
+        await _fill(api, ["k"], LARGEST[1:])
+        target = f"k?index={(await api.get('/v1/kv/k')).headers[INDEX]}"
+        watchers = [asyncio.create_task(_json(api, target)) for _ in range(5)]
+        await until(lambda: api.context.watchers.count == 5)
+
+        await _fill(api, ["k"], LARGEST)
+
+        for (pair,) in await asyncio.gather(*watchers):
+            assert b64decode(pair["Value"]) == LARGEST
+        assert sizes == [MAX_VALUE_BYTES - 1, MAX_VALUE_BYTES]
 
 
 # -- lists
