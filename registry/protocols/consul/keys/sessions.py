@@ -1,13 +1,12 @@
 """The paths under ``/v1/session/``."""
 
-from collections.abc import Iterable
+from collections.abc import AsyncGenerator, Iterable
 
-import orjson
 from msgspec.structs import replace
 
 from registry.errors import InvalidField, MethodNotAllowed, NotFound, UnknownSession
 from registry.http.access.grants import Right
-from registry.http.answers import JSON_TYPE, Answer, Reply, body_of
+from registry.http.answers import JSON_TYPE, Answer, Reply, Stream, body_of
 from registry.http.guard import judged_grant
 from registry.http.reading.json_body import optional_object
 from registry.http.request import Request
@@ -19,6 +18,7 @@ from registry.protocols.consul.keys.documents import (
     json_reply,
     session_document,
 )
+from registry.protocols.consul.keys.long_lists import piece_of
 from registry.protocols.consul.keys.queries import Queries
 from registry.protocols.consul.keys.session_checks import tie_to
 from registry.protocols.consul.keys.session_terms import check_ids, terms_of
@@ -29,6 +29,8 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.services.keys.watches import ALL_SESSIONS, Kind
 
+# With more sessions, a list is made as its client reads. All may take 25 MB.
+MAX_UNSTREAMED = 500
 _NEVER_ENDS = "this session outlives its client: give it a TTL or a check"
 _METHODS = {
     **dict.fromkeys(("create", "renew", "destroy"), "PUT"),
@@ -126,21 +128,24 @@ class SessionPaths:
         position = store.sessions_changed_at
         if held := queries.held(request, ALL_SESSIONS, position):
             return held
-        option = orjson.OPT_INDENT_2 if "pretty" in request.query else 0
-        pieces = await self._listed(list(store.sessions.values()), node, option)
-        return Reply(200, (*queries.headers(position), JSON_TYPE), body_of(pieces))
+        sessions, is_pretty = list(store.sessions.values()), "pretty" in request.query
+        headers = (*queries.headers(position), JSON_TYPE)
+        pieces = self._listed(sessions, node, is_pretty=is_pretty)
+        if len(sessions) > MAX_UNSTREAMED:
+            return Stream(headers, pieces)
+        return Reply(200, headers, body_of([piece async for piece in pieces]))
 
     async def _listed(
-        self, sessions: Iterable[Session], node: str, option: int
-    ) -> list[bytes]:
-        pieces = [b"["]
+        self, sessions: Iterable[Session], node: str, *, is_pretty: bool
+    ) -> AsyncGenerator[bytes]:
+        yield b"["
+        is_first = True
         async for some in self._lane.slices(sessions):
             wanted = [s for s in some if not node or s.terms.node.lower() == node]
-            if wanted:
-                documents = list(map(session_document, wanted))
-                listed = orjson.dumps(documents, option=option)[1:-1]
-                pieces.append(b"," + listed if len(pieces) > 1 else listed)
-        return [*pieces, b"]"]
+            if piece := piece_of(map(session_document, wanted), is_pretty=is_pretty):
+                yield piece[1:] if is_first else piece
+                is_first = False
+        yield b"\n]" if is_pretty and not is_first else b"]"
 
     async def unknown(self, request: Request) -> Answer:
         """Refuse another path or method. A 404 would mean that a session has ended."""

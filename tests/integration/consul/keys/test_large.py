@@ -17,9 +17,10 @@ from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.fast.protocol import FastProtocol
 from registry.http.reading import large_bodies
-from registry.keys.commands import Operation, Transact, Verb
+from registry.keys.commands import OpenSession, Operation, Transact, Verb
 from registry.keys.limits import KIB, MAX_VALUE_BYTES, MIB
-from registry.protocols.consul.keys import key_reads, long_lists, tree_reads
+from registry.keys.records import Terms
+from registry.protocols.consul.keys import key_reads, long_lists, sessions, tree_reads
 from registry.replication.proposals import encode
 from registry.services.keys import old_values, trees, writes
 from tests.support.api.consul import running_consul
@@ -395,3 +396,24 @@ async def test_the_long_results_of_a_transaction_are_a_stream(plain: bool) -> No
         pairs = [result["KV"] for result in orjson.loads(answer.body)["Results"]]
         assert [pair["Key"] for pair in pairs] == ["new", "large", "large", *keys]
         assert b64decode(pairs[2]["Value"]) == LARGEST
+
+
+@both_paths
+async def test_a_long_list_of_sessions_is_a_stream(plain: bool) -> None:
+    ids = _numbered(sessions.MAX_UNSTREAMED + 1)
+    async with running_consul(plain=plain) as api:
+        for each in ids:
+            command = OpenSession(session_id=each, terms=Terms(node=each[2:]), at_ms=0)
+            await api.consensus.propose(
+                encode(command), deadline_s=api.context.deadline_s()
+            )
+
+        for path, listed in (
+            ("list", ids),
+            ("list?pretty", ids),
+            ("node/00300", ["t/00300"]),
+            ("node/x", []),
+        ):
+            answer = await api.get(f"/v1/session/{path}")
+            assert answer.headers["Transfer-Encoding"] == "chunked"
+            assert [one["ID"] for one in orjson.loads(answer.body)] == listed
