@@ -38,8 +38,8 @@ from registry.http.mounts import Mount, Mounts
 from registry.http.watchers import WATCHERS_SHARE
 
 BACKLOG = 1024
-# The kernel's buffer of a connection; Linux doubles it. The first read takes all that is
-# there, before any handler can refuse a body, and thousands may send at the same moment.
+# The kernel's buffer of a connection; Linux doubles it. The first read takes all of it,
+# before any handler can refuse a body, and thousands may send at the same moment.
 RECEIVED_BYTES = 32 * 1024
 # Connections that are accepted in one turn of the event loop, which takes one per
 # listening descriptor. With a single descriptor, many clients that connect for each

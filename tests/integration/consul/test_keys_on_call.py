@@ -116,7 +116,7 @@ async def test_warnings_name_no_session_to_a_token_for_services() -> None:
     async with serving(gate=gate_with('discover = ["*"]')) as api:
         await session(api, Name="private")
 
-        for path in ("/refusals", "/why/private"):
+        for path in ("/refusals", "/why?q=private"):
             assert b"outlives" not in (await api.get(path, by("guest"))).body
 
 

@@ -196,6 +196,32 @@ async def test_watchers_of_a_large_value_share_one_rendering(
         assert sizes == [MAX_VALUE_BYTES - 1, MAX_VALUE_BYTES]
 
 
+async def test_destroys_that_free_many_keys_enter_the_log_a_few_at_a_time() -> None:
+    async with running_consul() as api:
+        context, ids = api.context, _numbered(10)
+        for each in ids:
+            keys = _numbered(1_000, f"{each}/")
+            locks = tuple(Operation(Verb.LOCK, key, session_id=each) for key in keys)
+            opening = OpenSession(session_id=each, terms=Terms(), at_ms=0)
+            for command in (opening, Transact(operations=locks)):
+                await api.consensus.propose(
+                    encode(command), deadline_s=context.deadline_s()
+                )
+        api.consensus.proposed.clear()
+        api.consensus.hold()
+
+        destroy = context.key_writes.destroy
+        all_ended = asyncio.gather(
+            *[destroy(i, "", (), context.deadline_s()) for i in ids]
+        )
+
+        await until(lambda: api.consensus.proposed)
+        assert len(api.consensus.proposed) <= 8
+        api.consensus.release()
+        await all_ended
+        assert not context.keys.store.sessions
+
+
 # -- lists
 
 

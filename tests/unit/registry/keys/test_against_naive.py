@@ -7,8 +7,10 @@ import pytest
 
 from registry.catalog.outcomes import Code
 from registry.keys import snapshot
-from registry.keys.commands import AnyKeyCommand, Transact, Verb
+from registry.keys.commands import AnyKeyCommand, ExpireSessions, Transact, Verb
+from registry.keys.limits import KeyLimits
 from registry.keys.machine import KeysListener
+from registry.keys.records import Terms
 from tests.support.examples import examples
 from tests.support.key_driver import KeyDriver
 from tests.support.oracles import key_invariants
@@ -73,6 +75,18 @@ def test_both_stores_agree_at_every_limit_and_refusal():
         *("UNKNOWN_SESSION", "FOREIGN_SESSION", "LOCK_DELAYED", "KEY_LOCKED"),
         *("KEY_CHANGED", "KEY_EXISTS", "UNKNOWN_KEY"),
     }
+
+
+def test_deleted_keys_fill_the_store_while_their_lock_delay_lasts():
+    driver = KeyDriver(KeyLimits(size_bytes=200))
+    driver.open("s", Terms(lock_delay_s=15.0, deletes_keys=True))
+    driver.write(Verb.LOCK, "a", "b", by="s")
+    driver.destroy("s")
+    driver.restore(driver.chunks())
+
+    assert driver.write(Verb.SET, "c") is Code.TOO_MANY_KEY_BYTES
+    driver.apply(ExpireSessions(delays=("s",)))
+    assert driver.write(Verb.SET, "c") is Code.OK
 
 
 def answers(store):
