@@ -75,6 +75,8 @@ CHANGING = (
     (r'"(\w*index|\w*schema|generation|epoch|term)":\d+', r'"\1":0'),
     (r'"(time_ms|\w+_age_ms|sync_p99_ms)":(null|[\d.]+)', r'"\1":0'),
     (r'"(disk_free_\w+)":(null|\d+)', r'"\1":0'),
+    # These limits follow the machine's memory.
+    (r'"(max_keys|max_size_bytes)":\d+', r'"\1":0'),
     (r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME"),
     (r"127\.0\.0\.1:\d+", "ADDRESS"),
 )

@@ -1,4 +1,4 @@
-"""One replica for all tests of this folder, as starting one is what costs time."""
+"""All tests of this folder share their replicas, as starting one costs most time."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,7 @@
-"""Consul's API: the status, headers and fields of each route's answer."""
+"""Consul's API: the status, headers and fields of each route's answer.
+
+`key_names.py` has the routes of keys and sessions.
+"""
 
 from typing import Any
 
@@ -14,9 +17,7 @@ PARTS = {
     "service_id": "pay-2",
     "service_name": "pay",
     "state": "any",
-    "key": "config",
     "name": "pay",
-    "path": "create",
 }
 SECOND = {**CONSUL_SERVICE, "ID": "pay-2", "Port": 8081}
 CHECK = {"Name": "extra", "ServiceID": "pay-2", "TTL": "1h"}
@@ -62,15 +63,8 @@ REQUESTS: tuple[tuple[str, object], ...] = (
     ("GET /v1/catalog/node/unknown", None),
     ("GET /v1/agent/service/unknown", None),
     ("GET /v1/catalog/services?dc=unknown", None),
-    ("GET /v1/kv/unknown", None),
     ("GET /v1/event/list", None),
-    ("GET /v1/kv/{key}", None),
-    ("PUT /v1/kv/{key}", None),
-    ("DELETE /v1/kv/{key}", None),
-    ("GET /v1/session/{path}", None),
-    ("PUT /v1/session/{path}", None),
     ("PUT /v1/event/fire/{name}", None),
-    ("PUT /v1/txn", None),
     ("GET /v1/catalog/connect/{name}", None),
     ("GET /v1/catalog/gateway-services/{name}", None),
     ("GET /v1/health/connect/{name}", None),

@@ -1,5 +1,6 @@
 """The paths of other protocols, which are not in the OpenAPI document."""
 
+from registry.http.access.rules import Rule
 from registry.protocols import PROTOCOLS
 from registry.protocols.native.frontend import NativeFrontend
 from tests.support.api.protocols import protocol_context
@@ -16,9 +17,14 @@ def protocol_names() -> dict[str, Names]:
     }
     return {
         protocol: {
-            route.operation: f"route; needs {route.rule.right or 'no token'}"
+            route.operation: f"route; needs {_needed(route.rule)}"
             for route in mount.routes
         }
         for protocol, mount in mounts.items()
         if mount is not None
     }
+
+
+def _needed(rule: Rule) -> str:
+    """An optional rule lets every client pass; its right only changes the answer."""
+    return "no token" if rule.is_optional or not rule.right else rule.right

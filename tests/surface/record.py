@@ -22,6 +22,7 @@ from tests.surface.dns_names import dns_names
 from tests.surface.eureka_names import eureka_names
 from tests.surface.event_names import event_names
 from tests.surface.http_names import error_names, http_names, metric_names
+from tests.surface.key_names import names_with_keys, names_without_keys
 from tests.surface.names import ONE_OF, REQUIRED, Names
 from tests.surface.protocol_names import protocol_names
 from tests.surface.replica import Replica, running_replica, sample_services
@@ -45,7 +46,9 @@ def current(replica: Replica) -> Surface:
     document = ask(replica.url, "/openapi.json").json
     with sample_services(replica.url):
         answers = {
-            "consul answers": consul_names(replica.url),
+            "consul answers": consul_names(replica.url)
+            | names_without_keys(replica.guarded_url)
+            | names_with_keys(replica.url),
             "dns answers": dns_names(replica.dns_port),
             "eureka answers": eureka_names(replica.url),
             "events": event_names(replica.url),

@@ -5,10 +5,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.api import key_tokens
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, reserved_port, until_exit
 
+KEY = "config"
 # Between them, the instances have every optional field, and lack it, too. No instance
 # is probed, and no lease ends during a test.
 BARE = {"service_id": "bare", "name": "shop", "host": "127.0.0.2", "port": 80}
@@ -88,6 +90,8 @@ class Replica:
     url: str
     dns_port: int
     xds_port: int
+    # Another cluster of one, with the tokens of `key_tokens.py`. It has a key.
+    guarded_url: str
 
 
 @contextmanager
@@ -99,8 +103,29 @@ def running_replica(folder: Path) -> Iterator[Replica]:
         "SERVICE_REGISTRY_XDS_BIND": f"{LOOPBACK}:{xds_port}",
         "HANA_ODATA_URL": (folder / "shipped.jsonl").as_uri(),
     }
-    with process_cluster(folder, size=1, settings=lambda _: settings) as one:
-        yield Replica(one.urls[0], dns_port, xds_port)
+    with (
+        process_cluster(folder, size=1, settings=lambda _: settings) as one,
+        _guarded_replica(folder / "guarded") as guarded_url,
+    ):
+        yield Replica(one.urls[0], dns_port, xds_port, guarded_url)
+
+
+@contextmanager
+def _guarded_replica(folder: Path) -> Iterator[str]:
+    folder.mkdir()
+    tokens = folder / "tokens.toml"
+    tokens.write_text(key_tokens.FILE)
+    settings = {"SERVICE_REGISTRY_TOKENS_FILE": str(tokens)}
+    with process_cluster(
+        folder, size=1, settings=lambda _: settings, start=False
+    ) as one:
+        (replica,) = one
+        replica.headers = key_tokens.OPS
+        one.start()
+        url = replica.url
+        reply = ask(url, f"/v1/kv/{KEY}", method="PUT", headers=key_tokens.OPS)
+        assert reply.body == b"true", reply.body
+        yield url
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 `surface.json` is the list of what they may rely on; `record.py` says how it grows.
 """
 
+import asyncio
 import subprocess
 import sys
 from pathlib import Path
@@ -11,11 +12,16 @@ import pytest
 from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
+from registry.catalog.commands import OUTAGES
+from tests.support.api.consul import running_consul
+from tests.support.api.key_tokens import FABIO
+from tests.support.api.tokens import bearer
 from tests.support.processes.duties import register
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import TOP, environment
 from tests.surface.http_names import labelled
+from tests.surface.key_names import names_without_keys
 from tests.surface.record import Surface, broken, current, recorded
 from tests.surface.replica import Replica
 
@@ -96,6 +102,25 @@ def test_public_names_keep_their_meaning(kind: str, present: Surface) -> None:
     problems = sorted(broken(recorded()[kind], present.get(kind, {})))
 
     assert not problems, "users rely on these:\n" + "\n".join(problems)
+
+
+# The record has the answers for a client without a token.
+@pytest.mark.parametrize("token", [FABIO, bearer("unknown")], ids=["known", "unknown"])
+def test_a_token_without_rights_for_keys_gets_the_same_answers_as_no_token(
+    token: dict[str, str], replica: Replica
+) -> None:
+    url = replica.guarded_url
+
+    assert names_without_keys(url, token) == names_without_keys(url)
+
+
+async def test_every_client_gets_those_answers_before_the_finalize(
+    replica: Replica,
+) -> None:
+    async with running_consul(schema=OUTAGES) as api:
+        unfinalized = await asyncio.to_thread(names_without_keys, api.url)
+
+    assert unfinalized == names_without_keys(replica.guarded_url)
 
 
 @pytest.mark.parametrize("protocol", ["consul", "eureka", "xds"])
