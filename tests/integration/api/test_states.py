@@ -218,6 +218,16 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
         "consul_agent_per_machine": False,
         "written_schema": SCHEMA,
         "client_address": "127.0.0.1",
+        "tokens": False,
+        "key_store": {
+            "keys": 0,
+            "max_keys": 500_000,
+            "size_bytes": 0,
+            "max_size_bytes": 512 * 2**20,
+            "sessions": 0,
+            "max_sessions": 100_000,
+            "endless_sessions": 0,
+        },
     }
     assert isinstance(members, list)
     assert members[1] == {

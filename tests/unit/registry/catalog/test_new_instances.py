@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from cluster.ledger import INTERNAL_REFUSAL
+from cluster.state_machine import UnknownCommand
 from registry.catalog import commands as c
 from registry.catalog.limits import LIMITS
 from registry.catalog.machine import CatalogMachine
@@ -164,7 +165,7 @@ def test_a_registration_of_a_newer_schema_stops_the_replica():
     machine = AgreedMachine()
     machine.apply(256, encode(_new(1)))
 
-    with pytest.raises(c.UnknownCommandError):
+    with pytest.raises(UnknownCommand):
         machine.apply_all(512, [encode(_new(2, schema=c.SCHEMA + 1))], [])
 
 

@@ -22,10 +22,12 @@ def test_the_counters_of_all_alerts_are_there_before_the_first_event() -> None:
     used = set(_COUNTER.findall(_ALERTS))
     ours = {name for name in used if name.startswith("registry_")}
     labelled = {name for name in ours if labels_of(name)}
+    labelled.remove("registry_requests_total")  # The last test here has its rule.
 
     assert {METRICS[name][0] for name in used} == {COUNTER}
     assert labelled == {
         "registry_proposals_total",
+        "registry_refusals_total",
         "registry_requests_shed_total",
         "registry_xds_rejections_total",
     }
@@ -33,6 +35,8 @@ def test_the_counters_of_all_alerts_are_there_before_the_first_event() -> None:
         assert re.search(rf"^{name}\{{.+\}} 0\.0$", exposition, re.MULTILINE), name
     unknown = f'registry_proposals_total{{result="{OutcomeUnknown.code}"}} 0.0'
     assert unknown in exposition
+    for code in ("too_many_keys", "too_many_key_bytes", "too_many_sessions"):
+        assert f'registry_refusals_total{{code="{code}"}} 0.0' in exposition
 
 
 def test_each_kind_of_request_that_can_be_refused_is_known() -> None:
