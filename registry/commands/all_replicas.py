@@ -137,7 +137,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     reasons: Mapping[str, str] = {}
     consul_agent_per_machine: bool = False
     tokens: bool | None = None
-    # None also while the replica catches up, and for a token that may not know it.
+    # Also None while the replica catches up, or if the token may not see the totals.
     key_store: KeyUsage | None = None
 
     @property

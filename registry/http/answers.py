@@ -53,7 +53,7 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     # Returns those of the headers that tell of the contact with the leader. They stand
     # in a row, and are the same for all sources with this function.
     contact: Callable[[], Headers] | None = None
-    # Returns what each repetition of this read waits for, before the version is asked.
+    # Returns the barrier that a repeated read must pass before its version is checked.
     # If the handler must answer after all, the request has the future as ``AWAITED``.
     barrier: Barrier | None = None
 

@@ -65,7 +65,7 @@ class Guard:
     ) -> Answer:
         """Call ``handler`` if the request is permitted."""
         gate, rule, client = self._context.gate, route.rule, ""
-        # No request of a browser is plain.
+        # Browsers never take the fast path.
         by_page = type(request) is not PlainRequest and (
             pages.is_by_page(request)
             or (rule.is_secret and pages.is_by_browser(request.headers))
@@ -115,7 +115,7 @@ class Guard:
                 gate.admit(caller, token)
                 raise NotPermitted(f"the client {former.name!r} has lost its {right}")
         elif against_page:
-            if not self._context.catalog.rules.keys:  # Nothing is refused anew yet.
+            if not self._context.catalog.rules.keys:  # Answer as 0.3.0 did.
                 return STRANGER
             raise SentByPage(against_page)
         return grant
@@ -235,7 +235,7 @@ def page_obstacle(request: web.Request, gate: Gate) -> str:
 
 
 def secrets_obstacle(request: web.Request, gate: Gate) -> str:
-    """Return why a read gets no secrets: a foreign page may send it. Empty: it may."""
+    """Return why a read may come from a foreign page; empty: it may get secrets."""
     if not pages.is_by_browser(request.headers):
         return ""
     is_known = _is_known_by_token(request, gate)

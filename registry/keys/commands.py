@@ -71,7 +71,7 @@ class Transact(KeyCommand, frozen=True, gc=False, tag="keys.transact", kw_only=T
     operations: tuple[Operation, ...]
     # See ``Session.may_be_used_by``.
     client: str = ""
-    # If it is not empty, the proposer recognizes the report by it.
+    # Lets the proposer find the report of this transaction; empty: it needs none.
     ticket: bytes = b""
     # See ``KeysMachine.room_pct``.
     room_pct: int = 100
@@ -86,7 +86,7 @@ class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=Tr
 
 
 class RenewSession(KeyCommand, frozen=True, gc=False, tag="keys.renew", kw_only=True):
-    """Let the time of a session begin again. No reader sees a change."""
+    """Restart the TTL of a session. No reader sees a change."""
 
     session_id: str
     client: str = ""

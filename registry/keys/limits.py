@@ -1,4 +1,4 @@
-"""The bounds of keys and sessions. They decide outcomes, so they are no settings."""
+"""The bounds of keys and sessions. They decide outcomes, so they are not settings."""
 
 from dataclasses import dataclass
 

@@ -116,5 +116,5 @@ class KeysMachine:
             listener.keys_restored()
 
     def _free_in_steps(self, replaced: Store) -> None:
-        # An earlier one is freed at once: a stall is better than running out of memory.
+        # Any older copy is freed at once: a stall is better than running out of memory.
         self._replaced = replaced

@@ -39,7 +39,7 @@ class Pair(Record, frozen=True, gc=False):
 class Tie(Record, frozen=True, gc=False):
     """A session ends when this registration, or this check of it, fails or goes."""
 
-    # It may also be the record of a machine.
+    # The id of a registration, or of a machine's record.
     service_id: ServiceId
     # A named check; empty: the registration must be healthy.
     check_id: str = ""
@@ -48,9 +48,9 @@ class Tie(Record, frozen=True, gc=False):
 class Terms(Record, frozen=True, gc=False):
     """What a client has asked of its session."""
 
-    # It ends so long after its last renewal; 0: never.
+    # The session ends this long after its last renewal; 0 if it has no TTL.
     lasts_s: float = 0.0
-    # After its end, its keys cannot be locked for so long.
+    # After its end, its keys cannot be locked for this long.
     lock_delay_s: float = 0.0
     # At its end, its keys are deleted instead of released.
     deletes_keys: bool = False
@@ -79,7 +79,7 @@ class Session(Record, frozen=True, gc=False):
 
     @property
     def can_end(self) -> bool:
-        """False if it outlives its client, as it has neither a time nor a check."""
+        """False if it outlives its client, as it has neither a TTL nor a check."""
         return bool(self.terms.lasts_s or self.terms.ties)
 
     def may_be_used_by(self, client: str) -> bool:

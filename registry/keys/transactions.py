@@ -26,7 +26,7 @@ class Failure(msgspec.Struct, frozen=True, gc=False):
 
 
 class Report(msgspec.Struct):
-    """All that a transaction has to tell. It is not replicated, only its code is."""
+    """The results and failures of a transaction. Only its code is replicated."""
 
     # The code of the first failure, or of a limit that the whole has exceeded.
     code: Code

@@ -123,7 +123,8 @@ _FORMER_ADDRESS = (
 )
 _FEWER_KEYS = (
     "delete keys or end sessions that nobody needs; the console's page Keys shows the"
-    " size of each folder, and all sessions"
+    " size of each folder, and all sessions. With little memory the limits are lower:"
+    " docs/sizing.md#keys"
 )
 _NETWORK = "can the registry's machines reach {address}?"
 

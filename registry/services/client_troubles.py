@@ -16,7 +16,7 @@ from registry.texts.enumerations import listed
 
 # A write to a feature that the registry lacks, or does not offer to this client.
 NOT_OFFERED = NotOffered.code
-# The subjects that need only rights for keys, and a finalized upgrade.
+# The features that a client gets once it has rights for keys and the upgrade is final.
 OF_KEYS = ("key-value store", "sessions", "transactions")
 # A machine has ended a living registration that another machine had made.
 ENDED_BY_OTHER = "ended_by_other"

@@ -19,8 +19,8 @@ from registry.texts.wording import ago
 ENDLESS = "endless_session"
 # These findings are notes. Only a store that refuses writes is a problem.
 CODES = (ENDLESS, "keys_nearly_full", "keys_without_tokens")
-# Shares of a limit. The first is that of the alert. Large values are refused before the
-# limit is reached, so the second is below 1.
+# The shares of a limit at which the store is nearly full, as in the alert, and full.
+# Large values are refused before the limit is reached, so full is below 100 %.
 NEARLY_FULL, FULL = 0.8, 0.99
 MAX_SHOWN = 5
 
@@ -69,7 +69,7 @@ def full_store(state: ClusterState) -> Iterator[Finding]:
 
 
 def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Name the oldest of them, if the token may; ``named`` are the user's addresses."""
+    """Name the oldest ones if the token may see them. ``named``: the user's URLs."""
     usage, urls = _usage(state), current_urls(state, named)
     if usage is None or not usage.endless_sessions:
         return

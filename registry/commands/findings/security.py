@@ -117,8 +117,7 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 
 
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Secrets of checks that snapshots show to clients without the right ``backup``,
-    and keys that their snapshots lack.
+    """What clients without the right ``backup`` get: secrets of checks, and no keys.
 
     Unlike the other checks, this one asks the replicas: each has its own tokens file.
     ``named`` are the user's addresses.

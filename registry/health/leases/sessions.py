@@ -2,7 +2,7 @@
 
 Their time is lease time, so I4 holds for them. A session is never revived, renewed by a
 check, or held back in a mass expiry. It also ends when one of its ties breaks. Ending
-late is always safe, so a command that fails is simply made again.
+late is always safe, so a command that fails is simply retried.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ RETRY_S = 0.25
 DEADLINE_S = 1.0
 # The sessions and lock-delays of one command.
 MAX_ITEMS = 200
-# A command takes no further item once it frees so many keys, each in 10 to 20 µs.
+# A command is full once it frees this many keys. Each key takes 10 to 20 µs.
 ENOUGH_KEYS = 1_000
 
 log = structlog.get_logger()
@@ -145,7 +145,7 @@ class SessionExpiry(Listener, KeysListener):
             self._deadlines.put(session_id, max(ends_s, not_before_s))
 
     def _ends_s(self, session_id: str) -> float | None:
-        """Return when a session or its lock-delay is over; None: not by the time."""
+        """Return when a session or its lock-delay is over; None if no time is set."""
         store, at = self._keys.store, self._apply_times.at
         if (delay := store.delays.get(session_id)) is not None:
             return at(delay.ended_at >> POSITION_BITS) + delay.lasts_s

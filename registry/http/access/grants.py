@@ -32,7 +32,7 @@ class Right(StrEnum):
 
 # An entry grants these rights per service. The other rights are true or false.
 PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
-# The same per key.
+# These rights list keys, not services.
 PER_KEY = (Right.READ_KEYS, Right.WRITE_KEYS)
 
 

@@ -11,7 +11,7 @@ from registry.http.access.grants import EVERY, Right
 from registry.keys.limits import MAX_KEY_BYTES
 
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
-# The namespace comes first, and a character that no namespace contains shows its end.
+# {namespace} comes first, and is followed by a character that no namespace contains.
 _CONFINED = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([^a-z0-9*{-].*)?", re.DOTALL)
 # A pattern cannot name these characters of a key.
 _SPECIAL = re.compile(r"[*{]")

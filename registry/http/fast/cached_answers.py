@@ -57,8 +57,8 @@ TARGET_COST = 10
 # The whole answers of a period. Each counts as more than it is, which keeps them so few
 # that the end of a period is no burst.
 MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
-# A read with a barrier is known under its identity and this, so only ``answer_after``
-# finds it.
+# Added to the cache key of a read with a barrier, so that only ``answer_after`` finds
+# that read.
 _AFTER_BARRIER = "\0"
 
 

@@ -117,7 +117,7 @@ def error_response(
     elif isinstance(error, SessionRefused) or (
         status in (429, 503, 504) and _first_part(request.path) in _OF_KEYS
     ):
-        # After those `consul lock` kills its child, and Patroni demotes its primary.
+        # After a 503, `consul lock` kills its child and Patroni demotes its primary.
         # After a 500 both try again.
         status = 500
     elif isinstance(error, MethodNotAllowed):

@@ -50,7 +50,7 @@ class Folders:
         return _Scope(prefix, is_single=False) in self._within(prefix)
 
     def entries(self, prefix: str, after: str) -> Iterator[Pair | str]:
-        """Yield the keys with a prefix, but for those behind a slash their folder.
+        """Yield the keys and folders directly below a prefix.
 
         ``after`` is the last key or folder of the previous page.
         """

@@ -27,7 +27,7 @@ MAX_BYTES = 64 * MIB
 MAX_TREE_BYTES = MAX_BYTES // 4
 # A tree up to this size is never refused, and is copied without waiting for a turn.
 SMALL_BYTES = 256 * KIB
-# What a copy costs for each key, and in addition, about.
+# Roughly the memory that a copy needs for each key, and for itself.
 KEY_BYTES, TREE_BYTES = 8, 4 * KIB
 SCANNED_AT_ONCE = 2_000
 
@@ -47,7 +47,7 @@ class Tree:
         self.newest_at = 0
         self.is_scanned = False
         self._highest = chain(_highest(self.pairs), store.stamps_within(prefix))
-        # What a protocol has made of it.
+        # The answers that a protocol has rendered from this copy.
         self.renderings: dict[Hashable, Any] = {}
 
     def scan(self) -> Iterator[None]:

@@ -32,7 +32,7 @@ class KeyWatches(KeysListener):
     """Invariant: ``_prefixes`` has the prefix of each tree in ``_changes``."""
 
     def __init__(self, keys: KeysMachine, is_fresh: Callable[[], bool]) -> None:
-        """``is_fresh`` tells whether this replica hears its leader, and is near it."""
+        """``is_fresh`` is true if this replica hears its leader and does not lag."""
         self._is_fresh = is_fresh
         self._changes: dict[Subject, asyncio.Future[None]] = {}
         self._prefixes: SortedSet[str] = SortedSet()

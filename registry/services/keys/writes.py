@@ -45,8 +45,8 @@ SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES = 256 * KIB, 16 * MIB
 LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
 # A write is small if its values and the keys that it touches count no more than this.
 SMALL_WRITE_BYTES = 16 * KIB
-# In the queue, each command counts as so much larger than it is, and each key of a tree
-# or of a session as this much. That bounds the time which an entry takes to apply.
+# The queue adds these bytes for each command, and for each key of a tree or a session
+# that it touches. That bounds the time which an entry takes to apply.
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
 # A tree that others fill as fast as it is deleted is given up after so many commands.
 MAX_DELETE_ROUNDS = 100

@@ -104,7 +104,7 @@ class KeyPaths:
         return replace(route, handler=handle)
 
     async def _before_finalize(self, route: Route, request: Request) -> Answer:
-        """This replica may only lack the entry that has finalized the upgrade."""
+        """Catch up first: the upgrade may be finalized, and this replica behind."""
         context = self._context
         if not _is_sure_of_schema(context.view()):
             await context.barriers.barrier(context.deadline_s())

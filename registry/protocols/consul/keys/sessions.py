@@ -81,7 +81,7 @@ class SessionPaths:
         return tuple([tie_to(each, catalog, clients, known) for each in named])
 
     async def renew(self, request: Request) -> Answer:
-        """Let the time of a session begin again."""
+        """Restart the TTL of a session."""
         context, session_id = self._context, _id_of(request)
         rights.permit_sessions(request)
         client, deadline_s = rights.client_name(request), context.deadline_s()

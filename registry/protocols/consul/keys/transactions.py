@@ -20,7 +20,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.texts.visible import visible
 
-# No value in such a body can be too large.
+# A body of this size cannot hold a value that is too large.
 MAX_BODY_BYTES = 512 * KIB
 
 _VERBS = {

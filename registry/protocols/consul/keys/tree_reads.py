@@ -19,7 +19,7 @@ from registry.services.keys.trees import Tree, Trees
 from registry.services.keys.watches import Kind
 
 MAX_SHARED_BYTES = 4 * MIB
-# What a rendering costs in addition to its text, about.
+# Roughly the memory that a rendering needs in addition to its text.
 RENDERING_BYTES = 2 * KIB
 
 # Like ``pieces_of_tree``; it gets the place at which to begin.
