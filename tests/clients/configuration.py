@@ -1,4 +1,4 @@
-"""What the tests share whose programs keep their state or configuration in keys."""
+"""Helpers for the tests of programs that keep state or configuration in keys."""
 
 import time
 from base64 import b64decode, b64encode

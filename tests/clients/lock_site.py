@@ -22,6 +22,8 @@ from tests.support.processes.waiting import wait_until
 
 PAGE = "docs/keys-programs.md"
 SHOWN_CA_FILE = "/etc/ssl/registry-ca.pem"
+# The time within which the page's balancer stops using a lost replica.
+BALANCER_S = 10.0
 
 
 class LockSite(Site):

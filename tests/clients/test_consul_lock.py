@@ -8,7 +8,7 @@ from itertools import accumulate, count
 import orjson
 import pytest
 
-from tests.clients.lock_site import LockSite
+from tests.clients.lock_site import BALANCER_S, LockSite
 from tests.clients.running import SOURCES, Program, installed
 from tests.clients.site import PROMISED_S
 from tests.support.processes.waiting import TRIES, at_best_s, wait_until
@@ -20,8 +20,6 @@ TITLE = "`consul lock`"
 SESSION_S, RENEWAL_S = 30.0, 7.5
 # When a cut-off job must get its SIGTERM, as the SIGKILL follows 5 s later.
 LATEST_END_S = SESSION_S - RENEWAL_S - 5.0
-# The page's balancer has left a lost replica after this time.
-BALANCER_S = 10.0
 
 
 class Jobs:

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from tests.clients.lock_site import LockSite
+from tests.clients.lock_site import BALANCER_S, LockSite
 from tests.clients.running import installed
 from tests.support.processes.http import Reply, ask, try_ask
 from tests.support.processes.ports import LOOPBACK
@@ -17,8 +17,6 @@ LOCK_KEY = "vault/core/lock"
 ACTIVE, STANDBY, NOT_INITIALIZED, SEALED = 200, 429, 501, 503
 # Longer than a session lives without a renewal.
 SESSION_S = 35.0
-# The page's balancer has left a lost replica after this time.
-BALANCER_S = 10.0
 SETTINGS = """
 listener "tcp" {{
   address         = "{api}"
