@@ -1,6 +1,7 @@
 """`registry token`: makes, lists and removes tokens with their rights."""
 
 import os
+import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -29,8 +30,12 @@ FIRST_KEYS = (
     " do not start with it: upgrade all of them first"
 )
 NO_BACKUP = (
-    "No key can be written while no entry has `backup`. See"
+    "No key can be written while no entry has `backup`; `admin` does not count. See"
     " docs/backups.md#the-token-for-backups"
+)
+# How the reader of the file begins a mistake of a new entry.
+_IN_ENTRY = re.compile(
+    r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
 )
 
 
@@ -99,10 +104,10 @@ def create(
         )
     if sys.stdout is None:
         raise WrongSetting("stdout is closed, and the token would be lost")
-    made, digest = token_file.mint()
     patterns = {right: items(",".join(rights[right])) for right in PER_SERVICE}
     # A comma may be part of a key, as in Spring's config/shop,prod/.
     of_keys = {right: rights[right] for right in PER_KEY}
+    made, digest = token_file.mint(for_keys=any(of_keys.values()))
     try:
         entry = token_file.entry(
             name,
@@ -111,6 +116,10 @@ def create(
             backup=backup,
             per_second=per_second,
         )
+    except ValueError as error:
+        mistakes = (_of_option(str(mistake), name) for mistake in error.args)
+        raise CommandFailed("; ".join(mistakes)) from None
+    try:
         former = _add(tokens_file, name, entry % digest)
     except ValueError as error:
         raise CommandFailed("; ".join(map(str, error.args))) from None
@@ -135,6 +144,29 @@ def create(
         say(FIRST_KEYS, err=True)
     if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
         say(NO_BACKUP, err=True)
+    _note_single_keys([key for keys in of_keys.values() for key in keys])
+
+
+def _of_option(mistake: str, name: str) -> str:
+    """Word a mistake of the new entry with its option: the user has written no file."""
+    if '"' in name or "\\" in name:
+        return "--name may have no double quote and no backslash"
+    if found := _IN_ENTRY.match(mistake):
+        option = f"--{(found[1] or found[2]).replace('_', '-')}"
+        return (
+            f"{option} {'' if found[1] else 'needs a value '}{mistake[found.end() :]}"
+        )
+    return mistake
+
+
+def _note_single_keys(patterns: Sequence[str]) -> None:
+    """A pattern without a star is often meant as a folder."""
+    for key in dict.fromkeys(patterns):
+        if not key.endswith(EVERY) and (folder := f"{key}/{EVERY}") not in patterns:
+            say(
+                f"{key!r} matches only this one key. The keys below it need {folder!r}",
+                err=True,
+            )
 
 
 def _is_given(tokens: Tokens, right: Right) -> bool:

@@ -244,6 +244,10 @@ ADVICE = {
     "keys_refused": "give each of them a token with write_keys: docs/tokens.md. If the"
     " cluster ran 0.3.0 or older, keys also need an upgrade of all replicas, and then"
     " `registry upgrade finalize`",
+    "keys_unknown_token": "give each of them a valid token, and every replica the same"
+    " tokens file. Such a program may be running on its defaults",
+    "keys_need_backup": "`registry token create tokens.toml --name backup --backup`,"
+    " and give that token to your backup job: docs/backups.md#the-token-for-backups",
     # One replica: its own complaints.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",

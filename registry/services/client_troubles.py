@@ -20,8 +20,12 @@ NOT_OFFERED = NotOffered.code
 OF_KEYS = ("key-value store", "sessions", "transactions")
 # A machine has ended a living registration that another machine had made.
 ENDED_BY_OTHER = "ended_by_other"
-# These two are the clients' own troubles, and say nothing against the cluster.
-CODES = (NOT_OFFERED, ENDED_BY_OTHER)
+# A read of keys with a token that this replica does not know, while keys exist.
+KEYS_UNKNOWN_TOKEN = "keys_unknown_token"
+# A write of a key that was refused because no entry of the tokens file has `backup`.
+KEYS_NEED_BACKUP = "keys_need_backup"
+# These are troubles of clients, and say nothing against the cluster.
+CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP)
 # This cluster is new, and a client knows another one: see `new_cluster`.
 CLUSTER_REPLACED = "cluster_replaced"
 # The subjects of such a trouble.
@@ -32,6 +36,8 @@ WATCHER = "watcher"
 KEPT = 500
 FORGOTTEN_AFTER_S = {
     NOT_OFFERED: 600.0,
+    KEYS_UNKNOWN_TOKEN: 600.0,
+    KEYS_NEED_BACKUP: 600.0,
     ENDED_BY_OTHER: 3_600.0,
     CLUSTER_REPLACED: 1_800.0,
 }
@@ -94,6 +100,17 @@ def findings_about(troubles: Iterable[ClientTrouble]) -> Iterator[Finding]:
     yield from _of_former_cluster(counts[CLUSTER_REPLACED])
     yield from _of_endings(counts[ENDED_BY_OTHER])
     yield from _of_refused_features(counts[NOT_OFFERED])
+    if readers := [
+        t.client for t, n in counts[KEYS_UNKNOWN_TOKEN].items() if n >= OFTEN
+    ]:
+        text = "clients keep reading keys with an unknown token, and get none"
+        yield finding(KEYS_UNKNOWN_TOKEN, f"{text}: {_named(readers)}")
+    if writers := [one.client for one in counts[KEYS_NEED_BACKUP]]:
+        yield finding(
+            KEYS_NEED_BACKUP,
+            "writes of keys were refused lately, as no entry of the tokens file had"
+            f" backup = true (admin does not count): {_named(writers)}",
+        )
 
 
 def _of_refused_features(counts: Counter[ClientTrouble]) -> Iterator[Finding]:

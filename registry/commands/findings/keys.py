@@ -1,11 +1,14 @@
 """Keys that are open to all, a store that fills up, and sessions that never end."""
 
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 import msgspec
 
 from registry.client.asking.addresses import path_of
+from registry.client.authorities import CA_SETTING
+from registry.client.credentials import FILE_SETTING, TOKEN_SETTING
 from registry.commands.all_replicas import ClusterState
 from registry.commands.failures import CommandFailed
 from registry.commands.findings.services import current_urls
@@ -97,15 +100,27 @@ def _of_session(session: _Session, url: str, *, has_tokens: bool) -> Finding:
     effect = "deletes" if session.deletes_keys else "releases"
     name = repr(session.name) if session.name else session.id
     owner = f" by the token {session.owner!r}" if session.owner else ""
-    header = ' --header "Authorization: Bearer $TOKEN"' if has_tokens else ""
+    options = _curl_options(url, has_tokens=has_tokens)
     return finding(
         ENDLESS,
         f"the session {name} of the node {session.node!r} can never end, for lack of a"
         f" TTL or a check. It was created {ago(session.created)}{owner}, and holds"
         f" {', '.join(held) or 'no key'}",
         effect=f", which {effect} its keys" if held else "",
-        command=f"curl -X PUT{header} {url}/v1/session/destroy/{session.id}",
+        command=f"curl -X PUT{options} {url}/v1/session/destroy/{session.id}",
     )
+
+
+def _curl_options(url: str, *, has_tokens: bool) -> str:
+    """Let curl use the variables that this command has used."""
+    options = ""
+    if url.startswith("https:") and os.environ.get(CA_SETTING):
+        options += f' --cacert "${CA_SETTING}"'
+    if has_tokens:
+        from_file = f'$(cat "${FILE_SETTING}")'
+        token = f"${TOKEN_SETTING}" if os.environ.get(TOKEN_SETTING) else from_file
+        options += f' --header "X-Consul-Token: {token}"'
+    return options
 
 
 def _usage(state: ClusterState) -> KeyUsage | None:

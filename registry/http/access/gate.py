@@ -24,7 +24,7 @@ from registry.errors import (
 from registry.http.access.grants import EVERY, PER_KEY, STRANGER, Grant, Right
 from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
-from registry.http.access.token_file import MAX_HOLDERS, Tokens, digest_of
+from registry.http.access.token_file import KEYS_PREFIX, MAX_HOLDERS, Tokens, digest_of
 from registry.http.request import Caller
 from registry.texts.text_files import toml_texts
 
@@ -136,8 +136,9 @@ class Gate:
     ) -> Grant | None:
         """Like ``admit``, but a client that has the right for nothing is ``STRANGER``.
 
-        It raises only for a signed token whose account has the right, and for a token
-        that had the right until it was removed. Such a client counts on a true answer.
+        It raises only for a signed token whose account has the right, for a token
+        that had the right until it was removed, and for an unknown token that was made
+        for keys. Such a client counts on a true answer.
         """
         with suppress(Unauthenticated, KeysMissing):
             grant = self.admit(caller, authorization)
@@ -150,6 +151,8 @@ class Gate:
         is_unknown = tokens is not None and tokens.of_token(token) is None
         if former is not None and former.patterns(right) and is_unknown:
             raise UnknownToken(f"the token of {former.name!r} was removed")
+        if is_unknown and token.startswith(KEYS_PREFIX):
+            raise UnknownToken("the token is wrong, was removed, or is not here yet")
         if (
             tokens is not None
             and _may_be_of_account(token, tokens)

@@ -71,6 +71,8 @@ MAX_SHOWN = 20
 TOKEN_BYTES = 32
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
+# A token that was made for keys: a replica that does not know it must refuse it.
+KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 # Finds a digest also in the output of sha256sum, openssl and docker.
 _DIGEST_SOMEWHERE = re.compile(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", re.IGNORECASE)
@@ -385,9 +387,10 @@ def names_in(text: str) -> set[str]:
     return {_convert(fields, _TokenEntry).name for fields in _tables(text)["token"]}
 
 
-def mint() -> tuple[str, str]:
+def mint(*, for_keys: bool = False) -> tuple[str, str]:
     """Return a new token of 256 random bits, and its digest for the file."""
-    token = TOKEN_PREFIX + secrets.token_urlsafe(TOKEN_BYTES)
+    prefix = KEYS_PREFIX if for_keys else TOKEN_PREFIX
+    token = prefix + secrets.token_urlsafe(TOKEN_BYTES)
     return token, digest_of(token).hex()
 
 

@@ -160,6 +160,10 @@ def _first_part(path: str) -> str:
 def not_offered(path: str) -> str:
     """Say why there is no such path."""
     missing = missing_feature(path)
+    if _first_part(path) == "snapshot":
+        return (
+            "Use `registry snapshot save` or `restore`: Consul's format is not offered."
+        )
     if not missing and path.endswith("/") and path != PREFIX:
         return "This path ends with a slash: leave it out, or add the name or id."
     if missing:  # The npm client shows a text only if it has less than 80 characters.

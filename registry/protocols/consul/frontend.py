@@ -1,8 +1,13 @@
 """Wires the parts of Consul's HTTP API."""
 
+from aiohttp import web
+
+from registry.errors import RegistryError, UnknownToken
 from registry.http.mounts import Mount
+from registry.http.request import Request
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys.paths import KeyPaths
+from registry.protocols.consul.keys.rights import note_unknown_token
 from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.consul.reading.agent_paths import AgentPaths
 from registry.protocols.consul.reading.catalog_paths import CatalogPaths
@@ -41,9 +46,12 @@ class ConsulFrontend(Frontend):
             prefix=conventions.PREFIX,
             routes=routes + KeyPaths(context, missing).routes() + missing.routes(),
             authorization=conventions.authorization,
-            error_response=lambda request, error: conventions.error_response(
-                request, error, context.view()
-            ),
+            error_response=self._error_response,
             is_about_services=conventions.is_about_services,
             varying=(conventions.TOKEN_HEADER,),
         )
+
+    def _error_response(self, request: Request, error: RegistryError) -> web.Response:
+        if isinstance(error, UnknownToken):
+            note_unknown_token(request, self._context)
+        return conventions.error_response(request, error, self._context.view())

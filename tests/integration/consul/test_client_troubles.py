@@ -106,7 +106,9 @@ async def test_the_doctor_names_clients_that_keep_writing_keys_or_sessions(
         for path, at in [*writes, ("kv/a", C)]:
             answer = await consul.put(path, at=at)
             assert (answer.status, len(answer.body) < 80) == (400, True)
-            assert answer.body.startswith(b"This registry has no ")
+            lacks_token = "gate" in why and not path.startswith("event")
+            start = b"No token" if lacks_token else b"This registry has no "
+            assert answer.body.startswith(start)
 
         output = (await run(api, "doctor", token=TOKENS["ops"][0])).output
         clients = f"{A} (key-value store), {B} (sessions)"

@@ -6,11 +6,12 @@ from typing import Any
 
 import pytest
 
+from registry.http.access.token_file import mint
 from registry.keys.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from tests.integration.api.crowds import read, run, serving
 from tests.support.api.harness import Harness
 from tests.support.api.key_store import gate_with, limit, put, session
-from tests.support.api.tokens import TOKENS, by
+from tests.support.api.tokens import TOKENS, bearer, by, gate_of
 
 ENDED = "00000000-0000-0000-0000-000000000000"
 GET_TREE = {"KV": {"Verb": "get-tree", "Key": ""}}
@@ -129,6 +130,50 @@ async def test_the_doctor_says_that_keys_are_open_once_there_are_some() -> None:
         (note,) = (await doctor(api))["keys_without_tokens"]
         assert note["severity"] == "note"
         assert await doctor(secured, "ops") == {}
+
+
+@pytest.mark.parametrize("plain", [False, True])
+@pytest.mark.parametrize("for_keys", [False, True])
+async def test_the_doctor_names_clients_that_miss_keys_with_an_unknown_token(
+    plain: bool, for_keys: bool
+) -> None:
+    unknown = bearer(mint(for_keys=for_keys)[0])
+    async with serving(gate=gate_with(""), plain=plain) as api:
+
+        async def found_after(*clients: dict[str, str]) -> dict[str, list[Any]]:
+            for client in clients * 3:
+                await api.get("/v1/kv/a", client)
+            return await doctor(api, "ops")
+
+        assert await found_after(unknown) == {}
+        await put(api, "a")
+        assert await found_after({}, by("guest"), by("ops")) == {}
+        (note,) = (await found_after(unknown))["keys_unknown_token"]
+
+    assert note["severity"] == "note"
+
+
+async def test_the_doctor_tells_of_writes_that_lack_an_entry_with_backup() -> None:
+    async with serving(gate=gate_of("ops")) as api:
+        await api.request("PUT", "/v1/kv/a", headers=by("ops"))
+
+        (note,) = (await doctor(api, "ops"))["keys_need_backup"]
+
+    assert (note["severity"], "admin does not count" in note["text"]) == ("note", True)
+
+
+async def test_the_doctors_remedy_for_a_session_uses_its_own_token() -> None:
+    async with serving(gate=gate_with("")) as api:
+        await session(api)
+
+        (note,) = (await doctor(api, "ops"))["endless_session"]
+
+    assert '--header "X-Consul-Token: $SERVICE_REGISTRY_TOKEN" ' in str(note)
+
+
+async def test_consuls_snapshot_command_is_pointed_to_ours() -> None:
+    async with serving() as api:
+        assert b"`registry snapshot save`" in (await api.get("/v1/snapshot")).body
 
 
 async def test_the_doctor_names_a_session_that_can_never_end_and_its_remedy() -> None:

@@ -9,6 +9,7 @@ from registry.http.access.grants import Right
 from registry.http.answers import JSON_TYPE, Answer, Reply
 from registry.http.guard import permit
 from registry.http.request import Request
+from registry.http.warnings import HEADER
 from registry.keys.limits import KIB, MIB
 from registry.keys.records import Pair
 from registry.keys.store import NEVER_CHANGED
@@ -27,6 +28,8 @@ _RAW = (
     ("X-Content-Type-Options", "nosniff"),
     ("Content-Security-Policy", "sandbox"),
 )
+# Only a header, and no warning in the log: Spring looks into such folders all the time.
+_HIDDEN = (HEADER, "The token may read no key with this prefix: see its read_keys.")
 
 
 class KeyReads:
@@ -66,7 +69,7 @@ class KeyReads:
         queries = self._queries
         await queries.reach(request)
         held = queries.held(request, (Kind.TREE, prefix), NEVER_CHANGED)
-        return held or Reply(404, queries.headers(NEVER_CHANGED))
+        return held or Reply(404, (*queries.headers(NEVER_CHANGED), _HIDDEN))
 
     def _version(self, key: str) -> int:
         pair = self._keys.store.pairs.get(key)

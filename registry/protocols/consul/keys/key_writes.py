@@ -38,7 +38,7 @@ class KeyWritePaths:
                 session_id = request.query[option][: options.MAX_SESSION_ID_CHARS]
                 if not session_id:
                     raise SessionRefused("missing session", field=option)
-        rights.permit_operation(request, context.gate, Operation(verb, key))
+        rights.permit_operation(request, context, Operation(verb, key))
         value = await options.secret_body(context, request, MAX_VALUE_BYTES, TOO_LARGE)
         operation = Operation(verb, key, value, flags, position, session_id)
         client = rights.client_name(request)
@@ -54,7 +54,7 @@ class KeyWritePaths:
         context, option = self._context, options.one_of(request, "recurse", "cas")
         if option == "recurse":
             operation = Operation(Verb.DELETE_TREE, options.key_of(request))
-            rights.permit_operation(request, context.gate, operation)
+            rights.permit_operation(request, context, operation)
             await self._writes.delete_tree(operation.key, context.deadline_s)
             return boolean_reply(is_true=True)
         operation = Operation(
@@ -62,7 +62,7 @@ class KeyWritePaths:
             options.named_key(request),
             position=options.number(request, "cas"),
         )
-        rights.permit_operation(request, context.gate, operation)
+        rights.permit_operation(request, context, operation)
         code = await self._writes.write(operation, "", context.deadline_s())
         return boolean_reply(code is Code.OK)
 

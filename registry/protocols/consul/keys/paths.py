@@ -21,6 +21,7 @@ from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.ports import ClusterView
 from registry.protocols.consul import conventions
+from registry.protocols.consul.keys import rights
 from registry.protocols.consul.keys.key_reads import KeyReads
 from registry.protocols.consul.keys.key_writes import KeyWritePaths
 from registry.protocols.consul.keys.queries import Queries
@@ -94,9 +95,10 @@ class KeyPaths:
 
         def handle(request: Request) -> Awaitable[Answer]:
             if judged_grant(request) is STRANGER:
-                return self._without_keys(
-                    request, "for a client without rights for keys"
-                )
+                cause = rights.why_stranger(request, self._context)
+                if cause == rights.UNKNOWN_TOKEN:
+                    rights.note_unknown_token(request, self._context)
+                return self._without_keys(request, cause)
             if not catalog.rules.keys:
                 return self._before_finalize(route, request)
             return route.handler(request)
@@ -115,14 +117,15 @@ class KeyPaths:
         rules = context.catalog.rules
         if rules.keys or rules.schema == _NONE_YET:
             return await route.handler(request)
-        answer = await self._without_keys(request, f"until `{FINALIZE}`")
+        answer = await self._without_keys(request)
         if isinstance(answer, Held):  # The first key may come while it waits.
             change = partial(context.key_watches.change, _ALL_KEYS)
             return Held(_ALL_KEYS, change, answer.wait_s)
         return answer
 
-    async def _without_keys(self, request: Request, when: str) -> Answer:
-        text = f"This registry has no {conventions.feature_of(request.path)} {when}."
+    async def _without_keys(self, request: Request, cause: str = "") -> Answer:
+        feature = conventions.feature_of(request.path)
+        text = cause or f"This registry has no {feature} until `{FINALIZE}`."
         if request.method in ("GET", "HEAD"):
             warn(request, text)
             return await self._missing.find_nothing(request, text)

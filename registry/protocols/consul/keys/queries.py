@@ -6,11 +6,13 @@ read, so Patroni, Vault and OpenTofu rely on that without saying ``consistent``.
 
 import asyncio
 from collections.abc import Callable, Hashable
+from copy import copy
 from functools import partial
 
 from aiohttp import web
 
 from registry.catalog.records import POSITION_BITS
+from registry.errors import RegistryError
 from registry.http.answers import AWAITED, Headers, Held, Reply, Source
 from registry.http.request import Request
 from registry.http.watchers import HAS_WAITED
@@ -48,7 +50,19 @@ class Queries:
         if self.is_stale(request):
             await context.reach()
         elif _HAS_PASSED not in request or not context.discovery.is_fresh():
-            await (request.pop(AWAITED, None) or self._barrier())
+            try:
+                await (request.pop(AWAITED, None) or self._barrier())
+            except RegistryError as error:
+                if not options.duration_s(
+                    request, "max_stale"
+                ) or options.is_consistent(request):
+                    raise
+                own = copy(error)  # Other readers may have got the same object.
+                cause = error.detail or error.title
+                own.detail = (
+                    f"this replica's keys are older than max_stale, and {cause}"
+                )
+                raise own from None
             request[_HAS_PASSED] = True
 
     def _barrier(self) -> "asyncio.Future[None]":

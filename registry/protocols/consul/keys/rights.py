@@ -2,13 +2,26 @@
 
 from collections.abc import Callable, Sequence
 
-from registry.errors import NotPermitted
-from registry.http.access.gate import Gate, demand, demand_tree
+from registry.errors import KeysMissing, NotPermitted, TokenRequired, UnknownToken
+from registry.http.access.gate import demand, demand_tree
 from registry.http.access.grants import EVERY, Right
-from registry.http.guard import judged_grant
+from registry.http.guard import grant_of, judged_grant
 from registry.http.reading import parse
 from registry.http.request import Request
 from registry.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
+from registry.protocols.consul import conventions
+from registry.protocols.consul.writing.origin import origin_of
+from registry.protocols.frontend import Context
+from registry.services.client_troubles import (
+    KEYS_NEED_BACKUP,
+    KEYS_UNKNOWN_TOKEN,
+    ClientTrouble,
+)
+
+# Why a client gets no keys. The npm client shows only texts below 80 characters.
+NO_TOKEN = "No token was sent, and keys and sessions need one."
+UNKNOWN_TOKEN = "The token is unknown or not valid, so it gets no keys or sessions."
+NO_RIGHTS = "The token has no rights for keys: it needs read_keys or write_keys."
 
 
 def client_name(request: Request) -> str:
@@ -52,7 +65,7 @@ def permit_sessions(request: Request) -> None:
         )
 
 
-def permit_operation(request: Request, gate: Gate, operation: Operation) -> None:
+def permit_operation(request: Request, context: Context, operation: Operation) -> None:
     """Raise NotPermitted unless the client may do this. Trees are filtered later."""
     grant, verb, key = judged_grant(request), operation.verb, operation.key
     if verb in ON_TREES:
@@ -60,13 +73,39 @@ def permit_operation(request: Request, gate: Gate, operation: Operation) -> None
             demand_tree(grant, Right.WRITE_KEYS, key)
         return
     demand(grant, Right.WRITE_KEYS if verb in WRITING else Right.READ_KEYS, key)
-    tokens = gate.tokens
+    tokens = context.gate.tokens
     if verb in STORING and tokens is not None and not tokens.has_backup_entry:
+        _note(request, context, KEYS_NEED_BACKUP)
         raise NotPermitted(
-            "no key can be written until an entry of the tokens file has backup = true,"
-            " as backups would lack the keys. Add it to the entry of your backup job,"
-            " or run `registry token create tokens.toml --name backup --backup`"
+            "no key can be written until an entry of the tokens file has backup = true"
+            " (admin does not count), as backups would lack the keys. Add it to the"
+            " entry of your backup job, or run"
+            " `registry token create tokens.toml --name backup --backup`"
         )
+
+
+def why_stranger(request: Request, context: Context) -> str:
+    """Return what is wrong with the token of a ``STRANGER``; empty: nothing."""
+    try:
+        grant = grant_of(request, context.gate, conventions.authorization(request))
+    except TokenRequired:
+        return NO_TOKEN
+    except (UnknownToken, KeysMissing):
+        return UNKNOWN_TOKEN
+    return "" if grant is None or grant.patterns(Right.READ_KEYS) else NO_RIGHTS
+
+
+def note_unknown_token(request: Request, context: Context) -> None:
+    """Let the doctor name a client that misses keys because its token is unknown."""
+    is_read = request.method == "GET" and request.path.startswith("/v1/kv")
+    if is_read and context.keys.store.pairs:
+        _note(request, context, KEYS_UNKNOWN_TOKEN)
+
+
+def _note(request: Request, context: Context, code: str) -> None:
+    client = origin_of(request, context.config)
+    trouble = ClientTrouble(code, client, conventions.feature_of(request.path))
+    context.refusals.troubles.note(trouble, context.clock.now_s())
 
 
 def name_for_audit(request: Request, operations: Sequence[Operation]) -> None:

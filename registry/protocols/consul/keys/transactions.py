@@ -87,7 +87,7 @@ class TransactionPath:
         rights.name_for_audit(request, operations)
         for place, operation in enumerate(operations):
             try:
-                rights.permit_operation(request, context.gate, operation)
+                rights.permit_operation(request, context, operation)
             except NotPermitted as error:
                 errors.append((place, f"Permission denied: {error.detail}"))
         if errors:

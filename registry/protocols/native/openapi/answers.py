@@ -433,7 +433,9 @@ class Refusal(Struct, kw_only=True):
 class ClientTrouble(Struct):
     """What a client of Consul's API has done lately at this replica, and how often."""
 
-    code: Literal["not_offered", "ended_by_other"]
+    code: Literal[
+        "not_offered", "ended_by_other", "keys_unknown_token", "keys_need_backup"
+    ]
     client: str
     subject: str
     service_id: str

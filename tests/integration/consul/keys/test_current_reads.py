@@ -64,7 +64,8 @@ async def test_a_stale_read_needs_no_leader_and_tells_its_age() -> None:
                 headers = (await read(api, path + option)).headers
                 assert headers["X-Consul-KnownLeader"] == "false"
                 assert headers["X-Consul-LastContact"] == "5000"
-            assert (await read(api, path + "stale&max_stale=4s")).status == 500
+            too_old = await read(api, path + "stale&max_stale=4s")
+            assert (too_old.status, b"than max_stale" in too_old.body) == (500, True)
 
 
 async def test_a_replica_that_has_not_caught_up_answers_no_stale_read() -> None:

@@ -127,6 +127,8 @@ async def test_lists_leave_out_what_is_not_permitted() -> None:
         ]
 
     assert present.status == absent.status == 404
+    for answer in (present, absent):
+        assert "may read no key with" in answer.headers["X-Registry-Warning"]
     assert present.headers["X-Consul-Index"] == absent.headers["X-Consul-Index"]
 
 
@@ -254,6 +256,7 @@ async def test_no_key_is_written_until_an_entry_has_backup() -> None:
             await txn(api, SHOP, ("set", "shop/a")),
         ):
             assert b"--name backup --backup" in answer.body
+            assert b"admin does not count" in answer.body
         assert (await api.get("/v1/kv/shop/a?raw", SHOP)).body == SECRET
         assert (
             await api.request("DELETE", "/v1/kv/shop/a", headers=SHOP)
@@ -334,6 +337,34 @@ async def test_a_removed_token_is_refused_instead_of_finding_no_keys() -> None:
         assert (await api.get("/v1/kv/shop/a", VIEWER)).status == 200
 
 
+@pytest.mark.parametrize("plain", [False, True])
+async def test_an_unknown_token_that_was_made_for_keys_is_refused(plain: bool) -> None:
+    by = bearer(token_file.mint(for_keys=True)[0])
+    async with filled(gate_with(), plain=plain) as api:
+        for answer in (
+            await api.get("/v1/kv/shop/a", by),
+            await api.get("/v1/session/list", by),
+            await put(api, "kv/shop/a", by),
+        ):
+            assert refusal(answer) == (403, "unknown_token")
+            assert answer.body.startswith(b"ACL not found")
+        await assert_answers_of_0_3_0(api, bearer(token_file.mint()[0]))
+    async with filled(None, plain=plain) as api:
+        assert (await api.get("/v1/kv/shop/a", by)).status == 200
+
+
+async def test_a_client_without_keys_is_told_the_cause_first() -> None:
+    async with filled(gate_with()) as api:
+        for by, cause in (
+            ({}, "No token"),
+            (bearer("other"), "The token is unknown"),
+            (FABIO, "The token has no rights"),
+        ):
+            text = (await put(api, "kv/a", by)).body.decode()
+            assert (text.startswith(cause), len(text) < 80) == (True, True)
+            assert (await api.get("/v1/kv/a", by)).headers["X-Registry-Warning"] == text
+
+
 async def test_a_held_query_ends_with_its_token() -> None:
     gate, expires_s = trusting(ACCOUNTS), int(time.time()) + 86_400
     by, path = bearer(CLUSTER.token(exp=expires_s)), "/v1/kv/shop/a?raw"
@@ -381,7 +412,7 @@ async def test_polling_optional_keys_is_no_trouble() -> None:
         with capture_logs() as lines:
             for by in ({}, FABIO) * 5:
                 answer = await api.get("/v1/kv/fabio/config?recurse", by)
-        assert "without rights for keys" in answer.headers["X-Registry-Warning"]
+        assert "no rights for keys" in answer.headers["X-Registry-Warning"]
         assert (await api.get("/refusals", OPS)).json == before
         assert len(lines) == 1
 

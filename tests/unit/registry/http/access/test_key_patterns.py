@@ -12,6 +12,7 @@ from registry.errors import NotPermitted
 from registry.http.access import token_file
 from registry.http.access.gate import demand
 from registry.http.access.grants import Grant, Right
+from registry.texts.redaction import redact
 from tests.support.api import issuer
 from tests.support.api.key_tokens import entry
 
@@ -133,6 +134,34 @@ def test_the_command_tells_what_keys_need(tmp_path: Path) -> None:
     assert "No key can be written" in first.stderr
     assert not second.stderr
     assert "No key can be written" in removed.stderr
+
+
+@pytest.mark.parametrize("right", ["--read-keys", "--write-keys", "--discover"])
+def test_a_token_for_keys_has_its_own_prefix(tmp_path: Path, right: str) -> None:
+    made = token("create", tmp_path / "t.toml", "--name", "a", right, "*").stdout
+
+    assert made.startswith("srt_keys_") == right.endswith("keys")
+    assert redact(made) == "srt_(hidden)\n"
+
+
+def test_the_command_notes_a_key_that_may_be_meant_as_a_folder(tmp_path: Path) -> None:
+    keys = [f"--read-keys={key}" for key in ("config/shop", "tofu", "tofu/*")]
+    made = token("create", tmp_path / "t.toml", "--name", "a", *keys)
+
+    assert "'config/shop' matches only this one key" in made.stderr
+    assert "tofu" not in made.stderr
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    ["--read-keys=/a", "--register=*a", "--per-second=0", "--name=", '--name=a"b'],
+)
+def test_a_mistake_names_its_option(tmp_path: Path, mistake: str) -> None:
+    made = token("create", tmp_path / "t.toml", "--name", "a", "--admin", mistake)
+
+    assert made.exit_code == 1
+    assert mistake.partition("=")[0] in made.stderr
+    assert "line" not in made.stderr
 
 
 def test_the_list_gets_columns_for_keys_only_at_its_end(tmp_path: Path) -> None:
