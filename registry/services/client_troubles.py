@@ -108,7 +108,7 @@ def findings_about(troubles: Iterable[ClientTrouble]) -> Iterator[Finding]:
     if writers := [one.client for one in counts[KEYS_NEED_BACKUP]]:
         yield finding(
             KEYS_NEED_BACKUP,
-            "writes of keys were refused lately, as no entry of the tokens file had"
+            "writes of keys were refused in the last 10 minutes, as no token had"
             f" backup = true (admin does not count): {_named(writers)}",
         )
 

@@ -32,6 +32,17 @@ async def _catalog(harness: Harness) -> None:
         assert answer.status == 200
 
 
+async def test_a_token_for_keys_is_found_in_pasted_text() -> None:
+    token, digest = token_file.mint(for_keys=True)
+    gate = Gate(read(token_file.entry("ops", {}, admin=True) % digest))
+    async with running(gate=gate) as harness, browsing() as page:
+        await page.open(harness.url)
+        await page.until(ASKED)
+        await page.write(f"CONSUL_HTTP_TOKEN={token}", into="#token")
+        await page.press("Enter")
+        await page.until(LIVE)
+
+
 async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
     token = TOKENS["shop"][0]
     async with running(gate=gate_of("ops", "shop")) as harness, browsing() as page:

@@ -95,10 +95,10 @@ class KeyPaths:
 
         def handle(request: Request) -> Awaitable[Answer]:
             if judged_grant(request) is STRANGER:
-                cause = rights.why_stranger(request, self._context)
-                if cause == rights.UNKNOWN_TOKEN:
+                why = rights.why_stranger(request, self._context)
+                if why == rights.UNKNOWN_TOKEN:
                     rights.note_unknown_token(request, self._context)
-                return self._without_keys(request, cause)
+                return self._without_keys(request, why)
             if not catalog.rules.keys:
                 return self._before_finalize(route, request)
             return route.handler(request)
@@ -123,9 +123,9 @@ class KeyPaths:
             return Held(_ALL_KEYS, change, answer.wait_s)
         return answer
 
-    async def _without_keys(self, request: Request, cause: str = "") -> Answer:
+    async def _without_keys(self, request: Request, why: str = "") -> Answer:
         feature = conventions.feature_of(request.path)
-        text = cause or f"This registry has no {feature} until `{FINALIZE}`."
+        text = why or f"This registry has no {feature} until `{FINALIZE}`."
         if request.method in ("GET", "HEAD"):
             warn(request, text)
             return await self._missing.find_nothing(request, text)
