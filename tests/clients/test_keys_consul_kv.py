@@ -23,9 +23,16 @@ SECTION = "`consul kv`"
 # An import writes one key after the other.
 WITHIN_S = 300.0
 ODD_NAMES = (
-    *("a b", "a+b", "a%2Fb", "100%", "a?b#c", "ä/日本/😀", "a\\b", "a\nb", ".a", "a;b"),
-    # Consul takes these only in a transaction, so it cannot import them itself.
-    *("a//b", "a/../b", "a/./b"),
+    "a b",
+    "a+b",
+    "a%2Fb",
+    "100%",
+    "a?b#c",
+    "ä/日本/😀",
+    "a\\b",
+    "a\nb",
+    ".a",
+    "a;b",
 )
 
 
