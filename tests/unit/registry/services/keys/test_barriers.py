@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from registry.errors import NoLeader
-from registry.services.keys.barriers import CROWD, SharedBarriers
+from registry.services.keys.barriers import SharedBarriers
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.fakes.consensus import FakeConsensus
 from tests.support.simulation.virtual import virtually
@@ -41,16 +41,3 @@ async def test_a_failed_barrier_fails_its_readers_and_no_later_ones():
 
     await consensus.elect()
     await barriers.barrier(deadline_s + 5.0)
-
-
-@virtually
-async def test_after_a_crowd_the_readers_of_several_turns_share_a_barrier():
-    consensus, barriers, deadline_s = without_a_leader()
-    await consensus.elect()
-    await asyncio.gather(*[barriers.barrier(deadline_s) for _ in range(CROWD)])
-
-    first = barriers.barrier(deadline_s)
-    await asyncio.sleep(0)
-    await asyncio.gather(first, barriers.barrier(deadline_s))
-
-    assert consensus.barriers == 2

@@ -18,7 +18,7 @@ class OneAtATime:
         self.entries = 0
         self._lock = asyncio.Lock()
 
-    async def barrier(self, **_: float) -> None:
+    async def read_barrier(self, **_: float) -> None:
         needed = self.entries + 1
         async with self._lock:
             if self.entries < needed:
