@@ -146,7 +146,11 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 set_key = partial(ask, urls[1], "/v1/kv/a", method="PUT", body=1)
                 assert (set_key().status, ask(urls[2], "/v1/kv/a").status) == (400, 404)
                 finalize(cluster)
-                assert (set_key().status, ask(urls[2], "/v1/kv/a").status) == (200, 200)
+                if team:  # Its tokens are from before, and none of them has `backup`.
+                    assert b"backup = true" in set_key().body
+                else:
+                    assert set_key().body == b"true"
+                    assert ask(urls[2], "/v1/kv/a?raw").body == b"1"
                 assert sync()["term"] > 0
                 assert ask(urls[0], "/outages").status == 200
                 assert stored_check_of_another_port(urls[0])["lenient"]
