@@ -8,6 +8,7 @@ with an empty variable in it must not change or delete what it does not name.
 
 import posixpath
 import re
+from itertools import islice
 from urllib.parse import unquote_to_bytes
 
 from registry.errors import InvalidField
@@ -17,12 +18,15 @@ from registry.http.request import Request
 from registry.keys.limits import MAX_KEY_BYTES
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
+from registry.texts.spelling import MAX_SEARCHED, Names
 
 MAX_NUMBER = 2**64 - 1
 # Longer than every id that the registry makes.
 MAX_SESSION_ID_CHARS = 64
 
 _NUMBER = re.compile(r"[0-9]{1,20}").fullmatch
+_OF_WRITES = ("acquire", "cas", "flags", "recurse", "release")
+_NAMES = Names(_OF_WRITES)
 
 
 def key_of(request: Request) -> str:
@@ -90,7 +94,15 @@ def number(request: Request, option: str) -> int:
 
 
 def one_of(request: Request, *options: str) -> str:
-    """Return the option that the request has; empty: none. Raises InvalidField."""
+    """Return the option that a write has; empty: none. Raises InvalidField.
+
+    A mistyped ``acquire`` or ``cas`` is refused. Ignoring it would give a plain write,
+    whose ``true`` the client would take for a lock.
+    """
+    for sent in islice(request.query, MAX_SEARCHED):
+        if sent not in _OF_WRITES and (likely := _NAMES.nearest(sent)) is not None:
+            text = f"Unknown option {shown(sent)}: did you mean {likely}?"
+            raise InvalidField(text, field=likely)
     given = [option for option in options if option in request.query]
     if len(given) > 1:
         raise InvalidField(f"Conflicting flags: {' and '.join(given)}", field=given[1])

@@ -5,6 +5,7 @@ from typing import cast
 from registry.errors import SessionRefused
 from registry.keys.records import Terms
 from registry.protocols.consul.writing.document import Document, go_seconds
+from registry.protocols.consul.writing.spelling import judge_session
 from registry.protocols.plain_errors import shown
 
 # As in Consul, a session lives for twice its TTL. Patroni counts on that: with less,
@@ -21,6 +22,7 @@ AGENT_CHECK = "serfHealth"
 
 def terms_of(document: Document, owner: str, usual_node: str) -> Terms:
     """Return the terms without their ties. Raises subclasses of BadRequest."""
+    judge_session(document)
     behavior, ttl_text = _text(document, "Behavior"), _text(document, "TTL")
     if behavior not in ("", "release", "delete"):
         raise SessionRefused(

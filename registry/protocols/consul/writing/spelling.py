@@ -69,10 +69,14 @@ _ENTRY = _Fields(
     ignored="Meta",
 )
 _REMOVAL = _Fields(read="CheckID Node ServiceID", ignored="Address")
+_SESSION = _Fields(
+    read="Behavior Checks LockDelay Name Node NodeChecks ServiceChecks TTL",
+    ignored="ID",
+)
 
 
 def known_fields() -> set[str]:
-    """Return the fields of all kinds of objects, apart from those of ``Weights``."""
+    """Return the fields of services, checks and nodes, except those of ``Weights``."""
     return {key for kind in (_SERVICE, _CHECK, _ENTRY, _REMOVAL) for key in kind.known}
 
 
@@ -99,6 +103,11 @@ def judge_entry(body: Document) -> None:
 def judge_removal(body: Document) -> None:
     """Check the keys of ``catalog/deregister``."""
     _REMOVAL.judge(body)
+
+
+def judge_session(body: Document) -> None:
+    """Check the keys of ``session/create``."""
+    _SESSION.judge(body)
 
 
 def _judge_service(service: Document) -> None:
