@@ -83,10 +83,6 @@ class Store:
         folders = [key[: at + 1] for at, each in enumerate(key) if each == "/"]
         return max([self.stamps.get(f, NEVER_CHANGED) for f in (ROOT, *folders)])
 
-    def last_delete_in(self, prefix: str) -> int:
-        """Return the highest stamp that counts for a tree with keys."""
-        return max([self.stamp_of_folder(prefix), *self.stamps_within(prefix)])
-
     def stamp_of_folder(self, prefix: str) -> int:
         """Return the stamp of the folder in which a prefix ends."""
         return self.stamps.get(_folder_of(prefix), NEVER_CHANGED)

@@ -22,4 +22,6 @@ def check(store: Store) -> None:
     delayed_bytes = sum(len(key) + store.limits.delayed_key_bytes for key in delayed)
     assert store.size_bytes == pair_bytes + sum(map(len, store.stamps)) + delayed_bytes
     assert all(store.count(folder) for folder in store.stamps if folder != ROOT)
-    assert store.last_delete_in(ROOT) == max(store.stamps.values(), default=1)
+    assert max(store.stamps_within(ROOT), default=1) == max(
+        store.stamps.values(), default=1
+    )

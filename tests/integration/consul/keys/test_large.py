@@ -329,7 +329,9 @@ async def test_a_shared_list_follows_each_change(options: str) -> None:
             for _ in range(3):
                 answer = await api.get(f"/v1/kv/t/a?{options}")
                 assert orjson.loads(answer.body) == listed
-                position = max(newest, store.last_delete_in("t/a"))
+                position = max(
+                    newest, store.stamp_of_folder("t/a"), *store.stamps_within("t/a")
+                )
                 assert int(answer.headers[INDEX]) == position
 
 

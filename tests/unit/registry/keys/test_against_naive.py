@@ -99,7 +99,8 @@ def answers(store):
     for prefix in PREFIXES:
         at = store.position_of_absent(prefix)
         if pairs := list(store.walk(prefix)):
-            at = max(store.last_delete_in(prefix), *[p.modified_at for p in pairs])
+            stamps = (store.stamp_of_folder(prefix), *store.stamps_within(prefix))
+            at = max(*stamps, *[p.modified_at for p in pairs])
         found["tree", prefix] = at, pairs
         assert store.count(prefix) == len(pairs)
         assert len(pairs) == sum(key.startswith(prefix) for key in store.pairs)
