@@ -122,7 +122,7 @@ _FORMER_ADDRESS = (
     " cached"
 )
 _FEWER_KEYS = (
-    "delete keys or end sessions that nobody needs; the console's page Keys shows the"
+    "delete keys or end sessions that are unused; the console's page Keys shows the"
     " size of each folder, and all sessions. With little memory the limits are lower:"
     " docs/sizing.md#keys"
 )

@@ -34,7 +34,7 @@ class Jobs:
         site.at_end((self._folder / "all.done").touch)
         for name in ("report.sh", "export.sh"):
             (self._folder / name).symlink_to(SOURCES / "locks" / "job.sh")
-        # Those that run or wait.
+        # The programs that run, or wait for the lock.
         self.programs: dict[str, Program] = {}
         self._numbers = count()
 

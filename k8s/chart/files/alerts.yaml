@@ -477,7 +477,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The key-value store has {{ humanizePercentage $value }} of the {{ $labels.kind }} that it may have"
-          try: Delete keys or end sessions that nobody needs; the console's page Keys shows the size of each folder, and all sessions.
+          try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
           runbook: docs/operations.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeysFull
         expr: sum by (job, code) (increase(registry_refusals_total{job="service-registry", code=~"too_many_(keys|key_bytes|sessions)"}[10m])) > 0
@@ -485,7 +485,7 @@ groups:
           severity: page
         annotations:
           summary: "The key-value store is full, and refuses writes: {{ $labels.code }}"
-          try: Delete keys or end sessions that nobody needs; the console's page Keys shows the size of each folder, and all sessions.
+          try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
           runbook: docs/operations.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeyRequestsFail
         # The 500 for an ended session or a wrong TTL counts as 4xx. An election is over before this fires.

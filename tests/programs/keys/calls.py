@@ -26,13 +26,13 @@ class KeyCall(
     value: str = ABSENT
     # The session of the request; for ``get``, the one that holds the key.
     session: str = ""
-    # Of a ``get``: the index of its answer.
+    # The index in the answer to a ``get``.
     index: int = 0
-    # Of a ``cas`` and of a blocking ``get``: the answer that the client had before.
+    # The answer that the client had before a ``cas`` or a blocking ``get``.
     known_index: int = 0
     known_value: str = ABSENT
     known_session: str = ""
-    # Of an ``open``: what the client asked for.
+    # The terms that the client asked for in an ``open``.
     ttl_s: float = 0.0
     lock_delay_s: float = 0.0
     deletes_keys: bool = False
