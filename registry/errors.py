@@ -32,6 +32,10 @@
     +- UnknownMachine         404  no machine has this name or address
     +- UnknownSync            404  no sync has this name
     +- UnknownSession         404  the session has ended: create another one
+    +- LockNotHeld            404  the client does not hold the lock: stop the work
+    +- LockHeld               409  another client holds the lock
+    +- LockDelayed            409  the lock's former holder may still be at work
+    +- NotListed              409  only a listed instance can lead its service
     +- SyncHeld               409  only the process that holds a sync changes its copies
     +- SyncNameTaken          409  the name belongs to the sync of another source
     +- SelfRegistered         409  the instance has registered itself: it needs no copy
@@ -57,6 +61,7 @@
     |  +- TooManyKeyBytes
     |  +- TooManySessions
     |  +- TooManyHeldKeys
+    |  +- TooManyLocks
     +- NotReplicated          503  certainly not in the log; a retry is safe
     |  +- NoLeader                 the cluster had no leader until the deadline
     |  +- Overloaded               too many requests are waiting
@@ -385,6 +390,46 @@ class SelfRegistered(RegistryError):
     retry_safe = True
 
 
+class LockNotHeld(RegistryError):
+    """The lock is not held under this id, or with this fence."""
+
+    status = 404
+    code = "lock_not_held"
+    title = "The lock is not held"
+
+
+class LockHeld(RegistryError):
+    """Another client holds the lock."""
+
+    status = 409
+    code = "lock_held"
+    title = "Another client holds the lock"
+    retry_safe = True
+
+    def __init__(self, detail: str = "", *, holder: str = "", fence: int = 0) -> None:
+        super().__init__(detail)
+        self.holder = holder
+        self.fence = fence
+
+
+class LockDelayed(RegistryError):
+    """The lock has no holder, but the TTL of a former one has not passed."""
+
+    status = 409
+    code = "lock_delayed"
+    title = "The lock cannot be granted yet"
+    retry_safe = True
+
+
+class NotListed(RegistryError):
+    """The instance that wants to lead its service is not listed."""
+
+    status = 409
+    code = "not_listed"
+    title = "Only a listed instance can lead"
+    retry_safe = True
+
+
 class ServiceIdTaken(RegistryError):
     """The id is registered under another service name."""
 
@@ -544,6 +589,12 @@ class TooManyHeldKeys(CatalogFull):
     """The session holds as many keys as it may."""
 
     code = "too_many_held_keys"
+
+
+class TooManyLocks(CatalogFull):
+    """As many locks are held as there may be."""
+
+    code = "too_many_locks"
 
 
 class NotReplicated(RegistryError):

@@ -46,7 +46,7 @@ BRINGS = {
     " `registry expect`, lost instances, services that keep crashing, no outage by a"
     " maintenance or by one look-up; copies that die with their sync leave the lists;"
     " `registry canary`, the calls of each version, the history of policies;"
-    " Consul's keys, sessions and transactions",
+    " Consul's keys, sessions and transactions; locks and elections",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -66,6 +66,7 @@ SYNC_PARTS = 12
 SERVICE_STATES = 12
 RELEASES = 12
 KEYS = 12
+ELECTIONS = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 

@@ -108,7 +108,7 @@ def register_new(
     blocked, rules = state.machines.blocking.entries, state.rules
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
-    losses = state.setbacks.losses.entries
+    losses, elections = state.setbacks.losses.entries, state.elections.entries
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -138,6 +138,7 @@ def register_new(
             or (drains and key in drains)
             or size_bytes > room_bytes
             or (blocked and host_value(host) in blocked)
+            or (elections and name in elections)
             or sent.exclusive
             or sent.schema > SCHEMA
             or canonical_host(host) != host

@@ -43,7 +43,7 @@ class Code(IntEnum):
     TOO_MANY_SYNCS = 19
     TOO_MANY_EXPECTATIONS = 20
 
-    # The other codes are those of `registry/keys/`.
+    # The other codes are those of `registry/keys/` and `registry/locks/`.
     UNKNOWN_KEY = 21
     KEY_EXISTS = 22
     # The key was not last modified at the position that the client has named.
@@ -64,6 +64,8 @@ class Code(IntEnum):
     TOO_MANY_HELD_KEYS = 33
     # The trees of a transaction have too many keys.
     TOO_MANY_TOUCHED = 34
+    # The service does not list the instance that wants to lead it.
+    NOT_LISTED = 35
 
 
 class Outcome(

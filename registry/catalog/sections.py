@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from registry.catalog.callers import Pulse
 from registry.catalog.commands import (
     BREAKERS_AND_POLICIES,
+    ELECTIONS,
     GUARDED_NAMES,
     LENIENT_CHECKS,
     NAMED_CHECKS,
@@ -30,6 +31,7 @@ from registry.catalog.commands import (
     Key,
 )
 from registry.catalog.declarations import Contact, Expectation
+from registry.catalog.elections import Election
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.lapsing import Lapsing
@@ -245,6 +247,13 @@ SECTIONS: tuple[Section[Any], ...] = (
         SEPARATE_INSTANCES,
         items=lambda state: state.bodies.items(),
         load=lambda state, items: state.bodies.update(items),
+    ),
+    Section(
+        "elections",
+        tuple[ServiceName, Election],
+        ELECTIONS,
+        items=lambda state: state.elections.entries.items(),
+        load=_each(lambda state, item: state.elections.put(item[0], item[1], 0)),
     ),
     # ``connect_sections`` gives the tombstones their maintenances back.
     Section(

@@ -23,6 +23,7 @@ These maps decide everything, and a snapshot holds exactly them:
     expectations  name           -> Expectation
     callers   (service, caller)  -> Dependency
     claims    (name, tag)        -> since when it has a rival, or has no registration
+    elections name               -> its leader, or its last one
     history   the last transitions of each service
     events    those that may not be in a shipped log yet
 
@@ -44,7 +45,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.addresses import canonical_host
+from registry.addresses import canonical_host, host_port
 from registry.catalog import event_log
 from registry.catalog.callers import Callers
 from registry.catalog.cause_kinds import (
@@ -68,6 +69,13 @@ from registry.catalog.commands import (
     Key,
 )
 from registry.catalog.declarations import Expectations, contact_in
+from registry.catalog.elections import (
+    Election,
+    Elections,
+    LockEnd,
+    claimant,
+    has_leader_tag,
+)
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
 from registry.catalog.history import History
 from registry.catalog.indexes import (
@@ -95,6 +103,7 @@ from registry.catalog.named_checks import (
 from registry.catalog.outages import Outages
 from registry.catalog.policy_history import PolicyHistory
 from registry.catalog.records import (
+    POSITION_BITS,
     Crowd,
     Lease,
     PolicyRecord,
@@ -157,6 +166,7 @@ class State:
         self.expectations = Expectations(limits.expectations)
         self.callers = Callers(limits)
         self.claims = NameClaims(limits)
+        self.elections = Elections(self.claims)
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
         self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
@@ -190,6 +200,9 @@ class State:
         for service in self.services.values():
             service.index = index
             service.view = None
+        for name, election in list(self.elections.entries.items()):
+            if election.end is None:
+                self.end_lead(name, LockEnd.RESTORED, When(index << POSITION_BITS, 0))
 
     def slot(self, key: InstanceKey) -> Slot | None:
         """Return the slot of an instance, or of a machine's record."""
@@ -608,6 +621,49 @@ class State:
         for slot in self.slots_at(key):
             self.show(slot, when, why)
 
+    def elect(
+        self, service_id: ServiceId, rights: tuple[str, ...] | None, when: When
+    ) -> None:
+        """Show a registration as the leader. ``rights`` are as in ``Register``."""
+        leader = self.leases[service_id].registration
+        name, bars = leader.name, leader.bars
+        if rights is not None:
+            bars += self.claims.bars(claimant(name), rights)
+        address = host_port(leader.host, leader.port)
+        own = tuple(dict.fromkeys(bar for bar in bars if bar.name == name))
+        is_first = name not in self.elections.entries
+        self.elections.put(
+            name, Election(service_id, address, when.at_ms, own), when.position
+        )
+        if is_first:
+            self._show_own_leader_tags(name, when)
+        self.show(self.slot_of(leader), when)
+
+    def end_lead(self, name: ServiceName, end: LockEnd, when: When) -> None:
+        """Take the tag from the leader of a service."""
+        if name not in self.services:
+            self.elections.drop(name, when.position)
+            return
+        election = replace(self.elections.entries[name], end=end, since_ms=when.at_ms)
+        self.elections.put(name, election, when.position)
+        lease = self.leases.get(election.service_id)
+        if lease is not None and lease.registration.name == name:
+            self.show(self.slot_of(lease.registration), when)
+
+    def end_election(self, name: ServiceName, when: When) -> None:
+        """Let a service without a leader hold no more elections."""
+        if self.elections.is_vacant(name):
+            self.elections.drop(name, when.position)
+            self._show_own_leader_tags(name, when)
+
+    def _show_own_leader_tags(self, name: ServiceName, when: When) -> None:
+        """Hide or show the tag on the instances that have registered with it."""
+        service = self.services.get(name)
+        for key in list(service.shown) if service else ():
+            for slot in self.slots_at(key):
+                if has_leader_tag(self.leases[slot.ids[-1]].registration):
+                    self.show(slot, when)
+
     def open_service(self, name: ServiceName, index: int) -> Service:
         """Add a service. The caller adds its first instance at once."""
         service = Service(name, index, {})
@@ -662,6 +718,8 @@ class State:
             status, cause, since_ms = Status.DRAINING, drained(drain), drain.at_ms
             if drain.left_at:  # The instance is back.
                 self.drains[key] = replace(drain, left_at=0)
+        if (elections := self.elections.entries) and key[0] in elections:
+            registration = elections[key[0]].shown(registration, slot.ids)
         breaker = self.breakers.get(key)
         return Instance(
             registration, status, cause, heartbeat_ms, count, since_ms, breaker, results
@@ -852,6 +910,7 @@ class State:
             self.outages.keep_contact(service.name, contact_in((shown,)))
         if not service.shown:
             self._close_service(service, when.index)
+            self.end_election(service.name, when)
         self.announce(slot)
 
     def _vacate(self, service: Service, key: Key, when: When) -> Instance:
@@ -906,7 +965,7 @@ class State:
             self.addresses, self.breakers, self.history, self.names, self.events,
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
             self.outages, self.callers, self.claims, self.setbacks, self.expectations,
-            self.reservations, self.policy_history,
+            self.reservations, self.policy_history, self.elections,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

@@ -29,6 +29,7 @@ from registry.catalog.declarations import (
     contact_in,
     newest_of,
 )
+from registry.catalog.elections import Election
 from registry.catalog.indexes import host_value
 from registry.catalog.lapsing import Term
 from registry.catalog.machines import names_of
@@ -266,6 +267,18 @@ class Catalog:
         if lease is None:
             return None
         return self._state.instance(instance_key(lease.registration))
+
+    def lists(self, name: str, service_id: str) -> bool:
+        """True if a service lists the instance of this registration, which lives."""
+        lease, instance = self.lease(service_id), self.instance(service_id)
+        if lease is None or instance is None or lease.expired:
+            return False
+        is_own = lease.registration.name == name
+        return is_own and is_listed(instance, is_panic=self.is_panic(name))
+
+    def election(self, name: str) -> Election | None:
+        """Return the leader of a service, or its last one; None: it elects none."""
+        return self._state.elections.entries.get(ServiceName(name))
 
     def instance_at(self, key: InstanceKey) -> Instance | None:
         """Return the instance with this key; None also for a record of a machine."""

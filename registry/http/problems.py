@@ -19,6 +19,7 @@ from registry.errors import (
     BodyTooLarge,
     InternalError,
     InvalidPolicy,
+    LockHeld,
     MalformedRequest,
     MethodNotAllowed,
     NoAvailableInstance,
@@ -52,6 +53,8 @@ def problem_document(error: RegistryError) -> dict[str, object]:
         document["reasons"] = error.reasons
     if isinstance(error, InvalidPolicy):
         document["mistakes"] = error.mistakes
+    if isinstance(error, LockHeld):
+        document |= {"holder": error.holder, "fence": error.fence}
     return document
 
 

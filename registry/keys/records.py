@@ -43,6 +43,8 @@ class Tie(Record, frozen=True, gc=False):
     service_id: ServiceId
     # A named check; empty: the registration must be healthy.
     check_id: str = ""
+    # For the lock of an election: this service must list the registration's instance.
+    listed_in: str = ""
 
 
 class Terms(Record, frozen=True, gc=False):
@@ -91,7 +93,10 @@ class LockDelay(Record, frozen=True, gc=False):
     """The keys of an ended session, which cannot be locked yet."""
 
     session_id: str
-    # The position of the session's end.
+    # The position of the session's end; for a lock, that of its last renewal.
     ended_at: int
     lasts_s: float
     keys: tuple[str, ...]
+    # Only for a lock: its last holder, and a ``LockEnd``.
+    former: Session | None = None
+    cause: str = ""

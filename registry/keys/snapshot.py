@@ -1,4 +1,4 @@
-"""How keys and sessions stand in a snapshot, behind the chunks of the catalog.
+"""How a store stands in a snapshot. The catalog comes first, then locks, then keys.
 
     chunk 1   the header: positions, and how many items follow
     then      pairs, stamps, sessions and lock-delays, each in as many chunks as needed
@@ -37,6 +37,10 @@ class _Header(_Chunk, frozen=True, tag="keys"):
     keys_left_out: int = 0
 
 
+class _LocksHeader(_Header, frozen=True, tag="locks"):
+    pass
+
+
 class _Items(_Chunk, frozen=True):
     # Its place behind the header, from 0.
     number: int
@@ -61,9 +65,9 @@ class _Delays(_Items, frozen=True, tag="lock_delays"):
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(
-    _Header | _Pairs | _Stamps | _Sessions | _Delays
+    _Header | _LocksHeader | _Pairs | _Stamps | _Sessions | _Delays
 ).decode
-_HEADER_TAG = _encode("keys")
+_HEADER_TAG, _LOCKS_TAG = _encode("keys"), _encode("locks")
 
 
 def is_first(chunk: bytes) -> bool:
@@ -71,11 +75,17 @@ def is_first(chunk: bytes) -> bool:
     return chunk.startswith(_HEADER_TAG, 1)
 
 
-def write(store: Store) -> Iterator[bytes]:
+def is_first_of_locks(chunk: bytes) -> bool:
+    """True if the locks begin with this chunk of a snapshot."""
+    return chunk.startswith(_LOCKS_TAG, 1)
+
+
+def write(store: Store, *, of_locks: bool = False) -> Iterator[bytes]:
     """Copy the store now, and return an iterator that any thread may use."""
     if not store.was_used:
         return iter(())
-    header = _Header(store.keys_changed_at, store.sessions_changed_at, _counts(store))
+    kind = _LocksHeader if of_locks else _Header
+    header = kind(store.keys_changed_at, store.sessions_changed_at, _counts(store))
     # The order of insertion is the same on every replica, and far quicker to copy.
     stamps = cast(dict[str, int], store.stamps)
     return _chunks(
@@ -88,7 +98,7 @@ def write(store: Store) -> Iterator[bytes]:
 
 
 def without_keys(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the chunks of a whole snapshot, with a mark in place of the store."""
+    """Yield the chunks of a whole snapshot, with a mark in place of the keys."""
     for chunk in chunks:
         if is_first(chunk):
             header = msgspec.msgpack.decode(chunk, type=_Header)

@@ -11,6 +11,7 @@ This module does not know the cluster, so the simulation uses it, too.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
@@ -20,6 +21,7 @@ from registry.health.leases.clock_feed import EACH_S, LeaseClockFeed
 from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.leases.lapses import Lapses
+from registry.health.leases.locks import LockExpiry
 from registry.health.leases.sessions import SessionExpiry
 from registry.health.monitor import HealthMonitor
 from registry.health.open_ports import OpenPorts
@@ -60,6 +62,7 @@ class Duties(Listener):
         self._expiry = LeaseExpiry(context, lease_clock, self._apply_times, settings)
         self._lapses = Lapses(context, self._apply_times, self._lease_time_s)
         self.sessions = SessionExpiry(context, self._apply_times, self._sure_time_s)
+        self._locks = LockExpiry(context, self._apply_times, self._sure_time_s)
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
         self.monitor = HealthMonitor(
             context, prober, settings, max_probes, self.heartbeats
@@ -98,7 +101,8 @@ class Duties(Listener):
         """Register the duties that run while this replica leads."""
         add_duty("leases", self._end_leases)
         add_duty("lapses", self._lapses.run)
-        add_duty("sessions", self._end_sessions)
+        add_duty("sessions", partial(_end_sessions, self.sessions))
+        add_duty("locks", partial(_end_sessions, self._locks))
         add_duty("health", self.monitor.run)
         add_duty("silent syncs", self._silent_syncs.run)
         add_duty("addresses", self._respelling.run)
@@ -112,10 +116,6 @@ class Duties(Listener):
         except asyncio.CancelledError:  # This replica no longer leads.
             self.heartbeats.flush()
             raise
-
-    async def _end_sessions(self) -> None:
-        await asyncio.sleep(2 * EACH_S)  # As for leases.
-        await self.sessions.run()
 
     async def run(self) -> None:
         """Run what every replica does, until cancelled."""
@@ -136,3 +136,8 @@ class Duties(Listener):
             counters["registry_evictions_held"] = 1.0
             counters["registry_leases_silent"] += held
         return counters
+
+
+async def _end_sessions(expiry: SessionExpiry) -> None:
+    await asyncio.sleep(2 * EACH_S)  # As for leases.
+    await expiry.run()

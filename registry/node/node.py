@@ -222,6 +222,7 @@ class RegistryNode:
             catalog=machine.catalog,
             listen=machine.listen,
             keys=machine.keys,
+            locks=machine.locks,
             proposals=Proposals(self.consensus, clock, self._metrics),
             clock=clock,
             pacer=Pacer(),

@@ -21,6 +21,7 @@ from registry.services.keys.old_values import OldValues
 from registry.services.keys.usage import KeyMeter
 from registry.services.keys.watches import KeyWatches
 from registry.services.keys.writes import KeyWrites
+from registry.services.locks import Locks
 from registry.services.versions.answers import Versions
 from registry.services.watch import Watch
 from registry.services.why import Why
@@ -69,6 +70,16 @@ class Context(ServerContext):
     def key_meter(self) -> KeyMeter:
         """Tells how full the store of keys is."""
         return KeyMeter(self.keys)
+
+    @cached_property
+    def lock_service(self) -> Locks:
+        """Changes and describes locks."""
+        return Locks(self, self.barriers)
+
+    @cached_property
+    def lock_watches(self) -> KeyWatches:
+        """Wakes the clients that wait for locks."""
+        return KeyWatches(self.locks, self.discovery.is_fresh)
 
     @cached_property
     def barriers(self) -> SharedBarriers:

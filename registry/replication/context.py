@@ -8,6 +8,7 @@ from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Outcome
 from registry.catalog.views import Catalog
 from registry.keys.machine import KeysMachine
+from registry.locks.machine import LocksMachine
 from registry.pacer import Pacer
 from registry.ports import Clock, ClusterView, DutyObserver, RoutingObserver
 from registry.replication.proposals import Proposable, Proposals
@@ -27,6 +28,7 @@ class ReplicaContext:
     catalog: Catalog
     listen: Callable[[Listener], None]
     keys: KeysMachine
+    locks: LocksMachine
     proposals: Proposals
     clock: Clock
     pacer: Pacer

@@ -15,6 +15,7 @@ from registry.catalog.outcomes import Code, Outcome, decode
 from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import RegistryError
 from registry.keys.commands import AnyKeyCommand
+from registry.locks.commands import AnyLockCommand
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
 from registry.replication.readiness import is_leader_silent
 
@@ -23,7 +24,7 @@ TOOK_EFFECT = frozenset((Code.OK, Code.REVIVED, Code.UNCHANGED))
 encode = msgspec.msgpack.Encoder().encode
 
 
-Proposable = AnyCommand | AnyKeyCommand
+Proposable = AnyCommand | AnyKeyCommand | AnyLockCommand
 Command = TypeVar("Command", bound=Proposable)
 
 

@@ -1,6 +1,6 @@
-"""The cluster's state machine: the catalog, and beside it the keys.
+"""The cluster's state machine: the catalog, and beside it the locks and the keys.
 
-A command goes to one of the two by its type. In a snapshot the keys follow the catalog.
+A command goes to one of the three by its type. A snapshot has them in this order.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,6 +15,11 @@ from registry.keys import snapshot as keys_snapshot
 from registry.keys.commands import TYPE_OFFSET, TYPE_PREFIX
 from registry.keys.limits import KEY_LIMITS, KeyLimits
 from registry.keys.machine import KeysMachine
+from registry.locks.commands import TYPE_PREFIX as LOCKS_PREFIX
+from registry.locks.machine import LocksMachine
+
+# Only the log of a restored cluster has such indexes, as it begins at the time of day.
+RESTORED_FROM_INDEX = 10**12
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:
@@ -23,13 +28,14 @@ def may_be_large(command: bytes, agreed_schema: int) -> bool:
 
 
 class ReplicatedCatalog(CatalogMachine):
-    """Adds the keys, and translates the error that must stop the replica."""
+    """Adds locks and keys, and translates the error that must stop the replica."""
 
     def __init__(
         self, limits: Limits = LIMITS, key_limits: KeyLimits = KEY_LIMITS
     ) -> None:
         super().__init__(limits)
         self.keys = KeysMachine(key_limits)
+        self.locks = LocksMachine(self.catalog, lambda: self._state)
         # How many keys the last restored snapshot lacked. Only a backup can lack any.
         self.keys_left_out = 0
 
@@ -45,32 +51,55 @@ class ReplicatedCatalog(CatalogMachine):
     def apply(self, position: int, command: bytes) -> bytes:
         if command.startswith(TYPE_PREFIX, TYPE_OFFSET):
             return self.keys.apply(position, command)
+        if command.startswith(LOCKS_PREFIX, TYPE_OFFSET):
+            return self.locks.apply(position, command)
         return super().apply(position, command)
 
     def applied(self, index: int) -> None:
         super().applied(index)
         self.keys.applied()
+        self.locks.applied()
+
+    def agreed(self, schema: int) -> None:
+        """A backup from before schema 12 says nothing of the locks that followed it."""
+        had_locks = self.catalog.rules.keys
+        super().agreed(schema)
+        is_restored = self.catalog.index >= RESTORED_FROM_INDEX
+        if is_restored and self.catalog.rules.keys and not had_locks:
+            self.locks.begin_cluster_at(self.catalog.index * POSITIONS_PER_INDEX)
 
     def snapshot(self) -> Iterable[bytes]:
-        return chain(super().snapshot(), keys_snapshot.write(self.keys.store))
+        return chain(
+            super().snapshot(),
+            keys_snapshot.write(self.locks.store, of_locks=True),
+            keys_snapshot.write(self.keys.store),
+        )
 
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
-        """Replace both states. They are swapped in together, at the last step."""
+        """Replace all states. They are swapped in together, at the last step."""
         of_catalog = catalog_snapshot.Reader(self._state.limits)
         of_keys = keys_snapshot.Reader(self.keys.store.limits)
+        of_locks = keys_snapshot.Reader(self.locks.store.limits)
         take = of_catalog.take
         for chunk in chunks:
             if keys_snapshot.is_first(chunk):
                 take = of_keys.take
+            elif keys_snapshot.is_first_of_locks(chunk):
+                take = of_locks.take
             take(chunk)
             yield
-        state, store = of_catalog.finish(), of_keys.finish()
+        state, keys, locks = of_catalog.finish(), of_keys.finish(), of_locks.finish()
         self.keys_left_out = of_keys.keys_left_out
         self._adopt(state)
-        self.keys.adopt(store)
+        self.keys.adopt(keys)
+        self.locks.adopt(locks)
 
     def begin_cluster_at(self, index: int) -> None:
-        """Every key counts as changed, too, so no former position passes a check."""
+        """Every key counts as changed, too, so no former position passes a check.
+
+        All locks end.
+        """
         super().begin_cluster_at(index)
         if self.catalog.rules.keys:
             self.keys.store.begin_cluster_at(index * POSITIONS_PER_INDEX)
+            self.locks.begin_cluster_at(index * POSITIONS_PER_INDEX)

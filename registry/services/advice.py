@@ -339,6 +339,9 @@ ADVICE = {
     "service_cut_off": "`registry breakers` says how its calls have failed",
     "service_too_few": "start more instances, or lower the expected number: `registry"
     " expect {service} NUMBER`",
+    "service_no_leader": "start an instance that stands for election; `registry locks`"
+    " shows if the lead is only delayed. If the service elects no leader any more:"
+    " `registry dismiss {service}`",
     "service_worse_version": "`registry canary {service}` compares the versions, and"
     " `--instances` shows if only one instance fails. Take a version's calls away with"
     " `--abort` only if the other versions have enough instances for all calls",

@@ -29,6 +29,7 @@ ROOMS = (
     ("health",),
     ("replication",),
     ("cache", "fields", "pacer", "selection"),
+    ("locks",),
     ("keys",),
     ("catalog",),
     (
@@ -77,6 +78,7 @@ PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 PURE = (
     "registry/catalog/",
     "registry/keys/",
+    "registry/locks/",
     "registry/balancing/",
     "registry/selection/",
     "registry/labels.py",
@@ -88,7 +90,8 @@ PURE_LIBRARIES = (
     "functools", "hashlib", "heapq", "ipaddress", "itertools", "math", "msgspec",
     "operator", "re", "string", "struct", "sys.intern", "types", "typing",
     "urllib.parse", "zlib", "registry.addresses", "registry.balancing",
-    "registry.catalog", "registry.keys", "registry.model", "registry.selection",
+    "registry.catalog", "registry.keys", "registry.locks", "registry.model",
+    "registry.selection",
     "os.path.commonprefix", "sortedcontainers", "copy", "weakref",
 )  # fmt: skip
 

@@ -21,7 +21,7 @@ from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.deadlines import Deadlines
 from registry.health.supervise import supervise
 from registry.keys.commands import ExpireSessions
-from registry.keys.machine import KeysListener
+from registry.keys.machine import KeysListener, KeysMachine
 from registry.keys.records import Session, Tie
 from registry.model import CheckState, Status
 from registry.replication.context import ReplicaContext
@@ -39,6 +39,8 @@ log = structlog.get_logger()
 
 def is_intact(catalog: Catalog, tie: Tie) -> bool:
     """False if the registration of a tie is gone, or what the tie names has failed."""
+    if tie.listed_in:
+        return catalog.lists(tie.listed_in, tie.service_id)
     lease = catalog.lease(tie.service_id)
     if lease is None or lease.expired:
         return False
@@ -57,6 +59,8 @@ def is_intact(catalog: Catalog, tie: Tie) -> bool:
 class SessionExpiry(Listener, KeysListener):
     """``now_s`` returns the lease time that has certainly passed."""
 
+    _NAME = "sessions"
+
     def __init__(
         self,
         context: ReplicaContext,
@@ -64,16 +68,32 @@ class SessionExpiry(Listener, KeysListener):
         now_s: Callable[[], float],
     ) -> None:
         self._context = context
-        self._keys = context.keys
+        self._keys = self._machine()
         self._apply_times = apply_times
         self._now_s = now_s
-        self._lane = context.pacer.lane("session expiry")
+        self._lane = context.pacer.lane(f"expiry of {self._NAME}")
         self._has_changes = asyncio.Event()
         # The sessions that this replica has ended, by cause.
         self.ended = {"not_renewed": 0, "check_failed": 0}
         self._reset(is_leading=False)
         context.listen(self)
-        context.keys.listen(self)
+        self._keys.listen(self)
+
+    def _machine(self) -> KeysMachine:
+        return self._context.keys
+
+    def _command(
+        self,
+        silent: tuple[tuple[str, int], ...],
+        failed: tuple[str, ...],
+        delays: tuple[str, ...],
+    ) -> ExpireSessions:
+        return ExpireSessions(silent=silent, failed=failed, delays=delays)
+
+    def _note_end(self, session: Session, *, has_failed: bool) -> None:
+        cause = "check_failed" if has_failed else "not_renewed"
+        self.ended[cause] += 1
+        log.info("Session ended", name=session.terms.name, cause=cause)
 
     def _reset(self, *, is_leading: bool) -> None:
         self._is_leading = is_leading
@@ -101,7 +121,7 @@ class SessionExpiry(Listener, KeysListener):
 
     async def run(self) -> None:
         """End sessions and lock-delays until cancelled."""
-        await supervise(self._lead, name="sessions", observer=self._context.observer)
+        await supervise(self._lead, name=self._NAME, observer=self._context.observer)
 
     async def _lead(self) -> None:
         self._reset(is_leading=True)
@@ -182,16 +202,13 @@ class SessionExpiry(Listener, KeysListener):
                 room -= len(store.held.get(session_id, ()))
         if not ending and not delays:
             return
-        command = ExpireSessions(
-            silent=tuple(silent), failed=tuple(failed), delays=tuple(delays)
-        )
+        command = self._command(tuple(silent), tuple(failed), tuple(delays))
         with suppress(RegistryError):
             await self._context.propose(command, DEADLINE_S)
         for session in ending:
-            if session.id not in store.sessions:
-                cause = "check_failed" if session.id in failed else "not_renewed"
-                self.ended[cause] += 1
-                log.info("Session ended", name=session.terms.name, cause=cause)
+            present = store.sessions.get(session.id)
+            if present is None or present.created_at != session.created_at:
+                self._note_end(session, has_failed=session.id in failed)
         retry_s = self._now_s() + RETRY_S
         for session_id in (*delays, *[session.id for session in ending]):
             self._enter(session_id, retry_s)

@@ -20,6 +20,8 @@ class Right(StrEnum):
     REPORT = "report"
     # Set policies.
     POLICY = "policy"
+    # Hold locks. An election needs ``REGISTER`` instead.
+    LOCK = "lock"
     # Read keys, and see all sessions.
     READ_KEYS = "read_keys"
     # Write and lock keys, and have sessions. It includes reading those keys.

@@ -115,6 +115,7 @@ class _TokenEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     discover: tuple[str, ...] = ()
     report: tuple[str, ...] | None = None
     policy: tuple[str, ...] = ()
+    lock: tuple[str, ...] = ()
     read_keys: tuple[str, ...] = ()
     write_keys: tuple[str, ...] = ()
     backup: bool = False
@@ -320,7 +321,9 @@ def _convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
         # A comma or a space may be part of a key, so such a text needs its brackets.
         if meant in PER_KEY and isinstance(value, str) and not _BETWEEN.search(value):
             value = [value]
-        if meant in (*PER_SERVICE, "service_account") and isinstance(value, str):
+        if meant in (*PER_SERVICE, "lock", "service_account") and isinstance(
+            value, str
+        ):
             value = [part for part in _BETWEEN.split(value) if part]
         if meant == "sha256" and isinstance(value, str):
             digests = _DIGEST_SOMEWHERE.findall(value)
@@ -416,7 +419,7 @@ def _mistakes(of: _TokenEntry) -> list[str]:
         found.append("has the sha256 of an empty text")
     if of.per_second is not None and not 0 < of.per_second <= MAX_PER_SECOND:
         found.append(f"needs a per_second above 0 and up to {MAX_PER_SECOND}, or none")
-    for right in PER_SERVICE:
+    for right in (*PER_SERVICE, Right.LOCK):
         for pattern in getattr(of, right) or ():
             name = Account("a", "a").fill_in(pattern) if of.service_account else pattern
             if _PATTERN.fullmatch(name) is None:
@@ -483,6 +486,7 @@ def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
         Right.DISCOVER: of.discover,
         Right.REPORT: report,
         Right.POLICY: of.policy,
+        Right.LOCK: of.lock,
         Right.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
         Right.WRITE_KEYS: of.write_keys,
         Right.BACKUP: (EVERY,) if of.backup or by_discover else (),

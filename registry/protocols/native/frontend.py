@@ -14,6 +14,7 @@ from registry.protocols.native.endpoints.canaries import CanaryApi
 from registry.protocols.native.endpoints.drains import DrainingApi
 from registry.protocols.native.endpoints.explain import ExplainApi
 from registry.protocols.native.endpoints.keys import KeysApi
+from registry.protocols.native.endpoints.locks import LocksApi
 from registry.protocols.native.endpoints.machines import MachinesApi
 from registry.protocols.native.endpoints.members import MembersApi
 from registry.protocols.native.endpoints.outages import OutagesApi
@@ -53,6 +54,7 @@ _GROUPS = (
     DrainingApi,
     ExplainApi,
     KeysApi,
+    LocksApi,
     MachinesApi,
     MembersApi,
     OutagesApi,

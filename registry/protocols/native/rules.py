@@ -108,6 +108,13 @@ RULES: dict[str, Rule] = {
     "DELETE /machines/{machine}/maintenance": WRITE_MACHINE,
     "GET /keys": READ_SOME_KEYS,
     "GET /sessions": READ_SOME_KEYS,
+    # The handlers check the right for the lock's name, or for the election's service.
+    "GET /locks": READ_SOME,
+    "GET /locks/{lock}": READ_SOME,
+    "DELETE /locks/{lock}": ADMIN,
+    "PUT /locks/{lock}/{id}": Rule(Right.LOCK),
+    "POST /locks/{lock}/{id}": Rule(Right.LOCK, is_routine=True),
+    "DELETE /locks/{lock}/{id}": Rule(Right.LOCK),
     "GET /syncs": ALL,
     # The handlers check that the sync and each copy are within the client's rights.
     "PUT /syncs/{sync}": Rule(Right.REGISTER, is_routine=True),
@@ -150,6 +157,7 @@ PRIORITIES: dict[str, Priority] = {
     "GET /machines/{machine}": Priority.COSTLY,
     "GET /keys": Priority.COSTLY,
     "GET /sessions": Priority.COSTLY,
+    "GET /locks": Priority.COSTLY,
     "GET /syncs": Priority.COSTLY,
     "GET /syncs/{sync}/copies": Priority.COSTLY,
     "POST /syncs/{sync}/copies": Priority.BATCH,

@@ -194,7 +194,7 @@ def can_dismiss(verdict: Verdict) -> bool:
     """True if a dismissal would end a problem of the service."""
     if not verdict.tally.listed:
         return bool(verdict.problems)
-    ended = (ProblemCode.LOST, ProblemCode.CRASHING)
+    ended = (ProblemCode.LOST, ProblemCode.CRASHING, ProblemCode.NO_LEADER)
     return any(problem.code in ended for problem in verdict.problems)
 
 

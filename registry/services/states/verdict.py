@@ -60,6 +60,7 @@ class ProblemCode(StrEnum):
     UNROUTED = auto()
     CUT_OFF = auto()
     TOO_FEW = auto()
+    NO_LEADER = auto()
     CALLS_FAIL = auto()
 
 
@@ -75,7 +76,8 @@ class Problem(Struct, frozen=True, gc=False):
     count: int = 0
     # For UNROUTED: the route that has no instance.
     route: Route | None = None
-    # For WORSE_VERSION: the version, and its figures in words.
+    # For WORSE_VERSION: the version, and its figures in words. For NO_LEADER,
+    # ``reason`` is a ``LockEnd``.
     version: str = ""
     reason: str = ""
 
@@ -143,6 +145,8 @@ def is_plain(catalog: Catalog, service: Service) -> bool:
     """
     if service.healthy < len(service.shown) or service.cut_off:
         return False
+    if (election := catalog.election(service.name)) and election.end is not None:
+        return False
     expectation = catalog.expectation(service.name)
     return expectation is None or service.healthy >= expectation.instances
 
@@ -183,7 +187,8 @@ class _Judge:
             return HealthState.DOWN, (crashing,)
         if routes and not routes[-1].match and not self._can_fail_over():
             return HealthState.DOWN, (self._unrouted(routes[-1]),)
-        problems = (*self._of_instances(), *map(self._unrouted, routes[:1]))
+        problems = (*self._of_election(), *self._of_instances())
+        problems += tuple(map(self._unrouted, routes[:1]))
         worse = self._worse if self._tally.listed else ()
         if problems := (*worse, *problems, *self._of_number(), *self._of_calls()):
             return HealthState.DEGRADED, problems
@@ -286,6 +291,11 @@ class _Judge:
         if not self._tally.listed and self._name in self._catalog.callers.of_service:
             return False
         return self._tally.listed >= self._expectation.instances
+
+    def _of_election(self) -> Iterator[Problem]:
+        election = self._catalog.election(self._name)
+        if election is not None and election.end is not None and self._tally.listed:
+            yield Problem(ProblemCode.NO_LEADER, election.since_ms, reason=election.end)
 
     def _of_number(self) -> Iterator[Problem]:
         if self._expectation and self._tally.listed < self._expectation.instances:

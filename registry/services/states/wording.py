@@ -3,10 +3,12 @@
 import shlex
 
 from registry.catalog.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.catalog.elections import LockEnd
 from registry.catalog.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.selection.steps import subsets_of
 from registry.services.advice import ADVICE
+from registry.services.locks import ENDS
 from registry.services.states.verdict import HealthState, Problem, ProblemCode, Verdict
 from registry.texts.wording import age
 
@@ -70,6 +72,8 @@ def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
             return f"{some} cut off by a breaker"
         case ProblemCode.TOO_FEW:
             return "fewer instances are listed than expected"
+        case ProblemCode.NO_LEADER:
+            return f"it has no leader: the last lead {ENDS[LockEnd(problem.reason)]}"
         case ProblemCode.CALLS_FAIL:
             share = verdict.calls.errors / verdict.calls.total
             return f"{100 * share:.0f} % of the reported calls fail"

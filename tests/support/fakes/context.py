@@ -4,6 +4,7 @@ from typing import Any
 
 from registry.catalog.machine import CatalogMachine
 from registry.keys.machine import KeysMachine
+from registry.locks.machine import LocksMachine
 from registry.ports import Clock, Consensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
@@ -22,6 +23,8 @@ def replica_context(
         "catalog": machine.catalog,
         "listen": machine.listen,
         "keys": getattr(machine, "keys", None) or KeysMachine(),
+        "locks": getattr(machine, "locks", None)
+        or LocksMachine(machine.catalog, lambda: machine.state),
         "proposals": Proposals(consensus, clock, observer),
         "pacer": stepping_pacer(),
         "view": consensus.view,

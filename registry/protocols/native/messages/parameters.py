@@ -4,6 +4,7 @@
 the hints about mistyped options are derived from that list.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, cast
@@ -28,6 +29,7 @@ from registry.fields import (
 )
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.request import Request
+from registry.locks.limits import ELECTION_PREFIX
 from registry.model import ServiceId, ServiceName
 from registry.protocols.native.messages import report_rules
 from registry.routing.breakers.control import Action
@@ -151,6 +153,19 @@ MACHINE: InPath[str] = InPath(
 SYNC = InPath(
     "sync", matching(SERVICE_ID, limits.SERVICE_ID_RULE), "The name of the sync"
 )
+LOCK = InPath(
+    "lock",
+    matching(
+        re.compile(f"(?:{ELECTION_PREFIX}|(?!{ELECTION_PREFIX})){limits.NAME_PATTERN}"),
+        limits.NAME_RULE,
+    ),
+    f"The name of the lock; for an election `{ELECTION_PREFIX}SERVICE`",
+)
+CONTENDER = InPath(
+    "id",
+    matching(SERVICE_ID, limits.SERVICE_ID_RULE),
+    "An id that the client has made for this one grant, such as a UUID",
+)
 ACTION = InPath("action", one_of(Action), "The new state of the breaker")
 NODE_ID = InPath(
     "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
@@ -160,5 +175,8 @@ _INSTANCE = InPath("instance", report_rules.INSTANCE, "The `service_id` or `host
 _FILE = InPath("file", text(63, 1), "A file that the page names")
 PATH = {
     p.name: p
-    for p in (NAME, ID, HOST, MACHINE, SYNC, ACTION, NODE_ID, _INSTANCE, _FILE)
-}
+    for p in (
+        NAME, ID, HOST, MACHINE, SYNC, LOCK, CONTENDER, ACTION, NODE_ID, _INSTANCE,
+        _FILE,
+    )
+}  # fmt: skip

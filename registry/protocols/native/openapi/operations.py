@@ -16,12 +16,16 @@ from registry.errors import (
     DiskFailed,
     InvalidField,
     InvalidPolicy,
+    LockDelayed,
+    LockHeld,
+    LockNotHeld,
     NoAvailableInstance,
     NoLeader,
     NotCaughtUp,
     NotDown,
     NotDrained,
     NotFound,
+    NotListed,
     PolicyChanged,
     Stopping,
     SyncHeld,
@@ -29,6 +33,7 @@ from registry.errors import (
     TooManyBytes,
     TooManyDrains,
     TooManyExpectations,
+    TooManyLocks,
     TooManyPolicies,
     TooManyRegistrations,
     TooManySyncs,
@@ -42,8 +47,10 @@ from registry.errors import (
 )
 from registry.fields import Schema, Table
 from registry.protocols.native.endpoints import policy_conditions
+from registry.protocols.native.endpoints.locks import LockList
 from registry.protocols.native.messages import (
     heartbeat,
+    locks,
     options,
     orders,
     report_rules,
@@ -58,6 +65,7 @@ from registry.routing.policies.history import PolicyChanges
 from registry.routing.policies.preview import PolicyPreview
 from registry.services.callers import dependencies
 from registry.services.failures import Failures
+from registry.services.locks import Lock
 from registry.services.states.answers import HealthList, ServiceHealth
 from registry.services.states.expectations import Expectation, Expectations
 from registry.services.versions.answers import ServiceTraffic
@@ -101,6 +109,7 @@ _CANARY: Problems = (
     CanaryRefused,
     TooManyPolicies,
 )
+_OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
 _PICK: Problems = (*problems.READ, UnknownService, NoAvailableInstance)
 _MEMBERS: Problems = (
     *problems.WRITE,
@@ -339,6 +348,45 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "End the drains on a host",
             answers.HostWritten,
             (*problems.WRITE, InvalidField),
+        ),
+    },
+    "Locks": {
+        "PUT /locks/{lock}/{id}": Operation(
+            "Take a lock if it is free. It never waits, and is safe to repeat",
+            Lock,
+            (
+                *problems.WRITE,
+                *problems.BODY,
+                LockHeld,
+                LockDelayed,
+                NotListed,
+                TooManyLocks,
+            ),
+            body=locks.TERMS_SCHEMA,
+            is_body_needed=False,
+            example={"ttl_seconds": 15, "holder": "report on host-7"},
+        ),
+        "POST /locks/{lock}/{id}": Operation("Renew a lock", Lock, _OF_HOLDER),
+        "DELETE /locks/{lock}/{id}": Operation(
+            "Release a lock, after the work has stopped", Lock, _OF_HOLDER
+        ),
+        "GET /locks": Operation(
+            "The locks that are held or delayed, by name",
+            LockList,
+            problems.WATCH,
+            (locks.AFTER, options.LIMIT, *options.BLOCKING, *_READ),
+        ),
+        "GET /locks/{lock}": Operation(
+            "One lock. A contender waits here with `index` until it is free",
+            Lock,
+            problems.WATCH,
+            (*options.BLOCKING, *_READ),
+        ),
+        "DELETE /locks/{lock}": Operation(
+            "Break a lock. It is granted again a full TTL after its last renewal",
+            Lock,
+            _OF_HOLDER,
+            (locks.FENCE,),
         ),
     },
     "Keys": {

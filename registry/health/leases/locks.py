@@ -1,0 +1,42 @@
+"""Ends locks and their delays on the leader, by the rules of sessions."""
+
+import structlog
+
+from registry.health.leases.sessions import SessionExpiry
+from registry.keys.commands import ExpireSessions
+from registry.keys.machine import KeysMachine
+from registry.keys.records import Session
+from registry.locks.commands import ExpireLocks
+
+log = structlog.get_logger()
+
+
+class LockExpiry(SessionExpiry):
+    _NAME = "locks"
+
+    def _machine(self) -> KeysMachine:
+        return self._context.locks
+
+    def _command(
+        self,
+        silent: tuple[tuple[str, int], ...],
+        failed: tuple[str, ...],
+        delays: tuple[str, ...],
+    ) -> ExpireSessions:
+        context = self._context
+        return ExpireLocks(
+            silent=silent,
+            failed=failed,
+            delays=delays,
+            seen=context.catalog.index,
+            at_ms=context.clock.wall_ms(),
+        )
+
+    def _note_end(self, session: Session, *, has_failed: bool) -> None:
+        log.info(
+            "Lock taken from its holder",
+            lock=session.id,
+            holder=session.terms.name,
+            fence=session.created_at,
+            cause="not_listed" if has_failed else "not_renewed",
+        )

@@ -1,0 +1,22 @@
+"""The bounds and names of locks. They decide outcomes, so they are not settings."""
+
+from registry.model import ServiceName
+
+MIN_TTL_S, DEFAULT_TTL_S = 2.0, 15.0
+# A restored cluster does not know the last grants, so it grants nothing for this long.
+MAX_TTL_S = 60.0
+# Locks that are held or delayed. Elections do not count against this limit.
+MAX_LOCKS = 20_000
+MAX_HOLDER_CHARS = 200
+
+ELECTION_PREFIX = "leader:"
+
+
+def elected_service(name: str) -> ServiceName:
+    """Return the service whose election has this lock; empty for any other lock.
+
+    >>> elected_service("leader:db"), elected_service("nightly")
+    ('db', '')
+    """
+    is_election = name.startswith(ELECTION_PREFIX)
+    return ServiceName(name.removeprefix(ELECTION_PREFIX) if is_election else "")
