@@ -21,6 +21,8 @@ if TYPE_CHECKING:
         CatalogFull,
         ClientClosed,
         InvalidRequest,
+        LockHeld,
+        LockLost,
         NoInstance,
         Refused,
         RegistryError,
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
         UnknownServiceId,
     )
     from registry.client.instance import Instance, Pick, ServiceSummary
+    from registry.client.locking.lock import Lock
     from registry.client.presence.keeper import Kept, Registered, RegistrationStatus
     from registry.client.seed import ServiceRegistryClient
     from registry.client.watching.view import Change, View
@@ -43,6 +46,9 @@ __all__ = [
     "Instance",
     "InvalidRequest",
     "Kept",
+    "Lock",
+    "LockHeld",
+    "LockLost",
     "NoInstance",
     "Pick",
     "Refused",
@@ -64,6 +70,7 @@ __all__ = [
 _MODULES = (
     "errors",
     "instance",
+    "locking.lock",
     "watching.view",
     "presence.keeper",
     "aio",

@@ -4,8 +4,20 @@ import asyncio
 import os
 import ssl
 import uuid
-from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Coroutine,
+    Mapping,
+    Sequence,
+)
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    suppress,
+)
 from typing import Any, Self, Unpack, cast
 from urllib.parse import quote
 
@@ -27,6 +39,10 @@ from registry.client.calling.trials import Trials
 from registry.client.credentials import Authorization
 from registry.client.errors import ClientClosed, UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
+from registry.client.locking.block import holding
+from registry.client.locking.contender import TTL_S as LOCK_TTL_S
+from registry.client.locking.contender import Contender
+from registry.client.locking.lock import Lock
 from registry.client.options import warn_of_unknown
 from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.crashes import crash_of
@@ -284,6 +300,51 @@ class AsyncRegistry:
         path = f"/deregister/{quote(service_id, safe='')}"
         with suppress(UnknownServiceId):
             await self._asker.write("DELETE", path)
+
+    # -- locks
+
+    def lock(
+        self,
+        name: str,
+        *,
+        ttl_s: float = LOCK_TTL_S,
+        wait_s: float | None = None,
+        holder: str = "",
+    ) -> AbstractAsyncContextManager[Lock]:
+        """Hold a lock while the ``async with`` block runs.
+
+        If the lock is lost, the block is cancelled and raises LockLost, before the
+        registry can grant the lock again.
+
+        - ``ttl_s``: the lock passes on so long after this process has died.
+        - ``wait_s``: raise LockHeld after this time. Default: wait for ever.
+        - ``holder``: what people are told. Default: this machine and process.
+        """
+        return holding(
+            lambda on_change: self.contender(
+                name, ttl_s=ttl_s, holder=holder, on_change=on_change
+            ),
+            wait_s,
+        )
+
+    def contender(
+        self,
+        name: str,
+        *,
+        ttl_s: float,
+        holder: str = "",
+        service_id: str = "",
+        on_change: Callable[[Lock], None],
+    ) -> Contender:
+        """For the command line, which decides itself when the work has stopped."""
+        return Contender(
+            self._asker,
+            name,
+            ttl_s=ttl_s,
+            holder=holder,
+            service_id=service_id,
+            on_change=on_change,
+        )
 
     # -- finding and calling services
 

@@ -8,6 +8,8 @@
     |  +- ServiceIdTaken       no      the id belongs to a service of another name
     |  +- CatalogFull          yes     a limit of the registry is reached
     |  +- NoInstance           yes     no instance can take a call now
+    |  +- LockHeld             yes     the lock was not free within ``wait_s``
+    +- LockLost                no      the lock has ended; the work was interrupted
     +- Unavailable             yes     no replica could answer in time
     +- ClientClosed            no      the client is closed, or used in another loop
 
@@ -89,6 +91,16 @@ class NoInstance(Refused):
     retry_safe = True
 
 
+class LockHeld(Refused):
+    """The lock was not granted in time. ``code`` and the message say why."""
+
+    retry_safe = True
+
+
+class LockLost(RegistryError):
+    """The lock is no longer held, so its work must stop."""
+
+
 class Unavailable(RegistryError):
     """No replica could answer in time; the message has a reason for each."""
 
@@ -117,6 +129,9 @@ _BY_CODE: dict[str, type[Refused]] = {
     "unknown_service_id": UnknownServiceId,
     "service_id_taken": ServiceIdTaken,
     "no_available_instance": NoInstance,
+    "lock_held": LockHeld,
+    "lock_delayed": LockHeld,
+    "not_listed": LockHeld,
 }
 _FULL = 507
 _NO_SUCH_ROUTE = ("not_found", "method_not_allowed")

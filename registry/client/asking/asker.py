@@ -139,10 +139,11 @@ class Asker:
         path: str,
         body: object = None,
         timeout_s: float | None = None,
+        try_s: float = TRY_S,
     ) -> ReplicaResponse:
         """Send a write. Later reads of this client will include it."""
         before = self.writes.min_index
-        answer = await self._ask(method, path, body, timeout_s=timeout_s)
+        answer = await self._ask(method, path, body, timeout_s=timeout_s, try_s=try_s)
         self.writes.wrote(answer.index, before=before)
         return answer
 

@@ -20,7 +20,7 @@ import math
 import os
 import random
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from enum import StrEnum
 from functools import lru_cache
 from typing import Any, Protocol, TypeVar
@@ -33,6 +33,9 @@ from registry.client.asking.asker import Asker, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import RegistryError, Unavailable, UnknownServiceId
+from registry.client.locking.block import holding
+from registry.client.locking.contender import TTL_S, Contender
+from registry.client.locking.lock import Lock
 from registry.client.presence.claim import Claim
 from registry.client.presence.crashes import crash_of, fatal_error
 from registry.client.presence.hosts import OwnHost
@@ -284,6 +287,21 @@ class Keeper:
         if self._takes_reports():
             report = {"check": check, "status": status, "note": note}
             self._loop.call_soon_threadsafe(self._add_report, report)
+
+    def leading(
+        self, *, ttl_s: float = TTL_S, wait_s: float | None = None
+    ) -> AbstractAsyncContextManager[Lock]:
+        """See Registered."""
+        return holding(
+            lambda on_change: Contender(
+                self._asker,
+                f"leader:{self.claim.name}",
+                ttl_s=ttl_s,
+                service_id=self.service_id,
+                on_change=on_change,
+            ),
+            wait_s,
+        )
 
     def _takes_reports(self) -> bool:
         if self._status in (RegistrationStatus.LEFT, RegistrationStatus.OFF):

@@ -1,0 +1,1 @@
+"""Locks and elections: wait for a grant, keep it, and give up before the registry."""
