@@ -226,7 +226,7 @@ groups:
             or on (job) registry_raft_caught_up{job="service-registry"} == 1 and registry_raft_is_leader{job="service-registry"} == 1
             or on (job) registry_raft_caught_up{job="service-registry"} == 1))
       - alert: RegistryServiceDown
-        # A change of a label would end the alert and begin another one. So this rule and the next two take `owner` from
+        # A change of a label would end the alert and begin another one. So this rule and the next three take `owner` from
         # their own alert once there is one, and name the problem only in the annotations. An alert that fires stays while no
         # replica can be read, but only for 15 minutes after the job has lost its last target. This one also stays for three
         # minutes after the service is back, in case it crashes again.
@@ -267,6 +267,33 @@ groups:
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+      - alert: RegistryServiceHasNoLeader
+        # A hand-over, or the delay after a restore, takes a minute at most. A service that is down has its page already.
+        expr: >-
+          max by (job, service_name, owner) (
+            (ALERTS{job="service-registry", alertname="RegistryServiceHasNoLeader"}
+              or on (job, service_name) label_replace(
+                registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica,
+                "owner", "$1", "exported_owner", "(.+)")
+              or on (job, service_name) registry_service_problem{job="service-registry", problem="no_leader"})
+            and on (job, service_name)
+              (registry_service_problem{job="service-registry", state="degraded", problem="no_leader"} and on (job, instance) registry:chosen_replica)
+            or ALERTS{job="service-registry", alertname="RegistryServiceHasNoLeader", alertstate="firing"}
+              and on (job, service_name) (registry_service_problem{job="service-registry", problem="no_leader"} and on (job, instance) registry:chosen_replica)
+            or ALERTS{job="service-registry", alertname="RegistryServiceHasNoLeader", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
+        for: 3m
+        labels:
+          severity: page
+        annotations:
+          summary: "The service {{ $labels.service_name }} holds elections, but has no leader"
+          try: "`registry why {{ $labels.service_name }}` says which instance led last, why that ended, and what to do."
+          runbook: docs/operations.md#a-service-has-no-leader
+          service_runbook: >-
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+          runbook_url: >-
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
       - alert: RegistryServiceCallsFail
         # A share of errors near the limit dips below it now and then, so this looks back. A service has one ticket at a time:
         # this one or the next, whichever fires first.
@@ -298,7 +325,8 @@ groups:
           runbook_url: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
       - alert: RegistryServiceDegraded
-        # Instances that are cut off may have a ticket already. Once this one fires, it stays while the service has any problem.
+        # Instances that are cut off may have a ticket already, and a missing leader has a page. Once this one fires, it stays
+        # while the service has any problem.
         expr: >-
           max by (job, service_name, owner) (
             (ALERTS{job="service-registry", alertname="RegistryServiceDegraded"}
@@ -307,7 +335,7 @@ groups:
                 "owner", "$1", "exported_owner", "(.+)")
               or on (job, service_name) registry_service_problem{job="service-registry"})
             and on (job, service_name) (
-              (registry_service_problem{job="service-registry", state="degraded", problem!="cut_off"}
+              (registry_service_problem{job="service-registry", state="degraded", problem!~"cut_off|no_leader"}
                 or registry_service_problem{job="service-registry", problem="cut_off"}
                 unless on (job) ALERTS{job="service-registry", alertname="RegistryBreakersStayOpen", alertstate="firing"})
               and on (job, instance) registry:chosen_replica)

@@ -339,9 +339,10 @@ ADVICE = {
     "service_cut_off": "`registry breakers` says how its calls have failed",
     "service_too_few": "start more instances, or lower the expected number: `registry"
     " expect {service} NUMBER`",
-    "service_no_leader": "start an instance that stands for election; `registry locks`"
-    " shows if the lead is only delayed. If the service elects no leader any more:"
-    " `registry dismiss {service}`",
+    "service_no_leader": "a hand-over takes a minute at most, and `registry locks`"
+    " shows if the lead is still delayed. After that, no listed instance asks for the"
+    " lead: read their logs, and start or undrain one that does. If the service needs"
+    " no leader any more: `registry dismiss {service}`",
     "service_worse_version": "`registry canary {service}` compares the versions, and"
     " `--instances` shows if only one instance fails. Take a version's calls away with"
     " `--abort` only if the other versions have enough instances for all calls",

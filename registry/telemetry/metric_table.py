@@ -61,8 +61,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_service_state": (GAUGE, "1 for the state of a service",
             "service_name state"),
         "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"
-            " lost, unhealthy, missed, unrouted, cut_off, too_few, calls_fail or"
-            " worse_version",
+            " lost, unhealthy, missed, unrouted, cut_off, too_few, no_leader,"
+            " calls_fail or worse_version",
             "service_name state problem"),
         "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
             " cut_off, starting, drained or lost", "service_name kind"),

@@ -21,6 +21,7 @@ REPLICAS = ("a", "b", "c")
 OF_SERVICES = {
     "RegistryServiceDegraded",
     "RegistryServiceCallsFail",
+    "RegistryServiceHasNoLeader",
     "RegistryOutagesLeftOut",
     "RegistryDegradedLeftOut",
 }

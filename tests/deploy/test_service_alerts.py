@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 STEP_S, SCRAPE_S, MINUTE = 5, 15, 60
 JOB = "service-registry"
 DOWN, DEGRADED = "RegistryServiceDown", "RegistryServiceDegraded"
-CALLS_FAIL = "RegistryServiceCallsFail"
+CALLS_FAIL, NO_LEADER = "RegistryServiceCallsFail", "RegistryServiceHasNoLeader"
 OURS = 'alertname=~"RegistryService[A-Z].*|.*LeftOut", service_name=~"shop|"'
 PAYMENTS = {"owner": "payments", "runbook": "https://wiki/shop"}
 V1_ONLY = Policy(routes=(Route(subset=Subset(version="v1")),))
@@ -87,8 +87,9 @@ class Night(Platform):
     def says(self, alert, summary, advice, owner="", runbook="", url=""):
         """Expect this text of the only such alert, at the last scrape."""
         labels = {"job": JOB, "service_name": "shop", "owner": owner}
-        labels["severity"] = "page" if alert == DOWN else "ticket"
+        labels["severity"] = "page" if alert in (DOWN, NO_LEADER) else "ticket"
         section = {DOWN: "a-service-is-down", DEGRADED: "a-service-is-degraded"}
+        section[NO_LEADER] = "a-service-has-no-leader"
         anchor = section.get(alert, "calls-to-a-service-fail")
         notes = {"summary": summary, "try": advice, "service_runbook": runbook}
         notes |= {"runbook": f"docs/operations.md#{anchor}", "runbook_url": url}
@@ -169,6 +170,38 @@ async def test_one_that_crashes_every_forty_seconds_pages_once(at):
     at.up()
     await at.passes(3 * MINUTE, fires=[DOWN])
     await at.passes(MINUTE, fires=[])
+    at.check()
+
+
+async def test_a_missing_leader_pages_after_three_minutes_and_gets_no_ticket(at):
+    at.up(metadata=PAYMENTS)
+    at.lead()
+    at.resign()
+    await at.passes(3 * MINUTE, fires=[])
+    await at.passes(MINUTE, fires=[f"{NO_LEADER}@payments"])
+    at.says(
+        NO_LEADER, "The service shop holds elections, but has no leader",
+        "`registry why shop` says which instance led last, why that ended, and what to"
+        " do.", "payments", PAYMENTS["runbook"], PAYMENTS["runbook"],
+    )  # fmt: skip
+    await at.passes(12 * MINUTE)
+    await at.passes(SCRAPE_S, fires=[f"{NO_LEADER}@payments"])
+    at.lead()
+    await at.passes(SCRAPE_S, fires=[])
+    at.check()
+
+
+async def test_hand_overs_and_a_drain_on_purpose_do_not_page(at):
+    at.up()
+    at.lead()
+    for _ in range(2):  # Each gap lasts twice the longest delay.
+        at.resign()
+        await at.passes(2 * MINUTE, fires=[])
+        at.lead()
+        await at.passes(SCRAPE_S, fires=[])
+    at.drain(("shop", "shop-a", 8500))
+    at.resign(how="not_listed")
+    await at.passes(4 * MINUTE, fires=[])
     at.check()
 
 

@@ -26,6 +26,7 @@ from tests.support.catalog_driver import CatalogDriver
 from tests.support.fakes.clock import FakeClock
 from tests.support.fakes.consensus import LEADING, FakeConsensus
 from tests.support.fakes.context import replica_context
+from tests.support.leading import end_lead, lead
 
 
 class Platform(CatalogDriver):
@@ -84,6 +85,12 @@ class Platform(CatalogDriver):
         for name in names:
             self.up(name)
             self.lose(name)
+
+    def lead(self, name="shop", one="a"):
+        lead(self, name, f"{name}-{one}", self.clock.wall_ms())
+
+    def resign(self, name="shop", how="released"):
+        end_lead(self, name, how, self.clock.wall_ms())
 
     def expect(self, instances, name="shop"):
         self._now(Expect, name=name, instances=instances)

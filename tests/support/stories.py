@@ -20,6 +20,7 @@ from registry.model import BreakerState, Status
 from registry.services.callers.traffic import Calls
 from registry.services.states.verdict import verdict_of
 from tests.support.catalog_driver import T0_MS, CatalogDriver
+from tests.support.leading import end_lead, lead
 from tests.support.oracles import catalog_invariants
 
 V1, V2 = Subset(version="v1"), Subset(version="v2")
@@ -115,6 +116,12 @@ class Story(CatalogDriver):
 
     def _expect(self, number=None):
         self.apply(Expect(name="web", instances=number and int(number), at_ms=1))
+
+    def _lead(self, one="a"):
+        lead(self, "web", one, self.now_ms)
+
+    def _resign(self, how="released"):
+        end_lead(self, "web", how, self.now_ms)
 
     def dismissal(self):
         outage = self.catalog.outages.get("web")

@@ -141,15 +141,21 @@ class ServiceSeries:
     async def _first(
         self, survey: Survey, health: HealthState, limit: int
     ) -> list[Verdict]:
-        """Choose those with callers, then those that had series, then the oldest."""
+        """Choose those with callers, then those that had series, then the oldest.
+
+        Of the degraded ones, those without a leader go first, as only they page.
+        """
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
-        ranked: list[tuple[bool, bool, int, str, Verdict]] = []
+        ranked: list[tuple[bool, bool, bool, int, str, Verdict]] = []
         async for part in self._lane.slices(survey.unwell):
             ranked += [
-                (v.name not in called, v.name not in shown, since_ms(v), v.name, v)
+                (
+                    health is HealthState.DEGRADED and not v.lacks_leader,
+                    v.name not in called, v.name not in shown, since_ms(v), v.name, v,
+                )
                 for v in part
                 if v.health is health
-            ]
+            ]  # fmt: skip
             if len(ranked) > 2 * limit:  # So that no sort is long.
                 ranked = sorted(ranked)[:limit]
         first = [each[-1] for each in sorted(ranked)[:limit]]

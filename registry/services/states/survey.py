@@ -134,7 +134,9 @@ def _common_host(addresses: list[str]) -> str:
 
 
 def since_ms(verdict: Verdict) -> int:
-    """Return when the oldest problem of a service began; 0 if that is not known."""
+    """Return when the outage or the oldest problem began; 0 if that is not known."""
+    if verdict.health is HealthState.DOWN:
+        return verdict.problems[0].since_ms
     return min(filter(None, (one.since_ms for one in verdict.problems)), default=0)
 
 

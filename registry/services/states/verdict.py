@@ -18,6 +18,7 @@ from msgspec import Struct
 from registry.addresses import host_port
 from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.declarations import Expectation
+from registry.catalog.elections import LockEnd
 from registry.catalog.outages import Outage, Reason, ServiceState, fails
 from registry.catalog.policy import Route
 from registry.catalog.records import Service, is_forced_open
@@ -76,8 +77,7 @@ class Problem(Struct, frozen=True, gc=False):
     count: int = 0
     # For UNROUTED: the route that has no instance.
     route: Route | None = None
-    # For WORSE_VERSION: the version, and its figures in words. For NO_LEADER,
-    # ``reason`` is a ``LockEnd``.
+    # For WORSE_VERSION: the version, and its figures in words.
     version: str = ""
     reason: str = ""
 
@@ -114,6 +114,11 @@ class Verdict(Struct, frozen=True, gc=False):
         return ServiceState(self.health.value)
 
     @property
+    def lacks_leader(self) -> bool:
+        """True if one of its problems is that it has no leader."""
+        return any(one.code is ProblemCode.NO_LEADER for one in self.problems)
+
+    @property
     def reason(self) -> Reason:
         """The value of the field ``reason`` of a service that is down."""
         if self.outage is not None:
@@ -126,6 +131,14 @@ _CODES = {
     Reason.ENDED: ProblemCode.LOST,
     Reason.FAILING: ProblemCode.UNHEALTHY,
     Reason.MISSED: ProblemCode.MISSED,
+}
+# The causes of NO_LEADER, whose address is that of the last leader.
+_LAST_LEADER = {
+    LockEnd.RELEASED: "the last leader gave up the lead",
+    LockEnd.NOT_RENEWED: "the last leader did not renew its lead in time",
+    LockEnd.NOT_LISTED: "the last leader failed, left, or was drained or cut off",
+    LockEnd.BROKEN: "an administrator broke the lock of the last leader",
+    LockEnd.RESTORED: "the last leader lost the lead when the cluster was restored",
 }
 
 
@@ -172,6 +185,8 @@ class _Judge:
 
     def verdict(self) -> Verdict:
         health, problems = self._health()
+        if health is HealthState.DOWN:  # A dismissal would end its elections, too.
+            problems += tuple(self._of_election())
         known = (self._tally, self._expectation, self._outage, self._calls)
         return Verdict(self._name, health, problems, *known)
 
@@ -187,7 +202,9 @@ class _Judge:
             return HealthState.DOWN, (crashing,)
         if routes and not routes[-1].match and not self._can_fail_over():
             return HealthState.DOWN, (self._unrouted(routes[-1]),)
-        problems = (*self._of_election(), *self._of_instances())
+        # A service that is switched off or drained needs no leader.
+        problems = tuple(self._of_election()) if self._tally.listed else ()
+        problems += tuple(self._of_instances())
         problems += tuple(map(self._unrouted, routes[:1]))
         worse = self._worse if self._tally.listed else ()
         if problems := (*worse, *problems, *self._of_number(), *self._of_calls()):
@@ -294,8 +311,9 @@ class _Judge:
 
     def _of_election(self) -> Iterator[Problem]:
         election = self._catalog.election(self._name)
-        if election is not None and election.end is not None and self._tally.listed:
-            yield Problem(ProblemCode.NO_LEADER, election.since_ms, reason=election.end)
+        if election is not None and election.end is not None:
+            known = (election.since_ms, _LAST_LEADER[election.end], election.address)
+            yield Problem(ProblemCode.NO_LEADER, *known)
 
     def _of_number(self) -> Iterator[Problem]:
         if self._expectation and self._tally.listed < self._expectation.instances:

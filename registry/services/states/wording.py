@@ -3,12 +3,10 @@
 import shlex
 
 from registry.catalog.cause_kinds import LOSSES, CauseKind, kind_of
-from registry.catalog.elections import LockEnd
 from registry.catalog.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.selection.steps import subsets_of
 from registry.services.advice import ADVICE
-from registry.services.locks import ENDS
 from registry.services.states.verdict import HealthState, Problem, ProblemCode, Verdict
 from registry.texts.wording import age
 
@@ -31,6 +29,8 @@ def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
         "drained": tally.drained,
     }
     parts += [f"{count} {word}" for word, count in others.items() if count]
+    if tally.listed and verdict.lacks_leader:
+        parts.append("no leader")
     if tally.lost:
         last = ", the last" if tally.lost > 1 else ""
         parts.append(f"{tally.lost} lost{last} {age(max(0, lost_ago_ms))}")
@@ -73,7 +73,7 @@ def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
         case ProblemCode.TOO_FEW:
             return "fewer instances are listed than expected"
         case ProblemCode.NO_LEADER:
-            return f"it has no leader: the last lead {ENDS[LockEnd(problem.reason)]}"
+            return "it holds elections, but has no leader"
         case ProblemCode.CALLS_FAIL:
             share = verdict.calls.errors / verdict.calls.total
             return f"{100 * share:.0f} % of the reported calls fail"

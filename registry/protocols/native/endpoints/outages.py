@@ -110,7 +110,8 @@ class OutagesApi(Endpoints):
         command = Dismiss(name=name, expected=expected, at_ms=at_ms)
         applied = await context.proposals.propose(command, deadline_s=deadline_s)
         if applied.outcome.code is not Code.OK:
-            raise NotDown(f"an instance of {name} has returned or failed meanwhile")
+            changes = "returned, failed or taken the lead"
+            raise NotDown(f"an instance of {name} has {changes} meanwhile")
         health = verdict_of(context.catalog, context.traffic, name).health
         body = _encode(
             {"service_name": name, "state": ServiceState.DISMISSED, "health": health}

@@ -798,7 +798,8 @@ class Upgrade(Struct):
 class Dismissed(Struct):
     """Its outage, losses and crashes are dismissed. `health` is its state afterwards.
 
-    A service that lists instances may still have other problems.
+    If it had no leader, it holds no more elections until an instance leads again. A
+    service that lists instances may still have other problems.
     """
 
     service_name: str

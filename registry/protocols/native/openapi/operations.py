@@ -479,7 +479,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (options.OUTAGES_LIMIT, *_READ),
         ),
         "POST /services/{service_name}/dismiss": Operation(
-            "Accept that a service is down, or that it has lost instances",
+            "Accept that a service is down, has lost instances, or has no leader",
             answers.Dismissed,
             (*problems.WRITE, InvalidField, NotDown),
         ),

@@ -63,6 +63,20 @@ async def test_trouble_comes_first_then_callers_and_the_rest_is_counted():
     assert left_out == {'registry_services_left_out{state="healthy"}': 1}
 
 
+async def test_a_service_without_a_leader_takes_the_series_of_a_degraded_one():
+    at = Platform(max_services=1)
+    at.up("called")
+    at.watch("called")
+    at.expect(2, "called")
+    await at.scrape()
+    at.up()
+    at.lead()
+    at.resign()
+
+    labels = 'service_name="shop",state="degraded",problem="no_leader"'
+    assert (await at.scrape())[f"registry_service_problem{{{labels}}}"] == 1
+
+
 async def test_outages_do_not_take_the_places_of_degraded_services():
     at = Platform(max_services=1)
     at.expect(1)

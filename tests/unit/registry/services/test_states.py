@@ -18,6 +18,7 @@ from registry.catalog.policy import Policy, Route, Subset
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.lapses import EACH_S, Lapses
 from registry.selection.steps import is_in
+from registry.services.states.survey import since_ms
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.simulation.virtual import virtually
 from tests.support.stories import CRASHING, Story
@@ -138,6 +139,22 @@ STORIES = {
     "up policy:canary": "degraded unrouted",
     "up policy:split": "healthy",
     "up policy:v1 leave": "idle",
+    # Elections.
+    "up lead": "healthy",
+    "up up:b lead resign": "degraded no_leader",
+    "up up:b lead resign restore after:week": "degraded no_leader",
+    "up up:b lead resign leave lead:b": "healthy",
+    "up up:b lead expire resign:not_listed": "degraded no_leader lost",
+    "up up:b expect:1 lead drain resign:not_listed": "degraded no_leader",
+    "up expect:0 lead resign:broken": "degraded no_leader",
+    "up lead fail resign:not_listed": "down unhealthy no_leader",
+    "up lead resign policy:v1": "down unrouted no_leader",
+    "up lead drain resign:not_listed": "idle",
+    "up lead drain resign:not_listed undrain": "degraded no_leader",
+    "up lead resign leave": "idle",
+    "up lead resign dismiss": "healthy",
+    "up lead resign dismiss lead resign": "degraded no_leader",
+    "up up:b lead expire:b dismiss resign": "degraded no_leader",
     # The rules of the last release hold until the upgrade is finalized.
     "old up drain expire": "down lost",
     "old up up:b expire finalize": "healthy",
@@ -157,6 +174,12 @@ def test_the_end_of_an_instance_in_maintenance_names_the_maintenance(end):
     verdict = Story().tell(f"up maintain {end}").verdict()
 
     assert verdict.outage.cause == "drained: maintenance: disk"
+
+
+def test_an_outage_does_not_date_from_the_end_of_the_last_lead():
+    story = Story().tell("up lead resign after:hour fail")
+
+    assert since_ms(story.verdict()) == story.now_ms
 
 
 def test_a_late_dismissal_does_not_hide_the_next_loss():
