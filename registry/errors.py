@@ -99,6 +99,8 @@ class RegistryError(Exception):
     client = ""
     retry_safe = False
     retry_after_s: int | None = None
+    # Correct clients get it all day, so it is counted, but neither listed nor logged.
+    is_routine = False
 
     def __init__(self, detail: str = "", *, field: str = "") -> None:
         super().__init__(detail)
@@ -396,6 +398,7 @@ class LockNotHeld(RegistryError):
     status = 404
     code = "lock_not_held"
     title = "The lock is not held"
+    is_routine = True
 
 
 class LockHeld(RegistryError):
@@ -404,6 +407,7 @@ class LockHeld(RegistryError):
     status = 409
     code = "lock_held"
     title = "Another client holds the lock"
+    is_routine = True
     retry_safe = True
 
     def __init__(self, detail: str = "", *, holder: str = "", fence: int = 0) -> None:
@@ -418,6 +422,7 @@ class LockDelayed(RegistryError):
     status = 409
     code = "lock_delayed"
     title = "The lock cannot be granted yet"
+    is_routine = True
     retry_safe = True
 
 
@@ -427,6 +432,7 @@ class NotListed(RegistryError):
     status = 409
     code = "not_listed"
     title = "Only a listed instance can lead"
+    is_routine = True
     retry_safe = True
 
 

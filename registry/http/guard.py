@@ -91,7 +91,8 @@ class Guard:
             await self._judge(request, rule, grant)
             answer = await handler(request)
         except RegistryError as error:
-            if is_logged or error.status in _DENIED:
+            is_routine = error.is_routine and rule.right is not Right.ADMIN
+            if (is_logged and not is_routine) or error.status in _DENIED:
                 self._audit.refused(
                     request, route_template(request), client or error.client, error.code
                 )

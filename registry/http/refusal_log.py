@@ -59,7 +59,7 @@ class RefusalLog:
         if path == UNMATCHED or request.method in _READS:
             return
         self._observer.observe_refusal(error.code)
-        if not is_kept:
+        if not is_kept or error.is_routine:
             return
         if isinstance(error, NotOffered):
             return  # Such clients never give up. ``ClientTroubles`` counts them.
