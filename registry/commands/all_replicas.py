@@ -38,6 +38,7 @@ from registry.commands.replicas import (
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
 from registry.services.keys.usage import KeyUsage
+from registry.services.lock_usage import LockUsage
 from registry.services.replica_rules import is_heard
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
@@ -139,6 +140,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     tokens: bool | None = None
     # Also None while the replica catches up, or if the token may not see the totals.
     key_store: KeyUsage | None = None
+    locks: LockUsage | None = None
 
     @property
     def hears_leader(self) -> bool:

@@ -21,6 +21,7 @@ from registry.commands.findings import (
     clusters,
     condition,
     keys,
+    locks,
     reachability,
     security,
     syncs,
@@ -48,6 +49,7 @@ NOTES = frozenset(
     {
         *CODES,
         *keys.CODES,
+        *locks.CODES,
         *syncs.CODES,
         "even_voters",
         "open_http",
@@ -132,7 +134,7 @@ def _lines(
     no_leader = "no leader is known" if is_unknown else "there is no leader"
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
-    beyond = (*CODES, *syncs.CODES, keys.ENDLESS, "keys_nearly_full")
+    beyond = (*CODES, *syncs.CODES, *locks.CODES, keys.ENDLESS, "keys_nearly_full")
     first, last = list(report.notes()), list(services.notes)
     # Without a count, a note says already that the services' state is unknown.
     if report.unknown and services.count is not None:
@@ -195,6 +197,7 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     condition.behind,
     condition.disks,
     keys.full_store,
+    locks.refused_locks,
     condition.clocks,
     condition.versions,
     condition.consul_agents,

@@ -23,6 +23,7 @@ from registry.commands.all_replicas import peers_with_data
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.output import output_option, print_json, print_table, say
 from registry.commands.replicas import AGE_HEADER, ask, parse_urls, target_options
+from registry.locks.limits import MAX_TTL_S
 
 if TYPE_CHECKING:
     from registry.replication.backups import Newest, Pruned, Saved
@@ -37,6 +38,11 @@ STALE_HEADER = "X-Registry-Stale"
 WITHOUT_KEYS = (
     "the token that saved it had no `backup = true` in the replica's tokens file. See"
     " docs/backups.md#the-token-for-backups"
+)
+NO_LOCKS = (
+    f"the new cluster grants no lock and elects no leader of a service for its first"
+    f" {MAX_TTL_S:g} s. That is safe only if all replicas of the former cluster have"
+    " stopped before: docs/backups.md#locks-after-a-restore"
 )
 END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
@@ -105,6 +111,8 @@ def inspect(file: Path, output: str) -> None:
         return
     summary = snapshot_files.inspect(file.absolute())
     _print_summary(f"{file} is whole", summary, output=output)
+    if summary.locks:
+        _note(f"a restore ends the locks in it ({summary.locks}), and {NO_LOCKS}")
 
 
 def _inspect_all(directory: Path, *, output: str) -> None:
@@ -279,6 +287,7 @@ def _fields(summary: "Summary") -> dict[str, object]:
         "keys": summary.keys,
         "sessions": summary.sessions,
         "keys_left_out": summary.keys_left_out,
+        "locks": summary.locks,
     }
 
 
@@ -659,9 +668,10 @@ def _print_next_steps(summary: "Summary", directory: Path) -> None:
         " they get the catalog from it. Do not restore it there, too"
     )
     _warn_if_incomplete(summary, "the new cluster")
+    _note(NO_LOCKS)
     if summary.keys or summary.sessions:
         _note(
-            "locks that were granted later are unknown to this cluster. Stop the"
-            " programs that hold locks before you start it:"
+            "locks on keys that were granted later are unknown to this cluster. Stop"
+            " the programs that hold such locks before you start it:"
             " docs/keys.md#after-a-restore"
         )

@@ -47,6 +47,8 @@ class LocksMachine(KeysMachine):
         self.max_locks = MAX_LOCKS
         self._catalog = catalog
         self._state = state
+        # It is called within an entry for each grant, with None, and for each end.
+        self.observe: Callable[[Session, LockEnd | None, When], None] = lambda *_: None
 
     def delay_of(self, name: str) -> LockDelay | None:
         """Return what keeps a lock without a holder from being granted."""
@@ -103,6 +105,7 @@ class LocksMachine(KeysMachine):
             renewal = RenewLock(session_id=name, client=terms.owner)
             return sessions.renew(store, position, renewal)
         store.open(Session(name, terms, position, position, command.at_ms))
+        self.observe(store.sessions[name], None, When(position, command.at_ms))
         for tie in terms.ties:
             when = When(position, command.at_ms)
             self._state().elect(tie.service_id, command.rights, when)
@@ -155,6 +158,7 @@ class LocksMachine(KeysMachine):
                 )
             )
         self.store.close(name, when.position)
+        self.observe(held, cause, when)
         if service := elected_service(name):
             self._state().end_lead(service, cause, when)
 

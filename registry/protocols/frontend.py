@@ -21,6 +21,7 @@ from registry.services.keys.old_values import OldValues
 from registry.services.keys.usage import KeyMeter
 from registry.services.keys.watches import KeyWatches
 from registry.services.keys.writes import KeyWrites
+from registry.services.lock_usage import LockMeter
 from registry.services.locks import Locks
 from registry.services.versions.answers import Versions
 from registry.services.watch import Watch
@@ -75,6 +76,11 @@ class Context(ServerContext):
     def lock_service(self) -> Locks:
         """Changes and describes locks."""
         return Locks(self, self.barriers)
+
+    @cached_property
+    def lock_meter(self) -> LockMeter:
+        """Counts and logs locks."""
+        return LockMeter(self)
 
     @cached_property
     def lock_watches(self) -> KeyWatches:

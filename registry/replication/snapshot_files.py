@@ -55,6 +55,8 @@ class Summary:
     sessions: int | None = None
     # The keys that the cluster had, if the token of the backup could not get them.
     keys_left_out: int | None = None
+    # The locks that were held, with those of elections.
+    locks: int | None = None
     # Why only the checksums were verified; empty if the content was read, too.
     unverified: str = ""
 
@@ -91,6 +93,7 @@ class LoadedState:
             len(store.pairs),
             len(store.sessions),
             self.machine.keys_left_out,
+            len(self.machine.locks.store.sessions),
         )
 
 

@@ -121,6 +121,10 @@ _FORMER_ADDRESS = (
     "its name can lead to its former address for up to a minute, as DNS answers are"
     " cached"
 )
+_FEWER_LOCKS = (
+    "`registry locks` and the console's page Locks show the holders. Stop the program"
+    " that holds too many; its locks end within a minute"
+)
 _FEWER_KEYS = (
     "delete keys or end sessions that are unused; the console's page Keys shows the"
     " size of each folder, and all sessions. With little memory the limits are lower:"
@@ -248,6 +252,11 @@ ADVICE = {
     " tokens file. Such a program may be running on its defaults",
     "keys_need_backup": "`registry token create tokens.toml --name backup --backup`,"
     " and give that token to your backup job: docs/backups.md#the-token-for-backups",
+    # Locks.
+    "locks_delayed": "wait: by then all former holders have given up, provided that no"
+    " replica of the former cluster runs",
+    "locks_nearly_full": _FEWER_LOCKS,
+    "locks_full": _FEWER_LOCKS,
     # One replica: its own complaints.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",

@@ -128,6 +128,20 @@ GROUPS: dict[str, dict[str, Row]] = {
             " ended: destroyed for a client, or as the leader not_renewed or"
             " check_failed", "cause"),
     },
+    "Locks and elections": {
+        "registry_locks_held": (GAUGE, "Locks that are held, with those of elections"),
+        "registry_locks_delayed": (GAUGE, "Locks that have ended, and are not granted"
+            " until the TTL of their last holder has passed"),
+        "registry_locks_limit": (GAUGE, "With so many that are held or delayed, only"
+            " elections get a new lock"),
+        "registry_locks_all_delayed": (GAUGE, "1 during the first 60 s of a restored"
+            " cluster, in which it grants no lock"),
+        "registry_locks_granted_total": (COUNTER, "Locks that were granted while this"
+            " replica was the leader"),
+        "registry_locks_ended_total": (COUNTER, "Locks that have ended while this"
+            " replica was the leader: released, not_renewed, not_listed or broken",
+            "cause"),
+    },
     "Requests": {
         "registry_requests_total": (COUNTER, "Total API requests",
             "method route status"),
@@ -433,7 +447,7 @@ KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     "registry_evictions_total": ("lease_expired", "deregister_after"),
     "registry_task_failures_total": (
         "activity", "health monitor", "lease expiry", "opinions", "outlier detection",
-        "sessions",
+        "sessions", "locks",
     ),
 }  # fmt: skip
 

@@ -23,6 +23,8 @@ SAME_ADVICE = {
     "RegistryPanics": "panic",
     "RegistryKeysNearlyFull": "keys_nearly_full",
     "RegistryKeysFull": "keys_full",
+    "RegistryLocksNearlyFull": "locks_nearly_full",
+    "RegistryLocksFull": "locks_full",
     "RegistryLogsNotShipped": "logs_not_shipped",
 }
 _METRIC = re.compile(r"\b(?:(?:registry|process|hana)_[a-z_]+|up)\b(?=[{\[ ])")

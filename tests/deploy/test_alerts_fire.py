@@ -86,9 +86,14 @@ WELL: Series = {
     "registry_sessions": _for_ever("3"),
     "registry_sessions_limit": _for_ever("1e5"),
     'registry_refusals_total{code="too_many_keys"}': _for_ever("0"),
+    "registry_locks_held": _for_ever("15000"),
+    "registry_locks_delayed": _for_ever("0"),
+    "registry_locks_limit": _for_ever("20000"),
+    'registry_refusals_total{code="too_many_locks"}': _for_ever("0"),
     # Programs that wait for a lock, and sessions that have ended.
     'registry_proposals_total{result="refused"}': _for_ever("0+600"),
     'registry_refusals_total{code="session_refused"}': _for_ever("0+60"),
+    'registry_refusals_total{code="lock_held"}': _for_ever("0+600"),
     KEY_REQUESTS % "4xx": _for_ever("0+600"),
     KEY_REQUESTS % "5xx": _for_ever("0"),
     "hana_log_oldest_unsent_seconds": _for_ever("0"),
@@ -319,6 +324,14 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "a key finds no room": (
         {'registry_refusals_total{code="too_many_keys"}@b': _lately("0", "1")},
         {"RegistryKeysFull"},
+    ),
+    "many locks": (
+        {"registry_locks_delayed": _for_ever("1000")},
+        {"RegistryLocksNearlyFull"},
+    ),
+    "a lock finds no room": (
+        {'registry_refusals_total{code="too_many_locks"}@b': _lately("0", "1")},
+        {"RegistryLocksFull"},
     ),
     "requests for keys fail": (
         {KEY_REQUESTS % "5xx" + "@c": _for_ever("0+60")},

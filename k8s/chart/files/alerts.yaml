@@ -527,6 +527,25 @@ groups:
           summary: "{{ $labels.instance }} fails more than 5 % of the requests for keys and sessions"
           try: "`registry doctor` says if the replica is cut off or its disk is slow; `registry_refusals_total` has the codes of failed writes."
           runbook: docs/operations.md#requests-for-keys-fail
+      - alert: RegistryLocksNearlyFull
+        expr: >-
+          max by (job) ((registry_locks_held{job="service-registry"} + registry_locks_delayed{job="service-registry"})
+            / registry_locks_limit{job="service-registry"}) >= 0.8
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ humanizePercentage $value }} of the locks that there may be are held or delayed"
+          try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
+          runbook: docs/operations.md#too-many-locks-are-held
+      - alert: RegistryLocksFull
+        expr: sum by (job) (increase(registry_refusals_total{job="service-registry", code="too_many_locks"}[10m])) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: New locks are refused, as too many are held
+          try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
+          runbook: docs/operations.md#too-many-locks-are-held
       - alert: RegistryMemoryGrows
         # It does not fire if keys and sessions explain half of the 100 MB.
         expr: >-

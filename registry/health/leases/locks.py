@@ -1,14 +1,10 @@
 """Ends locks and their delays on the leader, by the rules of sessions."""
 
-import structlog
-
 from registry.health.leases.sessions import SessionExpiry
 from registry.keys.commands import ExpireSessions
 from registry.keys.machine import KeysMachine
 from registry.keys.records import Session
 from registry.locks.commands import ExpireLocks
-
-log = structlog.get_logger()
 
 
 class LockExpiry(SessionExpiry):
@@ -33,10 +29,4 @@ class LockExpiry(SessionExpiry):
         )
 
     def _note_end(self, session: Session, *, has_failed: bool) -> None:
-        log.info(
-            "Lock taken from its holder",
-            lock=session.id,
-            holder=session.terms.name,
-            fence=session.created_at,
-            cause="not_listed" if has_failed else "not_renewed",
-        )
+        """``LockMeter`` counts and logs the ends of locks, whatever their cause."""

@@ -19,8 +19,8 @@ from registry.http.problems import body_too_large
 from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
 from registry.http.request import Request
-from registry.locks.limits import elected_service
 from registry.http.warnings import ignore
+from registry.locks.limits import elected_service
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)
@@ -68,13 +68,15 @@ async def read_body(
 
 def subject_of(request: Request) -> dict[str, str]:
     """Return what a request is about, for the audit log and the log of refusals."""
-    if lock := request.match_info.get("lock"):  # Not its id, which can release it.
-        service = elected_service(lock)
-        return {"lock": lock, "name": service} if service else {"lock": lock}
     known = request.get(SUBJECT, {})
     is_whole = "name" in known and "host" in known
     body = b"" if is_whole else request.get(BODY, b"")
-    return {**claimed(body), **request.match_info, **known}
+    subject = {**claimed(body), **request.match_info, **known}
+    if "lock" in request.match_info:
+        subject.pop("id", None)  # The id of a contender is never shown.
+        if service := elected_service(subject["lock"]):
+            subject["name"] = service
+    return subject
 
 
 def claimed(body: bytes) -> dict[str, str]:

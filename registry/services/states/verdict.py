@@ -134,11 +134,11 @@ _CODES = {
 }
 # The causes of NO_LEADER, whose address is that of the last leader.
 _LAST_LEADER = {
-    LockEnd.RELEASED: "the last leader gave up the lead",
-    LockEnd.NOT_RENEWED: "the last leader did not renew its lead in time",
-    LockEnd.NOT_LISTED: "the last leader failed, left, or was drained or cut off",
-    LockEnd.BROKEN: "an administrator broke the lock of the last leader",
-    LockEnd.RESTORED: "the last leader lost the lead when the cluster was restored",
+    LockEnd.RELEASED: "lead ended: this instance released it",
+    LockEnd.NOT_RENEWED: "lead ended: this instance did not renew it in time",
+    LockEnd.NOT_LISTED: "lead ended: this instance failed, left, or was drained",
+    LockEnd.BROKEN: "lead ended: an administrator broke the lock",
+    LockEnd.RESTORED: "lead ended: the cluster was restored",
 }
 
 

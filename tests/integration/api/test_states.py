@@ -228,6 +228,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
             "max_sessions": 100_000,
             "endless_sessions": 0,
         },
+        "locks": {"held": 0, "delayed": 0, "max_locks": 20_000, "all_delayed": False},
     }
     assert isinstance(members, list)
     assert members[1] == {

@@ -26,6 +26,7 @@ from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
 from registry.locks.limits import elected_service
 from registry.locks.machine import EVERY_LOCK
+from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import locks, options, parameters
 from registry.services.barred_names import barred_warnings
@@ -46,6 +47,11 @@ class LockList(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 class LocksApi(Endpoints):
     """Handlers for locks."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        context.metrics.register_source(context.lock_meter.counters)
+        context.metrics.register_families(context.lock_meter.families)
 
     @handles("PUT /locks/{lock}/{id}")
     async def take(self, request: web.Request) -> web.Response:

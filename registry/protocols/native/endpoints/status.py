@@ -92,7 +92,11 @@ class StatusApi(Endpoints):
         if view.caught_up and (sees_all or readable_keys(request)):
             key_store = self._context.key_meter.usage()
         client, codes = _client_address(request), self._degraded(view)
-        return json_response(cluster_body(view, vitals, codes, client, key_store))
+        locks = None
+        if view.caught_up and sees_all:
+            locks = self._context.lock_meter.usage()
+        body = cluster_body(view, vitals, codes, client, key_store, locks)
+        return json_response(body)
 
     @handles("GET /activity")
     async def activity(self, request: web.Request) -> web.Response:

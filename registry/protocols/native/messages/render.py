@@ -28,6 +28,7 @@ from registry.services.discovery import (
     ServicesAnswer,
 )
 from registry.services.keys.usage import KeyUsage
+from registry.services.lock_usage import LockUsage
 from registry.telemetry.activity import EVERY_S, Activity, Sample
 from registry.texts.redaction import redact_url
 
@@ -190,6 +191,7 @@ def cluster_body(
     degraded: Sequence[str],
     client_address: str,
     key_store: KeyUsage | None = None,
+    locks: LockUsage | None = None,
 ) -> bytes:
     """Return the body of ``GET /cluster``."""
     own = Condition(vitals.version, vitals.sync_p99_s, tuple(degraded))
@@ -226,6 +228,7 @@ def cluster_body(
             "consul_agent_per_machine": vitals.consul_agent_per_machine,
             "tokens": vitals.has_tokens,
             "key_store": msgspec.to_builtins(key_store),
+            "locks": msgspec.to_builtins(locks),
         }
     )
 

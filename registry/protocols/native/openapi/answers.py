@@ -20,6 +20,7 @@ from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
 from registry.services.keys.usage import KeyUsage
+from registry.services.lock_usage import LockUsage
 from registry.services.machine_list import Usage
 from registry.services.states.answers import ServiceHealth
 from registry.services.states.verdict import HealthState
@@ -654,6 +655,7 @@ class Cluster(Struct):
     consul_agent_per_machine: bool
     tokens: bool
     key_store: KeyUsage | None
+    locks: LockUsage | None
 
 
 class KeyFolder(Struct):

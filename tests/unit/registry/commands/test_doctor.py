@@ -33,6 +33,7 @@ from registry.commands.findings.reachability import (
 )
 from registry.services.advice import ADVICE, COMPLAINTS
 from registry.services.keys.usage import KeyUsage
+from registry.services.lock_usage import LockUsage
 from registry.services.replica_rules import TO_FOUND
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
@@ -155,6 +156,9 @@ FINDINGS = [
     ("keys_without_tokens", {"b": {"tokens": False, **stored(1)}}, "write_keys"),
     ("keys_nearly_full", {"a": stored(80)}, "delete keys"),
     ("keys_full", {"a": stored(80), "b": {"index": 10, **stored(100)}}, "delete keys"),
+    ("locks_delayed", {"a": {"locks": LockUsage(0, 0, 100, True)}}, "wait"),
+    ("locks_nearly_full", {"a": {"locks": LockUsage(79, 1, 100, False)}}, "Stop the"),
+    ("locks_full", {"a": {"locks": LockUsage(99, 1, 100, False)}}, "Stop the"),
     ("raft_key_left", SWITCHED, "service-registry-raft. No restart"),
     (
         "raft_switch_pending",
