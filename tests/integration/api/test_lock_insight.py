@@ -136,3 +136,14 @@ async def test_a_restore_says_that_no_lock_is_granted(tmp_path: Path) -> None:
         assert words in (await run(api, "doctor")).stdout
         shown = await metrics(api, "registry_locks_")
         assert (shown["all_delayed"], shown["delayed"], shown["held"]) == (1, 0, 0)
+
+
+async def test_a_search_finds_locks_by_name_and_holder_but_not_by_id() -> None:
+    async with serving() as api:
+        await take(api, "/locks/web-job/me", holder="a")
+        await take(api, "/locks/report/me", holder="Web-7")
+        await take(api, "/locks/other/web", holder="b")
+
+        found = (await read(api, "/locks?search=WEB"))["locks"]
+
+        assert [one["name"] for one in found] == ["report", "web-job"]

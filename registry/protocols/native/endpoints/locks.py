@@ -120,6 +120,7 @@ class LocksApi(Endpoints):
     async def locks(self, request: web.Request) -> Answer:
         context, query = self._context, request.query
         after = locks.AFTER.read(query) or ""
+        search = (locks.SEARCH.read(query) or "").lower()
         limit = options.LIMIT.read(query) or options.MAX_PAGE
         headers = await self._reach(request)
         store = context.locks.store
@@ -127,7 +128,8 @@ class LocksApi(Endpoints):
             return held
         lane, seen = context.pacer.lane("locks"), []
         async for some in lane.slices([*store.sessions, *store.delays]):
-            seen += [n for n in some if n > after and _sees(request, n)]
+            matching = (n for n in some if not search or self._has(n, search))
+            seen += [n for n in matching if n > after and _sees(request, n)]
         names = nsmallest(limit + 1, (name for name in seen if name != EVERY_LOCK))
         found = map(context.lock_service.describe, names[:limit])
         page = LockList(
@@ -136,6 +138,11 @@ class LocksApi(Endpoints):
             next=names[limit - 1] if len(names) > limit else None,
         )
         return json_response(_encode(page), headers)
+
+    def _has(self, name: str, search: str) -> bool:
+        lock = self._context.lock_service.describe(name)
+        texts = filter(None, (name, lock.holder, lock.client))
+        return any(search in text.lower() for text in texts)
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         """A replica without a leader refuses waiters, so that they ask another one."""

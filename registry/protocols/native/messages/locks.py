@@ -40,6 +40,11 @@ AFTER = Option(
     ),
     "The `next` of the previous page",
 )
+SEARCH = Option(
+    "search",
+    text(MAX_HOLDER_CHARS),
+    "Only locks whose name, holder or token contains this text, in any letter case",
+)
 FENCE = Option(
     "fence",
     whole(1, 2**63 - 1),

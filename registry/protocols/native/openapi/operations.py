@@ -374,7 +374,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "The locks that are held or delayed, by name",
             LockList,
             problems.WATCH,
-            (locks.AFTER, options.LIMIT, *options.BLOCKING, *_READ),
+            (locks.SEARCH, locks.AFTER, options.LIMIT, *options.BLOCKING, *_READ),
         ),
         "GET /locks/{lock}": Operation(
             "One lock. A contender waits here with `index` until it is free",
