@@ -46,7 +46,8 @@ export function Access() {
   const may = access.admin ? html`<p>You may do everything${access.tokens ? "" : ", because you are connected from the replica's own machine"}.</p>` : html`
     <dl class="rights">${Object.entries(RIGHTS).map(([right, words]) => html`
       <dt>${words}</dt><dd data-right=${right}><b>${services(access[right])}</b></dd>`)}
-      <dt>Drain hosts, set circuit breakers, change the cluster</dt><dd><b>no</b></dd>
+      <dt>Hold the locks</dt><dd data-right="lock"><b>${access.lock?.includes("*") ? "all" : access.lock?.join(", ") || "none"}</b></dd>
+      <dt>Drain hosts, set circuit breakers, break locks, change the cluster</dt><dd><b>no</b></dd>
     </dl>`;
   const isPartly = access.tokens && access.discover.some((pattern) => pattern !== "*" && pattern.endsWith("*"));
   return html`

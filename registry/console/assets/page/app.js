@@ -7,6 +7,7 @@ import { Dialogs } from "./dialog.js";
 import { html, render, useEffect, useLayoutEffect, useRef, visible } from "./dom.js";
 import { Instance } from "./instance.js";
 import { Keys } from "./keys.js";
+import { Locks } from "./locks.js";
 import { Login } from "./login.js";
 import { Machine } from "./machine.js";
 import { Machines } from "./machines.js";
@@ -33,12 +34,13 @@ const VIEWS = {
   machines: ([, name], query) => name ? html`<${Machine} key=${name} name=${name} />` : html`<${Machines} query=${query} />`,
   keys: (_, query) => html`<${Keys} view="keys" query=${query} />`,
   sessions: (_, query) => html`<${Keys} view="sessions" query=${query} />`,
+  locks: (_, query) => html`<${Locks} query=${query} />`,
   register: (_, query) => html`<${Register} query=${query} />`,
   access: () => html`<${Access} />`,
   replicas: ([, id]) => id ? html`<${Replica} key=${id} id=${id} />` : html`<${Overview} />`,
 };
 
-const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["keys", "Keys"], ["sessions", "Sessions"], ["register", "Register an instance"], ["access", "Your permissions"]]);
+const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["keys", "Keys"], ["sessions", "Sessions"], ["locks", "Locks"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
 const ICON = document.querySelector("link[rel=icon]"), PLAIN_ICON = ICON.href;
 const ICON_COLOURS = { down: "c0262d", unknown: "8a94a0" };
@@ -105,6 +107,9 @@ function Header() {
   useCatalog();
   const store = useCluster().state?.key_store, view = parts[0] === "sessions" ? "keys" : parts[0] ?? "";
   const showsKeys = store?.keys > 0 || store?.sessions > 0 || view === "keys";
+  // A narrow token does not get the totals.
+  const locks = cluster.state?.locks;
+  const showsLocks = view === "locks" || (locks ? locks.held + locks.delayed > 0 || locks.all_delayed : session.access.tokens && session.access.lock?.length > 0);
   const { isLive } = catalog.picture;
   const [kind, warning] = alarm(), title = titleOf(parts, warning);
   useLayoutEffect(() => { document.title = title; }, [title]);
@@ -115,7 +120,7 @@ function Header() {
     <header>
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
-      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}<a href="docs">API</a></nav>
+      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks && tab("locks", "Locks")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
       <${Troubles} />

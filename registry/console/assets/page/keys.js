@@ -4,15 +4,15 @@ import { useAnswer } from "./answer.js";
 import { useCluster } from "./cluster.js";
 import { Copyable } from "./copy.js";
 import { curl } from "./curl.js";
-import { html, useEffect, useState } from "./dom.js";
+import { html } from "./dom.js";
 import { Known } from "./instance.js";
+import { Pages, pathOf, Trouble, useSettled } from "./paging.js";
 import { link, replace } from "./router.js";
 import { Mark, plural, Since } from "./words.js";
 
 const ASK_EACH_MS = 5_000;
 // For the sizes of folders the registry looks at each key, so they come in an answer of their own.
 const SIZES_EACH_MS = 30_000;
-const SIZES_AFTER_MS = 300; // no question for each letter that is typed
 const NEARLY_FULL = 0.8; // as in registry/commands/findings/keys.py
 
 const count = (number) => number.toLocaleString("en");
@@ -21,18 +21,6 @@ function size(bytes) {
   if (bytes < 1_024) return `${bytes} B`;
   const [unit, name] = bytes < 2 ** 20 ? [2 ** 10, "KiB"] : [2 ** 20, "MiB"];
   return `${(bytes / unit).toLocaleString("en", { maximumSignificantDigits: 3 })} ${name}`;
-}
-
-const pathOf = (name, query) => `${name}?${new URLSearchParams(Object.entries(query).filter(([, value]) => value))}`;
-
-// The text, once it has not changed for a moment; until then null.
-function useSettled(text) {
-  const [settled, set] = useState(null);
-  useEffect(() => {
-    const timer = setTimeout(() => set(text), SIZES_AFTER_MS);
-    return () => clearTimeout(timer);
-  }, [text]);
-  return settled === text ? text : null;
 }
 
 // Leading, trailing and repeated spaces tell keys apart, so they must show.
@@ -52,25 +40,6 @@ function Totals({ store }) {
       ${total("Size", store.size_bytes, store.max_size_bytes, size)}
       ${total("Sessions", store.sessions, store.max_sessions)}
     </ul>`;
-}
-
-function Trouble({ answer: { body, refused, isOverdue, heardAt } }) {
-  if (!refused && !isOverdue) return body ? null : html`<p class="dim" role="status">Loading …</p>`;
-  const why =
-    refused?.status === 404 ? "this replica runs an older version" : (refused?.message ?? "the answer is late");
-  return html`
-    <p class="refused" role="alert">This list cannot be read now: ${why}.
-      ${body && html` It is <${Since} time=${new Date(heardAt).toISOString()} /> old.`}</p>`;
-}
-
-// pageAt(after) returns the address of a page.
-function Pages({ after, next, pageAt }) {
-  if (!after && !next) return null;
-  return html`
-    <p class="pages">
-      ${after && html`<a href=${pageAt("")}>First page</a>`}
-      ${next && html`<a href=${pageAt(next)} onClick=${() => scrollTo(0, 0)}>Next page</a>`}
-    </p>`;
 }
 
 function Folders({ prefix }) {

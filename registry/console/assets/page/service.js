@@ -13,6 +13,7 @@ import { FIELDS, filterOf } from "./filter.js";
 import { LineSample } from "./graph.js";
 import { History } from "./history.js";
 import { LastHour, chartedOf, useLastHour } from "./lasthour.js";
+import { Leader } from "./locks.js";
 import { Policy } from "./policy.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
@@ -217,6 +218,7 @@ export function Service({ name, query }) {
       ${hasInstances && html`<${Register} name=${name} />`}
     </div>
     <${StateCard} name=${name} told=${told} />
+    <${Leader} name=${name} instances=${instances} state=${told.state} changes=${state} />
     <${Versions} told=${versions} styleOf=${styleOf} />
     ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
     ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${state} without=${shownElsewhere} />`}
