@@ -672,6 +672,6 @@ def _print_next_steps(summary: "Summary", directory: Path) -> None:
     if summary.keys or summary.sessions:
         _note(
             "locks on keys that were granted later are unknown to this cluster. Stop"
-            " the programs that hold such locks before you start it:"
+            " the programs that hold locks on keys before you start it:"
             " docs/keys.md#after-a-restore"
         )

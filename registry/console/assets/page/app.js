@@ -107,9 +107,9 @@ function Header() {
   useCatalog();
   const store = useCluster().state?.key_store, view = parts[0] === "sessions" ? "keys" : parts[0] ?? "";
   const showsKeys = store?.keys > 0 || store?.sessions > 0 || view === "keys";
-  // A narrow token does not get the totals.
-  const locks = cluster.state?.locks;
-  const showsLocks = view === "locks" || (locks ? locks.held + locks.delayed > 0 || locks.all_delayed : session.access.tokens && session.access.lock?.length > 0);
+  // The tab stays once it is there, as locks come and go. A narrow token does not get the totals.
+  const locks = cluster.state?.locks, showsLocks = useRef(false);
+  showsLocks.current ||= view === "locks" || (locks ? locks.held + locks.delayed > 0 || locks.all_delayed : session.access.tokens && session.access.lock?.length > 0);
   const { isLive } = catalog.picture;
   const [kind, warning] = alarm(), title = titleOf(parts, warning);
   useLayoutEffect(() => { document.title = title; }, [title]);
@@ -120,7 +120,7 @@ function Header() {
     <header>
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
-      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks && tab("locks", "Locks")}<a href="docs">API</a></nav>
+      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks.current && tab("locks", "Locks")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
       <${Troubles} />
