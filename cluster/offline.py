@@ -38,6 +38,8 @@ from cluster.storage.wal import Wal
 INDEXES_PER_MS = 10
 # If the clock was set back: no cluster has added so many entries since the state.
 LEAP = 1_000_000_000
+# A restored log begins beyond this index, even if the clock says 1970.
+RESTORED_BEYOND = 10**12
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +57,7 @@ def first_index_at(now_ms: int, *, after: int) -> int:
     No client may have seen that index before: neither in the cluster of that state, nor
     in another one that began with it, as a file can be restored several times.
     """
-    by_time = now_ms * INDEXES_PER_MS
+    by_time, after = now_ms * INDEXES_PER_MS, max(after, RESTORED_BEYOND)
     return by_time if by_time > after else after + LEAP
 
 

@@ -14,6 +14,8 @@ K2  Fences only grow, as positions do, also across a restore.
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from registry.catalog import outcomes
 from registry.catalog.elections import LockEnd
 from registry.catalog.outcomes import Code, Outcome
@@ -33,7 +35,7 @@ from registry.locks.commands import (
     TakeLock,
     decode,
 )
-from registry.locks.limits import MAX_LOCKS, MAX_TTL_S, elected_service
+from registry.locks.limits import ELECTION_PREFIX, MAX_LOCKS, MAX_TTL_S, elected_service
 
 # The id of the delay that a restore puts on all locks. No lock has this name.
 EVERY_LOCK = "*"
@@ -45,6 +47,7 @@ class LocksMachine(KeysMachine):
     def __init__(self, catalog: Catalog, state: Callable[[], State]) -> None:
         super().__init__(KEY_LIMITS)
         self.max_locks = MAX_LOCKS
+        self.max_ttl_s = MAX_TTL_S
         self._catalog = catalog
         self._state = state
 
@@ -87,12 +90,14 @@ class LocksMachine(KeysMachine):
     def begin_cluster_at(self, position: int) -> None:
         """End all locks, and grant none until every former TTL has passed.
 
-        The former cluster may have granted any lock after the snapshot was taken.
+        The former cluster may have granted any lock after the snapshot was taken. The
+        delay counts from position 0, which the leader dates to its own start. So a
+        cluster that was restored long ago does not wait again when it is upgraded.
         """
         self.store = store = Store(self.store.limits)
         every = (EVERY_LOCK,)
         store.load_delay(
-            LockDelay(EVERY_LOCK, position, MAX_TTL_S, every, cause=LockEnd.RESTORED)
+            LockDelay(EVERY_LOCK, 0, self.max_ttl_s, every, cause=LockEnd.RESTORED)
         )
         store.sessions_changed_at = position
         store.changed_sessions.append(EVERY_LOCK)
@@ -123,13 +128,21 @@ class LocksMachine(KeysMachine):
         return Code.OK
 
     def _break(self, when: When, command: BreakLock) -> Code:
-        held = self.store.sessions.get(command.name)
+        """After a break the whole TTL passes, even if the grant has ended already."""
+        store, name = self.store, command.name
+        held = store.sessions.get(name)
         if held is not None and held.created_at == command.fence:
             self._end(held, LockEnd.BROKEN, when)
             return Code.OK
-        delay = self.store.delays.get(command.name)
-        is_over = delay and delay.former and delay.former.created_at == command.fence
-        return Code.UNCHANGED if is_over else Code.NOT_HELD
+        delay = store.delays.get(name)
+        if not (delay and delay.former and delay.former.created_at == command.fence):
+            return Code.NOT_HELD
+        if delay.cause == LockEnd.BROKEN:
+            return Code.UNCHANGED
+        store.delays[name] = replace(delay, cause=LockEnd.BROKEN)
+        store.sessions_changed_at = when.position
+        store.changed_sessions.append(name)
+        return Code.OK
 
     def _expire(self, when: When, command: ExpireLocks) -> Code:
         store = self.store
@@ -161,3 +174,19 @@ class LocksMachine(KeysMachine):
     def _end_delay(self, name: str, when: When) -> None:
         self.store.end_delay(name)
         self.store.sessions_changed_at = when.position
+
+
+def check_elections(store: Store, state: State) -> None:
+    """Raise ValueError unless the catalog's leaders are the holders of the locks."""
+    leaders = {
+        ELECTION_PREFIX + name: election.service_id
+        for name, election in state.elections.entries.items()
+        if election.end is None
+    }
+    holders = {
+        name: tie.service_id
+        for name, held in store.sessions.items()
+        for tie in held.terms.ties
+    }
+    if leaders != holders:
+        raise ValueError("the leaders in a snapshot are not the holders of its locks")

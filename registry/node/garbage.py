@@ -36,7 +36,7 @@ def tune() -> None:
 class Freezer:
     """Freezes again as the catalog grows; ``registrations`` returns its size.
 
-    Keys and sessions count like registrations.
+    Keys, sessions and locks count like registrations.
     """
 
     def __init__(

@@ -230,9 +230,7 @@ class RegistryNode:
             observer=self._metrics,
             random=Random().random,
         )
-        self._freezer = garbage.Freezer(
-            lambda: machine.catalog.registrations + machine.keys.store.records
-        )
+        self._freezer = garbage.Freezer(lambda: machine.records)
 
         # Health checks, leases, routing, and the duties of the leader.
         self._check_rules = health_checks.rules_of(config.health_check)

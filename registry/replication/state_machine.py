@@ -6,6 +6,7 @@ A command goes to one of the three by its type. A snapshot has them in this orde
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
+from cluster.offline import RESTORED_BEYOND
 from cluster.state_machine import POSITIONS_PER_INDEX, UnknownCommand
 from registry.catalog import snapshot as catalog_snapshot
 from registry.catalog.commands import KEYS, UnknownCommandError
@@ -16,10 +17,7 @@ from registry.keys.commands import TYPE_OFFSET, TYPE_PREFIX
 from registry.keys.limits import KEY_LIMITS, KeyLimits
 from registry.keys.machine import KeysMachine
 from registry.locks.commands import TYPE_PREFIX as LOCKS_PREFIX
-from registry.locks.machine import LocksMachine
-
-# Only the log of a restored cluster has such indexes, as it begins at the time of day.
-RESTORED_FROM_INDEX = 10**12
+from registry.locks.machine import LocksMachine, check_elections
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:
@@ -38,6 +36,12 @@ class ReplicatedCatalog(CatalogMachine):
         self.locks = LocksMachine(self.catalog, lambda: self._state)
         # How many keys the last restored snapshot lacked. Only a backup can lack any.
         self.keys_left_out = 0
+
+    @property
+    def records(self) -> int:
+        """The number of registrations, keys, sessions and locks."""
+        stored = self.keys.store.records + self.locks.store.records
+        return self.catalog.registrations + stored
 
     def apply_all(
         self, position: int, commands: list[bytes], answered: list[bytes]
@@ -61,12 +65,14 @@ class ReplicatedCatalog(CatalogMachine):
         self.locks.applied()
 
     def agreed(self, schema: int) -> None:
-        """A backup from before schema 12 says nothing of the locks that followed it."""
-        had_locks = self.catalog.rules.keys
+        """Delay the locks of a restored cluster, if its schema could not store that.
+
+        The former cluster may have been upgraded after the backup, and granted locks.
+        """
         super().agreed(schema)
-        is_restored = self.catalog.index >= RESTORED_FROM_INDEX
-        if is_restored and self.catalog.rules.keys and not had_locks:
-            self.locks.begin_cluster_at(self.catalog.index * POSITIONS_PER_INDEX)
+        index, was_used = self.catalog.index, self.locks.store.was_used
+        if index > RESTORED_BEYOND and self.catalog.rules.keys and not was_used:
+            self.locks.begin_cluster_at(index * POSITIONS_PER_INDEX)
 
     def snapshot(self) -> Iterable[bytes]:
         return chain(
@@ -89,6 +95,7 @@ class ReplicatedCatalog(CatalogMachine):
             take(chunk)
             yield
         state, keys, locks = of_catalog.finish(), of_keys.finish(), of_locks.finish()
+        check_elections(locks, state)
         self.keys_left_out = of_keys.keys_left_out
         self._adopt(state)
         self.keys.adopt(keys)

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
+from registry.catalog.elections import claimant
 from registry.catalog.event_log import NEVER_SHIPPED
 from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.lapsing import Lapsing, Term
@@ -54,6 +55,7 @@ def check(state: State) -> None:
     _check_expectations(state)
     _check_callers(state)
     _check_claims(state)
+    _check_elections(state)
     _check_breakers(state)
     _check_policy_history(state)
     _check_gone(state)
@@ -266,17 +268,14 @@ def _check_callers(state: State) -> None:
 
 def _check_claims(state: State) -> None:
     claims = state.claims
-    expected = Counter(
-        claim
-        for lease in _with_waiting(state)
-        for claim in claims_of(lease.registration)
-    )
+    present = [lease.registration for lease in _with_waiting(state)]
+    present += [claimant(name, e.bars) for name, e in state.elections.entries.items()]
+    expected = Counter(claim for each in present for claim in claims_of(each))
     _demand(expected.keys().isdisjoint(claims.left), "a claim has left, and is there")
     counts = {
         (n, tag): c for n, tags in claims.counts.items() for tag, c in tags.items()
     }
     _demand(counts == {**expected, **dict.fromkeys(claims.left, 0)}, "other claims")
-    present = [lease.registration for lease in _with_waiting(state)]
     barred = Counter(r.name for r in present if r.bars)
     _demand(dict(claims.barred) == dict(barred), "bars miscounted")
     _demand(all(claims.counts.values()), "a service without a claim")
@@ -284,6 +283,25 @@ def _check_claims(state: State) -> None:
     positions = list(claims.left.values())
     _demand(positions == sorted(positions), "claims are out of order")
     _demand(len(positions) <= state.limits.left_claims, "too many claims")
+
+
+def _check_elections(state: State) -> None:
+    for name, election in state.elections.entries.items():
+        is_needed = election.end is None or name in state.services
+        _demand(is_needed, "an election without leader and instances", name)
+
+
+def _with_leader_tag(
+    state: State, registration: Registration, ids: tuple[ServiceId, ...]
+) -> Registration:
+    election = state.elections.entries.get(registration.name)
+    if election is None:
+        return registration
+    tags = tuple(tag for tag in registration.tags if tag.lower() != "leader")
+    if election.end is not None or election.service_id not in ids:
+        return replace(registration, tags=tags)
+    bars = tuple(dict.fromkeys(registration.bars + election.bars))
+    return replace(registration, tags=(*tags, "leader"), bars=bars)
 
 
 def _value(host: str) -> str:
@@ -445,7 +463,7 @@ def _shown(state: State, slot: Slot) -> Instance:
         cause = f"drained: {drain.reason}" if drain.reason else "drained"
         status, since_ms = Status.DRAINING, drain.at_ms
     return Instance(
-        registration=leases[-1].registration,
+        registration=_with_leader_tag(state, leases[-1].registration, slot.ids),
         status=status,
         cause=cause,
         last_heartbeat_ms=max(lease.heartbeat_ms for lease in leases),

@@ -120,6 +120,7 @@ def test_it_begins_beyond_all_that_clients_have_seen() -> None:
 
 def test_a_new_cluster_begins_later_even_if_the_clock_was_set_back() -> None:
     assert offline.first_index_at(NOW_MS, after=10**15) > 10**15
+    assert offline.first_index_at(60_000, after=5_000) > offline.RESTORED_BEYOND
 
 
 @pytest.mark.parametrize("power", [False, True])
