@@ -18,11 +18,13 @@ from registry.catalog.policy_history import Release, ReleasePhase
 from registry.keys import commands as key_commands
 from registry.keys.commands import Operation, Transact, Verb
 from registry.keys.records import LockDelay, Pair, Session, Terms, Tie
+from registry.locks import commands as lock_commands
+from registry.locks.limits import elected_service
 from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.services.versions import instance_rows
 from tests.support.one_by_one import apply_one
-from tests.support.oracles import catalog_invariants, key_invariants
+from tests.support.oracles import catalog_invariants, key_invariants, lock_invariants
 from tests.support.registrations import register_command
 
 FOLDER = Path(__file__).parent / "catalog_schema_12"
@@ -174,7 +176,7 @@ SESSIONS = ("lives", "destroyed", "silent", "failed")
 
 
 def _at(place):
-    """Return the position of a command in ``OF_KEYS``."""
+    """Return the position of a command in ``OF_KEYS``, or behind it."""
     return (FINALIZED + len(AFTER) + place) << 8
 
 
@@ -219,6 +221,33 @@ OF_KEYS = (
     ),
 )
 
+LOCKS_AT = len(OF_KEYS)
+
+
+def _take(name, service_id="", **fields):
+    ties = (Tie(service_id, listed_in=elected_service(name)),) if service_id else ()
+    terms = Terms(15.0, ties=ties, owner="anna/id", name="host-1")
+    return lock_commands.TakeLock(session_id=name, terms=terms, at_ms=AT_MS, **fields)
+
+
+OF_LOCKS = (
+    *map(_take, ("held", "released", "broken", "silent", "waited")),
+    _take("leader:db", "db-1", rights=("db",)),
+    _take("leader:kept", "copy-kept"),
+    lock_commands.RenewLock(session_id="held", client="anna/id"),
+    lock_commands.ReleaseLock(name="released", owner="anna/id", at_ms=AT_MS),
+    lock_commands.BreakLock(name="broken", fence=_at(LOCKS_AT + 2), at_ms=AT_MS),
+    lock_commands.BreakLock(name="waited", fence=_at(LOCKS_AT + 4), at_ms=AT_MS),
+    lock_commands.ExpireLocks(
+        silent=(("held", _at(LOCKS_AT)), ("silent", _at(LOCKS_AT + 3))),
+        failed=("leader:kept",),
+        delays=("waited",),
+        seen=_at(LOCKS_AT + 10) >> 8,
+        at_ms=AT_MS,
+    ),
+)
+EVERY = (*BEFORE, *AFTER, *OF_KEYS, *OF_LOCKS)
+
 
 def _read(path):
     return msgspec.msgpack.decode(path.read_bytes(), type=list[bytes])
@@ -251,10 +280,11 @@ def test_the_commands_of_schema_12_keep_their_meaning():
     log, first = _read(LOG), len(BEFORE) + len(AFTER)
     decoded = [
         *map(commands.decode, log[:first]),
-        *map(key_commands.decode, log[first:]),
+        *map(key_commands.decode, log[first : first + LOCKS_AT]),
+        *map(lock_commands.decode, log[first + LOCKS_AT :]),
     ]
 
-    assert decoded == [*BEFORE, *AFTER, *OF_KEYS], (
+    assert decoded == list(EVERY), (
         "until schema 12 is released, record its sample again: see docs/development.md"
     )
 
@@ -266,16 +296,20 @@ def test_the_sample_has_every_command_and_verb_of_keys():
     assert {operation.verb for operation in operations} == set(Verb)
 
 
+def test_the_sample_has_every_command_of_locks():
+    assert set(map(type, OF_LOCKS)) == set(get_args(lock_commands.AnyLockCommand))
+
+
 def test_the_codes_of_keys_keep_their_numbers():
     """The ledger stores outcomes in its snapshots."""
     names = (
         "KEY_CHANGED KEY_LOCKED LOCK_DELAYED NOT_HELD UNKNOWN_SESSION FOREIGN_SESSION"
         " SESSION_ID_TAKEN TOO_MANY_KEYS TOO_MANY_KEY_BYTES TOO_MANY_SESSIONS"
-        " TOO_MANY_HELD_KEYS TOO_MANY_TOUCHED"
+        " TOO_MANY_HELD_KEYS TOO_MANY_TOUCHED NOT_LISTED"
     )
 
     assert (Code.UNKNOWN_KEY, Code.KEY_EXISTS) == (21, 22)
-    assert [Code[name] for name in names.split()] == list(range(23, 35))
+    assert [Code[name] for name in names.split()] == list(range(23, 36))
 
 
 def test_the_rows_of_instances_keep_their_meaning():
@@ -380,10 +414,29 @@ def test_the_stored_keys_and_sessions_keep_their_meaning():
     assert store.keys_changed_at == store.sessions_changed_at == _at(8)
 
 
+def test_the_stored_locks_and_elections_keep_their_meaning():
+    machine = _restored(SNAPSHOT)
+    catalog, store = machine.catalog, machine.locks.store
+
+    lock_invariants.check(machine)
+    assert list(store.sessions) == ["held", "leader:db"]
+    assert store.sessions["held"] == Session(
+        "held", OF_LOCKS[0].terms, _at(LOCKS_AT), _at(LOCKS_AT + 7), AT_MS
+    )
+    assert [(d.former.id, d.ended_at, d.cause) for d in store.delays.values()] == [
+        ("broken", _at(LOCKS_AT + 2), "broken"),
+        ("leader:kept", _at(LOCKS_AT + 6), "not_listed"),
+    ]
+    db, kept = map(catalog.election, ("db", "kept"))
+    assert (db.service_id, db.since_ms, db.end) == ("db-1", AT_MS, None)
+    assert (kept.service_id, kept.end) == ("copy-kept", "not_listed")
+    assert "leader" in catalog.instance("db-1").registration.tags
+
+
 if __name__ == "__main__":
     FOLDER.mkdir(exist_ok=True)
     encode = msgspec.msgpack.encode
     if not LOG.exists():
-        LOG.write_bytes(encode(list(map(encode, (*BEFORE, *AFTER, *OF_KEYS)))))
+        LOG.write_bytes(encode(list(map(encode, EVERY))))
     if not SNAPSHOT.exists():
         SNAPSHOT.write_bytes(encode(list(_upgraded().snapshot())))

@@ -12,10 +12,11 @@ import pytest
 from registry.catalog.commands import SCHEMA, Register, Renew
 from registry.model import Status
 from tests.support.fakes.catalog import AgreedMachine
-from tests.support.oracles import catalog_invariants
+from tests.support.oracles import catalog_invariants, lock_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy, announced
 from tests.support.oracles.takeovers import Takeovers
 from tests.support.random_commands import LIMITS, RandomCommands
+from tests.support.random_locks import WithLocks
 
 ENTRIES = 150
 
@@ -40,6 +41,7 @@ def named_by(command):
 
 def assert_others_stay(command, before, after):
     """Only a command that names a separate registration changes its own status."""
+    at_ms = getattr(command, "at_ms", 0)
     may_end = isinstance(command, Register) and command.exclusive
     for key, slot in before.items():
         if key[3] not in named_by(command):
@@ -48,7 +50,7 @@ def assert_others_stay(command, before, after):
             )
             allowed = [slot]
             if slot.status is Status.HEALTHY:  # It may have returned to the list.
-                allowed.append(msgspec.structs.replace(slot, since_ms=command.at_ms))
+                allowed.append(msgspec.structs.replace(slot, since_ms=at_ms))
             assert is_replaced or after.get(key) in allowed, command
 
 
@@ -64,11 +66,11 @@ def assert_readers_agree(catalog, state):
                 assert catalog.shown(slot.key).status is Status.HEALTHY
 
 
-def run(seed):
+def run(seed, make_commands=RandomCommands):
     random = Random(seed)
     machines = batched, single, restored = [AgreedMachine(LIMITS) for _ in range(3)]
     copies = [CatalogCopy(machine) for machine in machines]
-    commands = RandomCommands(single, random)
+    commands = make_commands(single, random)
     upgrades = {1: 5, random.randrange(1, 40): 8, random.randrange(1, 70): 10}
     upgrades[random.randrange(1, 70)] = SCHEMA
     schema = 0
@@ -85,6 +87,7 @@ def run(seed):
             outcomes.append(single.apply((index << 8) + place, entry[-1]))
             assert takeovers.found((index << 8) + place) == []
             catalog_invariants.check(single.state)
+            lock_invariants.check(single)
             assert_others_stay(command, before, own_slots(single.state))
         for machine in (batched, restored):
             answered = []
@@ -113,3 +116,8 @@ def run(seed):
 @pytest.mark.parametrize("seed", range(8))
 def test_replicas_agree_and_keep_every_invariant(seed):
     run(seed)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_replicas_agree_on_locks_and_elections(seed):
+    run(seed, WithLocks)
