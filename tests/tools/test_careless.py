@@ -87,6 +87,17 @@ EXPECTED = {
     "ends-no-session": "OVERDUE",
     "stamps-no-folder": "INDEX GOES BACK",
     "wakes-only-trees": "MISSED CHANGE",
+    "breaks-without-delay": "EARLY GRANT",
+    "passes-the-lead-at-once": "EARLY GRANT",
+    "restores-without-delay": "EARLY GRANT",
+    "trusts-old-backups": "EARLY GRANT",
+    "counts-fences-anew": "FENCE GOES BACK",
+    "believes-late-expiries": "EARLY GRANT",
+    "overlooks-late-renewals": "EARLY GRANT",
+    "releases-for-any-id": "EARLY GRANT",
+    "renews-no-repeated-take": "EARLY GRANT",
+    "lets-the-drained-lead": "a drained instance still leads",
+    "ends-no-lock": "OVERDUE",
 }
 
 

@@ -9,6 +9,9 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from types import ModuleType
+from typing import Any
+
+from msgspec.structs import replace
 
 from cluster.batcher import Waiter
 from cluster.links.addresses import AddressBook
@@ -32,8 +35,10 @@ from registry.catalog import (
     views,
 )
 from registry.catalog.commands import EndSync, Key, Outcomes
+from registry.catalog.elections import LockEnd
 from registry.catalog.history import History as CatalogHistory
 from registry.catalog.name_claims import NameClaims
+from registry.catalog.outcomes import Code
 from registry.catalog.policy import BreakerSettings
 from registry.catalog.records import Lease
 from registry.catalog.setbacks import Setbacks
@@ -42,23 +47,29 @@ from registry.health.check_writes import CheckRenewals
 from registry.health.leases.clock import LeaseClock
 from registry.health.leases.expiry import LeaseExpiry
 from registry.health.leases.expiry_queue import ExpiryQueue, Term
+from registry.health.leases.locks import LockExpiry
 from registry.health.leases.sessions import SessionExpiry
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
 from registry.keys import transactions
 from registry.keys.commands import Verb
+from registry.keys.records import Session
 from registry.keys.store import Store
+from registry.locks.commands import ExpireLocks, ReleaseLock, TakeLock
+from registry.locks.machine import LocksMachine
 from registry.model import Breaker, Status
 from registry.protocols.consul.keys import session_terms
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
+from registry.replication.state_machine import ReplicatedCatalog
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
 from registry.services.callers.reporter import CallerReporter
 from registry.services.keys.barriers import SharedBarriers
 from registry.services.keys.watches import KeyWatches, Kind
+from registry.services.locks import Lock, Locks
 from registry.services.syncs import silence_s
 from registry.services.watch import Watch
 from registry.telemetry.catalog_events import CatalogEventLogger
@@ -484,6 +495,101 @@ def _wakes_only_trees() -> None:
     _replace(KeyWatches, "_wake", lambda own, s: s[0] is Kind.KEY or wake(own, s))
 
 
+def _breaks_without_delay() -> None:
+    """A broken lock is free at once."""
+    _end_without_delay(LockEnd.BROKEN)
+
+
+def _passes_the_lead_at_once() -> None:
+    """The lead of an instance that is not listed is free at once."""
+    _end_without_delay(LockEnd.NOT_LISTED)
+
+
+def _end_without_delay(skipped: LockEnd) -> None:
+    load = Store.load_delay
+    _replace(Store, "load_delay", lambda own, d: d.cause == skipped or load(own, d))
+
+
+def _restores_without_delay() -> None:
+    """A restored cluster grants locks at once."""
+    _end_without_delay(LockEnd.RESTORED)
+
+
+def _trusts_old_backups() -> None:
+    """A backup from before schema 12 is taken for proof that no lock is held."""
+    _replace(ReplicatedCatalog, "agreed", machine.CatalogMachine.agreed)
+
+
+def _counts_fences_anew() -> None:
+    """The fences of a restored cluster count from its own beginning."""
+    begin, describe, first = LocksMachine.begin_cluster_at, Locks._of, [0]
+
+    def begin_at(own: LocksMachine, position: int) -> None:
+        first[0] = position
+        begin(own, position)
+
+    def counted(own: Locks, held: Session, *state: Any) -> Lock:
+        fence = held.created_at % first[0] if first[0] else held.created_at
+        return replace(describe(own, held, *state), fence=fence)
+
+    _replace(LocksMachine, "begin_cluster_at", begin_at)
+    _replace(Locks, "_of", counted)
+
+
+def _believes_late_expiries() -> None:
+    """The leader's command ends a delay that began after it was proposed."""
+    _expire_with(lambda _store, command: replace(command, seen=2**62))
+
+
+def _overlooks_late_renewals() -> None:
+    """The leader's command ends a lock that was renewed after it was proposed."""
+
+    def edit(store: Store, command: ExpireLocks) -> ExpireLocks:
+        held = filter(None, [store.sessions.get(name) for name, _ in command.silent])
+        return replace(command, silent=tuple((h.id, h.renewed_at) for h in held))
+
+    _expire_with(edit)
+
+
+def _expire_with(edit: Callable[[Store, ExpireLocks], ExpireLocks]) -> None:
+    expire = LocksMachine._expire
+    _replace(
+        LocksMachine, "_expire", lambda own, at, c: expire(own, at, edit(own.store, c))
+    )
+
+
+def _releases_for_any_id() -> None:
+    """A late release ends the lock of the next holder."""
+
+    def release(own: LocksMachine, when: records.When, command: ReleaseLock) -> Code:
+        held = own.store.sessions.get(command.name)
+        return right(own, when, replace(command, owner=held and held.terms.owner))
+
+    right = LocksMachine._release
+    _replace(LocksMachine, "_release", release)
+
+
+def _renews_no_repeated_take() -> None:
+    """A holder that asks for its lock again is told yes, but its TTL runs on."""
+    take = LocksMachine._take
+
+    def unless_held(own: LocksMachine, position: int, command: TakeLock) -> Code:
+        is_held = command.session_id in own.store.sessions
+        return Code.OK if is_held else take(own, position, command)
+
+    _replace(LocksMachine, "_take", unless_held)
+
+
+def _lets_the_drained_lead() -> None:
+    """The leader does not follow the instances that hold elections."""
+    _replace(LockExpiry, "_has_failed", lambda *_: False)
+
+
+def _ends_no_lock() -> None:
+    """The leader never looks at a lock."""
+    _replace(LockExpiry, "sessions_changed", lambda *_: None)
+
+
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "holds-late-heartbeats": (_holds_late_heartbeats, "leases"),
     "forgets-renewals": (_forgets_renewals, "leases"),
@@ -538,6 +644,17 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "ends-no-session": (_ends_no_session, "keys"),
     "stamps-no-folder": (_stamps_no_folder, "keys"),
     "wakes-only-trees": (_wakes_only_trees, "keys"),
+    "breaks-without-delay": (_breaks_without_delay, "locks"),
+    "passes-the-lead-at-once": (_passes_the_lead_at_once, "locks"),
+    "restores-without-delay": (_restores_without_delay, "locks"),
+    "trusts-old-backups": (_trusts_old_backups, "locks"),
+    "counts-fences-anew": (_counts_fences_anew, "locks"),
+    "believes-late-expiries": (_believes_late_expiries, "locks"),
+    "overlooks-late-renewals": (_overlooks_late_renewals, "locks"),
+    "releases-for-any-id": (_releases_for_any_id, "locks"),
+    "renews-no-repeated-take": (_renews_no_repeated_take, "locks"),
+    "lets-the-drained-lead": (_lets_the_drained_lead, "locks"),
+    "ends-no-lock": (_ends_no_lock, "locks"),
 }
 
 

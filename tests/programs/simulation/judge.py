@@ -97,6 +97,17 @@ class Judge:
         judge.counts, judge._digest = self.counts, self._digest
         return judge
 
+    def on_new_cluster(self, first_index: int, schema: int) -> None:
+        """All replicas are gone, and a restored cluster begins at this index.
+
+        Terms and lists of members begin again. Indexes must not.
+        """
+        self.first_index, self.newest_schema = first_index, schema
+        self.is_final = True
+        for known in (self._leaders, self._leader_indexes, self._terms, self._voters):
+            known.clear()
+        self._schema_spans.clear()
+
     # -- the watcher of nodes
 
     def say(self, text: str) -> None:

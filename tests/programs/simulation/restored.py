@@ -22,6 +22,11 @@ def restore_one(
     node = random.choice(nodes)
     ledger = Ledger(WatchedMachine(machine, node.node_id, judge))
     ledger.begin_anew(FORMER_INDEX + offline.LEAP)
+    begin_on(node, ledger, random, judge)
+
+
+def begin_on(node: SimNode, ledger: Ledger, random: Random, judge: Judge) -> None:
+    """Begin a cluster with the ledger's state, on the empty disk of a stopped node."""
     files = node.files
     tell_node, files.on_operation = files.on_operation, lambda _: None  # it is down
     offline.begin(files, ledger, bits=random.getrandbits(64))

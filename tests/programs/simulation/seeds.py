@@ -27,6 +27,8 @@ from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
 from tests.programs.simulation.list_clients import LargeWorkload, ListWorkload
 from tests.programs.simulation.list_machine import ListMachine
+from tests.programs.simulation.lock_clients import LockWorkload
+from tests.programs.simulation.lock_replica import LockReplica, SimLocksCatalog
 from tests.programs.simulation.outage_clients import OutageWorkload
 from tests.programs.simulation.profiles import (
     Conditions,
@@ -107,6 +109,12 @@ def key_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_keys)
 
 
+def lock_stage() -> Stage:
+    """Make the stage of one run with locks, elections and restores."""
+    parts = LeaseStage(Duties, LockWorkload, SimLocksCatalog, LockReplica)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_keys)
+
+
 def lenient_stage() -> Stage:
     """Make the stage of one run with duties and lenient checks."""
     parts = LeaseStage(make_workload=partial(LeaseWorkload, draw=draw_lenient))
@@ -138,6 +146,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "moving": moving_stage,
     "calls": call_stage,
     "keys": key_stage,
+    "locks": lock_stage,
     "members": lambda: Stage(
         ListMachine, ListWorkload, _replica, draw=draw_for_members
     ),
