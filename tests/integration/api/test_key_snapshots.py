@@ -13,6 +13,7 @@ from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.replication.backups import names_in
+from registry.replication.snapshot_files import load
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Harness
 from tests.support.api.key_tokens import (
@@ -158,3 +159,24 @@ async def test_a_comparison_names_keys_but_no_value(tmp_path: Path) -> None:
         ("key", "a")
     ]
     assert "hunter" not in found.output
+
+
+async def test_locks_are_in_every_backup_and_each_new_cluster_delays_them(
+    tmp_path: Path,
+) -> None:
+    file, data = tmp_path / "file", tmp_path / "data"
+    async with running_consul(gate=gate_with()) as api:
+        lose_backup_entry(api)
+        taken = await api.request("PUT", f"/locks/job/{'a' * 32}", body={}, headers=OPS)
+        saved = await run(api, "fabio", "snapshot", "save", file)
+        assert (taken.status, saved.exit_code, saved.stderr) == (200, 0, "")
+        assert "job" in load(file)[0].machine.locks.store.sessions
+
+        for words in (("snapshot", "restore", file), ("recover", "--yes")):
+            assert (await run(api, "", *words, "--data-dir", data)).exit_code == 0
+            await run(api, "", "snapshot", "save", file, "--data-dir", data)
+            locks = load(file)[0].machine.locks
+            assert (locks.store.sessions, locks.delay_of("any").cause) == (
+                {},
+                "restored",
+            )
