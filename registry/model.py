@@ -340,7 +340,8 @@ class Transition(
     host: str
     port: int
     # A Status; empty if the instance was not there; ``breaker:STATE``; or, for the
-    # whole service and without an address, ``policy:set`` or ``policy:default``.
+    # whole service and without an address, ``policy:set``, ``policy:default``,
+    # ``leader:elected`` or ``leader:none``.
     before: str
     # The same values; empty if the instance is gone. Equal to ``before`` if only the
     # cause has changed.
@@ -411,6 +412,9 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     breaker: Breaker | None = None
     # One for each of ``registration.checks``, in their order.
     results: tuple[CheckResult, ...] = ()
+    # It leads its service. ``registration`` then has the tag ``leader``, which is not
+    # stored: see ``catalog.elections``.
+    is_elected: bool = False
 
     @property
     def epoch(self) -> int:

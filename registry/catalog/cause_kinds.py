@@ -50,6 +50,7 @@ class CauseKind(StrEnum):
     MERGED = auto()
     BREAKER = auto()
     POLICY = auto()
+    ELECTION = auto()
     # The cause is empty.
     NONE = auto()
     # A newer version has written the cause.
@@ -123,6 +124,8 @@ _BY_BEGINNING = (
     (texts.POLICY_SET, _K.POLICY),
     (texts.POLICY_REPLACED, _K.POLICY),
     (texts.POLICY_REMOVED, _K.POLICY),
+    (texts.LEAD_TAKEN, _K.ELECTION),
+    (texts.LEAD_ENDED, _K.ELECTION),
 )
 _OF_BREAKERS = re.compile(
     "|".join(

@@ -7,6 +7,7 @@ programs compare it. A new cause also needs its kind in ``cause_kinds``.
 from enum import StrEnum
 
 from registry.catalog import policy_texts
+from registry.catalog.elections import LockEnd
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.policy import Policy
 from registry.catalog.policy_history import PolicyChange
@@ -35,6 +36,8 @@ MAINTENANCE_OVER = "maintenance is over"
 
 # Beginnings, which the functions below complete.
 REPORTED = "reported "
+LEAD_TAKEN = "lead taken by "
+LEAD_ENDED = "lead ended: "
 CHECK_FAILED = "check_failed"
 WARNING = "warning"
 WAITING = "waiting"
@@ -230,6 +233,22 @@ def with_former(cause: str, former: str) -> str:
 def by_source(problem: str) -> str:
     """Return the cause of a copy that its source finds unhealthy."""
     return f"{REPORTED}unhealthy by its source: {problem}"[:MAX_CAUSE_LENGTH]
+
+
+def lead_taken(address: str, service_id: str, fence: int) -> str:
+    """Return the cause of a new leader."""
+    return f"{LEAD_TAKEN}{address} with fence {fence}: {service_id}"[:MAX_CAUSE_LENGTH]
+
+
+def lead_ended(address: str, end: LockEnd) -> str:
+    """Return the cause of the end of a lead."""
+    how = {
+        LockEnd.RELEASED: f"{address} has released it",
+        LockEnd.NOT_RENEWED: f"{address} has not renewed it in time",
+        LockEnd.NOT_LISTED: f"{address} is no longer listed",
+        LockEnd.BROKEN: f"an administrator has taken it from {address}",
+    }
+    return f"{LEAD_ENDED}{how[end]}"[:MAX_CAUSE_LENGTH]
 
 
 def left_source(sync: str) -> str:

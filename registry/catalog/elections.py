@@ -6,7 +6,9 @@ shows its holder, with the tag ``leader``.
 1. A service holds elections from its first leader on. That ends when it has neither a
    leader nor an instance, or when an operator dismisses the missing leader.
 2. Meanwhile only the leader has the tag. Instances that registered with it lose it.
-3. An election claims the DNS name of the tag, as a registration with that tag would.
+3. An election claims the DNS name of the tag, and no other name. The token of its
+   leader may be barred from that name, as if it had registered the tag.
+4. The leader speaks for its address, so that lists and events show the tag.
 """
 
 from enum import StrEnum, auto
@@ -14,10 +16,12 @@ from enum import StrEnum, auto
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.name_claims import NameClaims
+from registry.catalog.name_claims import Claim, NameClaims, barred_by
 from registry.model import Bar, Registration, ServiceId, ServiceName
 
 LEADER = "leader"
+# In a service's history: whether it has a leader.
+ELECTED, VACANT = "leader:elected", "leader:none"
 
 
 class LockEnd(StrEnum):
@@ -40,14 +44,19 @@ class Election(
     address: str
     # Wall time at which the lead began or ended, for people; 0: not known.
     since_ms: int
+    # The bar on the DNS name of the tag, if any. It lasts until the next grant.
     bars: tuple[Bar, ...] = ()
     # None while that registration leads.
     end: LockEnd | None = None
 
+    def is_led_by(self, ids: tuple[str, ...]) -> bool:
+        """True if one of these registrations leads."""
+        return self.end is None and self.service_id in ids
+
     def shown(self, registration: Registration, ids: tuple[str, ...]) -> Registration:
         """Return what readers see of the instance with these registrations."""
-        tags = tuple([tag for tag in registration.tags if not _is_leader(tag)])
-        if self.end is None and self.service_id in ids:
+        tags = without_leader_tag(registration.tags)
+        if self.is_led_by(ids):
             bars = tuple(dict.fromkeys((*registration.bars, *self.bars)))
             return replace(registration, tags=(*tags, LEADER), bars=bars)
         is_same = len(tags) == len(registration.tags)
@@ -55,11 +64,25 @@ class Election(
 
 
 class Elections:
-    """The elections by service. Invariant: ``claims`` counts the claimant of each."""
+    """The elections by service. Invariant: ``claims`` counts each one without a bar."""
 
     def __init__(self, claims: NameClaims) -> None:
         self._claims = claims
         self.entries: dict[ServiceName, Election] = {}
+
+    def bars_of(
+        self, leader: Registration, rights: tuple[str, ...] | None
+    ) -> tuple[Bar, ...]:
+        """Return the bars of a new lead. ``rights`` are as in ``Register``."""
+        name, bars = leader.name, leader.bars
+        if rights is not None:
+            bars += self._claims.bars(claimant(name), rights)
+        senior = barred_by(claimant(name, bars), LEADER)
+        return (Bar(name, LEADER, ServiceName(senior)),) if senior else ()
+
+    def may_have_own_tags(self, name: ServiceName) -> bool:
+        """False if no instance of a service without an election has the tag."""
+        return self._claims.is_registered(name, LEADER) or name in self._claims.barred
 
     def is_vacant(self, name: ServiceName) -> bool:
         """True if a service holds elections, and has no leader."""
@@ -68,14 +91,14 @@ class Elections:
 
     def put(self, name: ServiceName, election: Election, position: int) -> None:
         """Add or replace an election. ``position`` is as in ``NameClaims``."""
-        self._claims.add(claimant(name, election.bars), position)
+        self._claims.add_claims(_claims_of(name, election), position)
         if (former := self.entries.get(name)) is not None:
-            self._claims.remove(claimant(name, former.bars), position)
+            self._claims.remove_claims(_claims_of(name, former), position)
         self.entries[name] = election
 
     def drop(self, name: ServiceName, position: int) -> None:
         """Remove an election that exists."""
-        self._claims.remove(claimant(name, self.entries.pop(name).bars), position)
+        self._claims.remove_claims(_claims_of(name, self.entries.pop(name)), position)
 
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see ``indexes``."""
@@ -86,18 +109,22 @@ class Elections:
         return len(self.entries)
 
 
-def has_leader_tag(registration: Registration) -> bool:
-    """True if a registration has the tag ``leader``."""
-    return any(map(_is_leader, registration.tags))
+def _claims_of(name: ServiceName, election: Election) -> tuple[Claim, ...]:
+    return () if election.bars else ((name, LEADER),)
 
 
-def _is_leader(tag: str) -> bool:
+def without_leader_tag(tags: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the tags that an election leaves alone."""
+    return tuple([tag for tag in tags if not is_leader_tag(tag)])
+
+
+def is_leader_tag(tag: str) -> bool:
     """Consul's API and DNS ignore the letter case of tags."""
     return tag.lower() == LEADER
 
 
 def claimant(name: ServiceName, bars: tuple[Bar, ...] = ()) -> Registration:
-    """Return the registration that stands for an election among the claims on names."""
+    """Return a registration that needs the same rights to names as an election."""
     return Registration(
         name,
         "",

@@ -4,8 +4,9 @@ It is the same on every replica. The oldest transitions are dropped, of each ser
 of all together. A history outlives its service, so that it can explain an empty list.
 
 ``before`` and ``after`` show what a transition is about: a status is written as it is,
-a breaker's state as ``breaker:open``, and a service's policy as ``policy:set``. The
-transition of a policy belongs to no instance, so its id and host are empty.
+a breaker's state as ``breaker:open``, a service's policy as ``policy:set``, and its
+election as ``leader:elected``. The last two belong to the whole service, so their id
+and host are empty. Readers take the last line of an address for its status.
 """
 
 from collections.abc import Iterable

@@ -70,7 +70,8 @@ class NameClaims:
     """All claims. A ``position`` of 0 stores nothing, as before schema 12.
 
     Invariant: a claim is in ``counts`` with the number of its registrations, or with 0
-    exactly if it is in ``left``. ``since`` has only such claims.
+    exactly if it is in ``left``. ``since`` has only such claims. An election counts
+    like a registration there, but not in ``barred``.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -128,7 +129,11 @@ class NameClaims:
         """Count the claims of a registration."""
         if registration.bars:
             self.barred[registration.name] += 1
-        for name, tag in claims_of(registration):
+        self.add_claims(claims_of(registration), position)
+
+    def add_claims(self, claims: Iterable[Claim], position: int) -> None:
+        """Count claims, which need not be those of a registration."""
+        for name, tag in claims:
             counts = self.counts.get(name) or self._open(name)
             count = counts.get(tag)
             if count is None:
@@ -160,7 +165,11 @@ class NameClaims:
         """Take back the claims of a registration that was added."""
         if registration.bars:
             _count_down(self.barred, registration.name)
-        for claim in claims_of(registration):
+        self.remove_claims(claims_of(registration), position)
+
+    def remove_claims(self, claims: Iterable[Claim], position: int) -> None:
+        """Take back claims that were added."""
+        for claim in claims:
             name, tag = claim
             counts = self.counts[name]
             counts[tag] -= 1

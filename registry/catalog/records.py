@@ -86,11 +86,14 @@ class SeparateSlot(Slot, frozen=True, gc=False):
         return (*self.key, self.ids[0])
 
 
+_Rank = tuple[bool, bool, int, InstanceKey]
+
+
 class Crowd:
     """The instances at an address that has several, and the one that speaks for it.
 
-    The speaker is the newest healthy instance, or else the newest. A heap finds it, as
-    thousands of monitoring targets may have one address.
+    A healthy instance speaks if there is one: the elected leader, or else the newest. A
+    heap finds it, as thousands of monitoring targets may have one address.
 
     Invariant: ``_ranks`` holds the rank of each member. Its other entries are outdated.
     """
@@ -100,7 +103,7 @@ class Crowd:
     def __init__(self) -> None:
         # In the order in which they came.
         self.members: dict[InstanceKey, tuple[Slot, Instance]] = {}
-        self._ranks: list[tuple[bool, int, InstanceKey]] = []
+        self._ranks: list[_Rank] = []
 
     def put(self, slot: Slot, instance: Instance) -> Instance | None:
         """Add or replace an instance; return the replaced one."""
@@ -124,9 +127,10 @@ class Crowd:
             heappop(self._ranks)
 
 
-def _rank(key: InstanceKey, instance: Instance) -> tuple[bool, int, InstanceKey]:
+def _rank(key: InstanceKey, instance: Instance) -> _Rank:
     """The lowest rank speaks."""
-    return instance.status is not Status.HEALTHY, -instance.registration.generation, key
+    is_ill = instance.status is not Status.HEALTHY
+    return is_ill, not instance.is_elected, -instance.registration.generation, key
 
 
 class ServiceView(msgspec.Struct, frozen=True, gc=False):
@@ -171,10 +175,10 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
         if not self.crowds:
             return self
 
-        def rank(instance: Instance) -> tuple[bool, bool, bool, int, InstanceKey]:
+        def rank(instance: Instance) -> tuple[bool, bool, bool, _Rank]:
             registration = instance.registration
-            is_ill, age, key = _rank(instance_key(registration), instance)
-            return not matches(instance), is_ill, not registration.weight, age, key
+            plain = _rank(instance_key(registration), instance)
+            return not matches(instance), plain[0], not registration.weight, plain
 
         best = {key: min(crowd, key=rank) for key, crowd in self.crowds.items()}
         instances = [best.get(key_of(i.registration), i) for i in self.instances]

@@ -63,6 +63,8 @@ from registry.catalog.cause_texts import (
     by_source,
     drained,
     in_maintenance,
+    lead_ended,
+    lead_taken,
 )
 from registry.catalog.commands import (
     InstanceKey,
@@ -70,11 +72,12 @@ from registry.catalog.commands import (
 )
 from registry.catalog.declarations import Expectations, contact_in
 from registry.catalog.elections import (
+    ELECTED,
+    VACANT,
     Election,
     Elections,
     LockEnd,
-    claimant,
-    has_leader_tag,
+    is_leader_tag,
 )
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
 from registry.catalog.history import History
@@ -305,6 +308,7 @@ class State:
             former.since_ms,
             former.breaker,
             former.results and self.results.entries[former.registration.service_id],
+            former.is_elected,
         )
 
     def place(
@@ -626,42 +630,49 @@ class State:
     ) -> None:
         """Show a registration as the leader. ``rights`` are as in ``Register``."""
         leader = self.leases[service_id].registration
-        name, bars = leader.name, leader.bars
-        if rights is not None:
-            bars += self.claims.bars(claimant(name), rights)
-        address = host_port(leader.host, leader.port)
-        own = tuple(dict.fromkeys(bar for bar in bars if bar.name == name))
-        is_first = name not in self.elections.entries
-        self.elections.put(
-            name, Election(service_id, address, when.at_ms, own), when.position
-        )
-        if is_first:
+        name, address = leader.name, host_port(leader.host, leader.port)
+        elections = self.elections
+        hides = name not in elections.entries and elections.may_have_own_tags(name)
+        bars = elections.bars_of(leader, rights)
+        elected = Election(service_id, address, when.at_ms, bars)
+        elections.put(name, elected, when.position)
+        if hides:
             self._show_own_leader_tags(name, when)
         self.show(self.slot_of(leader), when)
+        cause = lead_taken(address, service_id, when.position)
+        self.history.note((name, "", 0), ServiceId(""), when, VACANT, ELECTED, cause)
 
     def end_lead(self, name: ServiceName, end: LockEnd, when: When) -> None:
         """Take the tag from the leader of a service."""
-        if name not in self.services:
-            self.elections.drop(name, when.position)
-            return
         election = replace(self.elections.entries[name], end=end, since_ms=when.at_ms)
-        self.elections.put(name, election, when.position)
         lease = self.leases.get(election.service_id)
-        if lease is not None and lease.registration.name == name:
-            self.show(self.slot_of(lease.registration), when)
+        leader = lease and lease.registration.name == name and lease.registration
+        if leader:  # It may have moved.
+            election = replace(election, address=host_port(leader.host, leader.port))
+        self.elections.put(name, election, when.position)
+        if leader:
+            self.show(self.slot_of(leader), when)
+        if end is not LockEnd.RESTORED:  # A restore has no wall time.
+            cause = lead_ended(election.address, end)
+            self.history.note(
+                (name, "", 0), ServiceId(""), when, ELECTED, VACANT, cause
+            )
+        if name not in self.services:
+            self.end_election(name, when)
 
     def end_election(self, name: ServiceName, when: When) -> None:
         """Let a service without a leader hold no more elections."""
         if self.elections.is_vacant(name):
             self.elections.drop(name, when.position)
-            self._show_own_leader_tags(name, when)
+            if self.elections.may_have_own_tags(name):
+                self._show_own_leader_tags(name, when)
 
     def _show_own_leader_tags(self, name: ServiceName, when: When) -> None:
         """Hide or show the tag on the instances that have registered with it."""
         service = self.services.get(name)
         for key in list(service.shown) if service else ():
             for slot in self.slots_at(key):
-                if has_leader_tag(self.leases[slot.ids[-1]].registration):
+                if any(map(is_leader_tag, self.leases[slot.ids[-1]].registration.tags)):
                     self.show(slot, when)
 
     def open_service(self, name: ServiceName, index: int) -> Service:
@@ -718,12 +729,14 @@ class State:
             status, cause, since_ms = Status.DRAINING, drained(drain), drain.at_ms
             if drain.left_at:  # The instance is back.
                 self.drains[key] = replace(drain, left_at=0)
+        is_elected = False
         if (elections := self.elections.entries) and key[0] in elections:
             registration = elections[key[0]].shown(registration, slot.ids)
-        breaker = self.breakers.get(key)
+            is_elected = elections[key[0]].is_led_by(slot.ids)
         return Instance(
-            registration, status, cause, heartbeat_ms, count, since_ms, breaker, results
-        )
+            registration, status, cause, heartbeat_ms, count, since_ms,
+            self.breakers.get(key), results, is_elected,
+        )  # fmt: skip
 
     def _speak(self, service: Service, slot: Slot, shown: Instance) -> Instance | None:
         """Let an instance speak for its address; return the former speaker."""

@@ -280,6 +280,32 @@ class Catalog:
         """Return the leader of a service, or its last one; None: it elects none."""
         return self._state.elections.entries.get(ServiceName(name))
 
+    def as_shown(self, registration: Registration) -> Registration:
+        """Return a present registration with the tags that its election gives it."""
+        election = self.election(registration.name)
+        if election is None:
+            return registration
+        return election.shown(registration, (registration.service_id,))
+
+    def barred(self, name: str) -> int:
+        """Return how many registrations of a service are barred from a name."""
+        stored = self._state.claims.barred.get(name, 0)
+        return stored + self._has_barred_lead(name, self.election(name))
+
+    @property
+    def barred_count(self) -> int:
+        """The same number for all services."""
+        elections = self._state.elections.entries.items()
+        leads = sum([self._has_barred_lead(*each) for each in elections])
+        return self._state.claims.barred.total() + leads
+
+    def _has_barred_lead(self, name: str, election: Election | None) -> bool:
+        """True if a leader has a bar only by its election."""
+        if election is None or election.end is not None or not election.bars:
+            return False
+        leader = self.registration(election.service_id)
+        return leader is not None and leader.name == name and not leader.bars
+
     def instance_at(self, key: InstanceKey) -> Instance | None:
         """Return the instance with this key; None also for a record of a machine."""
         return self._state.instance(key)

@@ -369,7 +369,7 @@ ADVICE = {
     " has gone for good, let this service's token register it, too, and register again"
     " (docs/tokens.md#names-that-reach-several-services)",
     "name_free": "register the instances again, as by a restart: only a registration"
-    " ends a bar",
+    " ends a bar, or for the tag of an elected leader the next election",
     "barred": "`registry why {service}` says which name it is, and what to do",
     "panic": "look at what its instances have in common, such as a new version or a"
     " slow database; `registry breakers` lists them",

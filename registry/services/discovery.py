@@ -285,7 +285,7 @@ class Discovery:
 
     def _count(self, name: str) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)
-        barred = self._catalog.claims.barred.get(name, 0)
+        barred = self._catalog.barred(name)
         senior = self._catalog.senior_of_target(name) if barred else ""
         return ServiceCounts(name, instances, healthy, senior, barred)
 

@@ -125,7 +125,7 @@ class Metrics(Counters, Collector):
         yield _number("registry_addresses_drained", catalog.drained)
         yield _number("registry_shared_addresses", catalog.shared_addresses)
         yield _number("registry_registrations_gone", catalog.gone_count)
-        yield _number("registry_registrations_barred", catalog.claims.barred.total())
+        yield _number("registry_registrations_barred", catalog.barred_count)
         yield _number("registry_names_reserved", len(catalog.claims.left))
         yield _family("registry_breaker_state", catalog.breaker_states())
         yield _number("registry_panic", _panicking(catalog))

@@ -8,6 +8,7 @@ import pytest
 from registry.catalog import cause_texts as texts
 from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.cause_wording import cause_text, without_codes
+from registry.catalog.elections import LockEnd
 from registry.catalog.policy import Policy
 from registry.catalog.policy_history import PolicyChange
 from registry.model import CheckResult, CheckState, Drain, Status
@@ -56,6 +57,8 @@ STORED = {
     "the same address as fd00::a": "merged",
     "policy replaced": "policy",
     'policy set by "ci": calls go to version v1': "policy",
+    "lead taken by 10.0.0.1:80 with fence 512: db-1": "election",
+    "lead ended: 10.0.0.1:80 has released it": "election",
     "5 errors in a row": "breaker",
     "forced open: by hand": "breaker",
     "slow 60 % >= 50 % of 3 trial calls": "breaker",
@@ -83,6 +86,7 @@ def causes_with(words):
         tuple[str, ...]: (words,),
         PolicyChange: PolicyChange(1, 0, Policy(), by=words),
         Policy | None: None,
+        LockEnd: LockEnd.RELEASED,
     }
     given = {"beginning": texts.WARNING, "cause": texts.check_failed(words)}
     return {
