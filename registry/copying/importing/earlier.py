@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from registry.catalog.elections import LEADER
 from registry.client import Refused, RegistryError
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import ReplicaResponse, Transport
@@ -265,6 +266,9 @@ def found_in(
         service_id, host = fields.get("service_id"), fields.get("host")
         if not isinstance(service_id, str) or not isinstance(host, str):
             raise ValueError(f"an instance of {name} without service_id or host")
+        if fields.get("elected") and isinstance(tags := fields.get("tags"), list):
+            # A copy is written once, so it would keep the tag after the lead has ended.
+            fields["tags"] = [tag for tag in tags if tag != LEADER] or None
         details = Details(
             {k: fields[k] for k in FIELDS if fields.get(k) is not None},
             is_healthy=str(fields.get("status") or "healthy").lower() in _HEALTHY,

@@ -24,7 +24,7 @@ from tests.support.api.harness import running
 from tests.support.dns_bed import DnsBed
 from tests.support.processes.replica import environment
 
-NAMES = ("shop", "Shop", "shop:80", "db", "primary.db")
+NAMES = ("shop", "Shop", "shop:80", "db", "DB", "primary.db", "leader.db")
 RIGHTS = {
     name: {Right.REGISTER: [name], Right.POLICY: [name], Right.DISCOVER: ["*"]}
     for name in NAMES

@@ -161,3 +161,16 @@ async def test_id_that_another_hides_in_a_registry_like_ours_has_not_left() -> N
         await move.step()
 
         assert registrations(move.here) == 3
+
+
+async def test_copy_of_an_elected_leader_does_not_keep_its_tag() -> None:
+    async with running() as there, moving() as move:
+        await there.add("db", tags=["blue"])
+        await there.add("web", 2, tags=["leader"])
+        lock = "/locks/leader:db/0123456789abcdef"
+        taken = await there.request("PUT", lock, body={"service_id": "db-1"})
+        result = await run(move.here.url, there.url, *NO_PROBE)
+        copies = map(move.here.context.catalog.registration, ("db-1", "web-2"))
+
+        assert (taken.status, result.exit_code) == (200, 0)
+        assert [copy and copy.tags for copy in copies] == [("blue",), ("leader",)]

@@ -57,7 +57,11 @@ _ID = "{id:(?!register/$|deregister/|maintenance/).+}"
 
 
 class AgentPaths:
-    """Nothing here is cached, and there is no index."""
+    """Nothing here is cached, and there is no index.
+
+    ``services`` and ``service`` show the stored tags, whatever an election does to the
+    tag ``leader``: clients compare these answers with their own, and write them back.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -209,7 +213,8 @@ class AgentPaths:
         return response
 
     def _health(self, registration: Registration) -> Document:
-        checks = documents.all_checks(entry_of(self._catalog, registration))
+        entry = entry_of(self._catalog, registration)
+        checks, registration = documents.all_checks(entry), entry.instance.registration
         return {
             "AggregatedStatus": worst(check["Status"] for check in checks),
             "Service": documents.agent_service(registration, self._datacenter),

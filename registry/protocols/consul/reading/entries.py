@@ -60,8 +60,10 @@ def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
     key, service_id = instance_key(registration), registration.service_id
     instance, slot = catalog.instance_at(key), catalog.slot_of(registration)
     assert instance is not None
+    registration = catalog.as_shown(registration)
     if instance.registration.service_id == service_id:
-        return _entry(catalog, instance)
+        own = msgspec.structs.replace(instance, registration=registration)
+        return _entry(catalog, own)
     status, cause = slot.status, slot.cause
     if results := catalog.results(service_id):
         status, cause, _ = named_checks.shown_status(slot, registration, results)

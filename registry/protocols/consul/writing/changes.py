@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from registry.addresses import canonical_host
 from registry.catalog import limits
 from registry.catalog.cause_kinds import SAID, kind_of
+from registry.catalog.elections import is_leader_tag, without_leader_tag
 from registry.catalog.records import Slot
 from registry.catalog.rules import SchemaRules
 from registry.fields import invalid
@@ -49,6 +50,8 @@ class Former(msgspec.Struct, frozen=True):
 
     registration: Registration
     slot: Slot
+    # Its service holds elections, so reads do not show whether it has the tag `leader`.
+    has_election: bool = False
 
 
 def registered(
@@ -88,6 +91,8 @@ def registered(
         else:
             checks = merged(_not_renamed(kept, service), request.checks)
         request = replace(request, checks=checks)
+        if client.node and former.has_election:
+            request = replace(request, tags=_tags_written_back(request.tags, before))
         if client.node and not annotations.is_of_catalog(before):
             request = _written_back(request, before)
         request = replace(request, expected=before.generation)
@@ -212,6 +217,14 @@ def _written_back(
     if not _is_at(before, request):
         return request
     return replace(request, check=before.check, health_endpoint=before.health_endpoint)
+
+
+def _tags_written_back(sent: tuple[str, ...], before: Registration) -> tuple[str, ...]:
+    """Neither store the tag of an election, nor lose the own tag that it hides."""
+    others = without_leader_tag(sent)
+    if others == without_leader_tag(before.tags):
+        return before.tags
+    return (*others, *filter(is_leader_tag, before.tags))[: limits.MAX_TAGS]
 
 
 def _is_at(before: Registration, request: RegistrationRequest) -> bool:

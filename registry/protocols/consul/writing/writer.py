@@ -33,7 +33,8 @@ class Writer(BaseWriter):
         self.client = client
 
     def former(self, registration: Registration) -> Former:
-        return Former(registration, self.catalog.slot_of(registration))
+        has_election = self.catalog.election(registration.name) is not None
+        return Former(registration, self.catalog.slot_of(registration), has_election)
 
     async def write_record(
         self, request: RegistrationRequest, before: Registration | None

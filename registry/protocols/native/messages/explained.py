@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from registry.catalog.elections import LEADER
 from registry.catalog.records import key_of
 from registry.model import Instance, Registration, Status
 from registry.protocols.native.messages.render import (
@@ -32,9 +33,11 @@ def registered_as(service_id: str, why: Why) -> Instance | None:
     instance, lease = catalog.instance(service_id), catalog.lease(service_id)
     if instance is None or lease is None:
         return None
+    registration = catalog.as_shown(lease.registration)
     return replace(
         instance,
-        registration=lease.registration,
+        registration=registration,
+        is_elected=instance.is_elected and LEADER in registration.tags,
         last_heartbeat_ms=lease.heartbeat_ms,
         results=catalog.results(service_id),
     )

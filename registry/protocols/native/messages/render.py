@@ -66,6 +66,8 @@ def instance_fields(instance: Instance) -> dict[str, object]:
         fields["metadata"] = registration.metadata
     if registration.tags:
         fields["tags"] = registration.tags
+        if instance.is_elected:
+            fields["elected"] = True
     if registration.zone:  # Released answers have it before the weight.
         fields["zone"] = registration.zone
     fields["weight"] = registration.weight

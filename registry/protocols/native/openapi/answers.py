@@ -112,6 +112,7 @@ class Shown(Struct, kw_only=True):
     breaker: BreakerState | UnsetType = UNSET
     metadata: dict[str, MetadataValue] | UnsetType = UNSET
     tags: list[str] | UnsetType = UNSET
+    elected: bool | UnsetType = UNSET
     zone: str | UnsetType = UNSET
     weight: int
     version: str | UnsetType = UNSET

@@ -72,7 +72,8 @@ class EventSource:
     async def changed(self, changes: list[Change]) -> Events:
         """Return one event for each changed instance.
 
-        ``changes`` has the oldest first. All events show the moment of the call.
+        ``changes`` has the oldest first. All events show the moment of the call. A
+        leader comes last, so that its predecessor has lost the tag by then.
         """
         discovery = self._discovery
         changes = [change for change in changes if not is_policy(change[1])]
@@ -80,6 +81,7 @@ class EventSource:
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
+        instances.sort(key=lambda each: each[1] is not None and each[1].is_elected)
         policies = {name: discovery.policy(name) for name in service_index}
         crowds = {key: discovery.crowd(key) for key in newest if policies[key[0]]}
         events: Events = {name: [] for name in service_index}
@@ -178,11 +180,16 @@ class EventSource:
         )
 
 
-def _rank(instance: Instance) -> tuple[bool, bool, int]:
+def _rank(instance: Instance) -> tuple[bool, bool, bool, int]:
     """The lowest rank is the best, as in ``ServiceView.preferring``."""
     registration = instance.registration
     is_ill = instance.status is not Status.HEALTHY
-    return is_ill, not registration.weight, -registration.generation
+    return (
+        is_ill,
+        not registration.weight,
+        not instance.is_elected,
+        -registration.generation,
+    )
 
 
 def _pieces(events: list[bytes]) -> Iterator[bytes]:
