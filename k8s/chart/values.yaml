@@ -26,6 +26,7 @@ tokens:
   enabled: null
   # The [[token]] entries of docs/tokens.md. A change needs no restart. For example:
   #   - {name: shop, service_account: "shop/*", register: ["{name}"], discover: ["*"]}
+  #   - {name: jobs, service_account: "*/*", lock: ["{namespace}.*"]}
   #   - {name: patroni, sha256: "2cf2...", write_keys: ["service/pg/*"]}
   entries: []
   # The [[issuer]] entries. The ServiceAccounts of this cluster need none.

@@ -12,7 +12,14 @@ from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.output import print_table, say
 from registry.config.parsers import items
 from registry.http.access import token_file
-from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Grant, Right
+from registry.http.access.grants import (
+    EVERY,
+    PER_KEY,
+    PER_NAME,
+    PER_SERVICE,
+    Grant,
+    Right,
+)
 from registry.http.access.token_file import Tokens, read_tokens
 from registry.texts.enumerations import listed
 from registry.texts.text_files import toml_texts
@@ -25,9 +32,9 @@ FIRST_BACKUP = (
     "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
     " it: upgrade all of them first. See docs/backups.md#the-token-for-backups"
 )
-FIRST_KEYS = (
-    "Replicas before version 0.4.0 refuse a file with `read_keys` or `write_keys`, and"
-    " do not start with it: upgrade all of them first"
+FIRST_USE = (
+    "Replicas before version 0.4.0 refuse a file with {}, and do not start with it:"
+    " upgrade all of them first"
 )
 NO_BACKUP = (
     "No key can be written while no entry has `backup`; `admin` does not count. See"
@@ -57,6 +64,11 @@ def token() -> None:
     help="Services for which it may report calls; default: those of --discover.",
 )
 @click.option("--policy", multiple=True, help="Services for which it may set policies.")
+@click.option(
+    "--lock",
+    multiple=True,
+    help="Locks it may hold: NAME, PREFIX* or '*'. An election needs only --register.",
+)
 @click.option(
     "--read-keys",
     multiple=True,
@@ -104,7 +116,7 @@ def create(
         )
     if sys.stdout is None:
         raise WrongSetting("stdout is closed, and the token would be lost")
-    patterns = {right: items(",".join(rights[right])) for right in PER_SERVICE}
+    patterns = {right: items(",".join(rights[right])) for right in PER_NAME}
     # A comma may be part of a key, as in Spring's config/shop,prod/.
     of_keys = {right: rights[right] for right in PER_KEY}
     made, digest = token_file.mint(for_keys=any(of_keys.values()))
@@ -141,7 +153,9 @@ def create(
             )
         say(FIRST_BACKUP, err=True)
     if any(of_keys.values()) and not _is_given(former, Right.READ_KEYS):
-        say(FIRST_KEYS, err=True)
+        say(FIRST_USE.format("`read_keys` or `write_keys`"), err=True)
+    if patterns[Right.LOCK] and not _is_given(former, Right.LOCK):
+        say(FIRST_USE.format("`lock`"), err=True)
     if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
         say(NO_BACKUP, err=True)
     _note_single_keys([key for keys in of_keys.values() for key in keys])
@@ -198,7 +212,11 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
         return token_file.read("")
     texts, known = token_file.read_files(tokens_file)
     if name in {grant.name for grant in known.grants}:
-        say(f"{name} has several tokens now; `remove` removes all of them", err=True)
+        say(
+            f"{name} has several tokens now; `remove` removes all of them, and"
+            " `remove --keep-newest` the others",
+            err=True,
+        )
     if file in texts and b"\0" in file.read_bytes():  # UTF-16, from shells of Windows.
         _replace(file, texts[file] + entry)
     else:
@@ -220,23 +238,25 @@ def list_tokens(tokens_file: Path) -> None:
         (e.grant, f"{e.issuer}: {' '.join(e.patterns)}") for e in found.by_account
     ]
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
-    of_keys = PER_KEY if _is_given(found, Right.READ_KEYS) else ()
-    columns += [right.replace("_", " ") for right in of_keys]
-    print_table(columns, [_row(grant, by, of_keys) for grant, by in known])
+    # Scripts read the columns above, so these appear only in a file that uses them.
+    further = [*PER_KEY] if _is_given(found, Right.READ_KEYS) else []
+    further += [Right.LOCK] if _is_given(found, Right.LOCK) else []
+    columns += [right.replace("_", " ") for right in further]
+    print_table(columns, [_row(grant, by, further) for grant, by in known])
 
 
-def _row(grant: Grant, known_by: str, of_keys: Sequence[Right]) -> tuple[object, ...]:
+def _row(grant: Grant, known_by: str, further: Sequence[Right]) -> tuple[object, ...]:
     services = (" ".join(grant.services[right]) for right in PER_SERVICE)
     per_second = grant.rate_limit and grant.rate_limit.per_second
     backup: object = grant.allows(Right.BACKUP, EVERY)
     if grant.backs_up_by_discover:
         backup = "by discover"
-    keys = (" ".join(map(_word, grant.services[right])) for right in of_keys)
-    return grant.name, known_by, *services, grant.is_admin, per_second, backup, *keys
+    rest = (" ".join(map(_word, grant.services[right])) for right in further)
+    return grant.name, known_by, *services, grant.is_admin, per_second, backup, *rest
 
 
 def _word(pattern: str) -> str:
-    """Return a pattern of keys, in quotes if it would not read as one word."""
+    """Return a pattern, in quotes if it would not read as one word."""
     quoted = toml_texts([pattern])
     return pattern if quoted[1:-1] == pattern and " " not in pattern else quoted
 
@@ -244,7 +264,13 @@ def _word(pattern: str) -> str:
 @token.command()
 @TOKENS
 @click.option("--name", required=True, help="As `registry token list` shows it.")
-def remove(tokens_file: Path, name: str) -> None:
+@click.option(
+    "--keep-newest",
+    is_flag=True,
+    help="Keep the token of this name that was created last. It replaces the others,"
+    " and keeps their locks and sessions.",
+)
+def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
     """Remove the entry of this name from TOKENS_FILE.
 
     Its token is refused as soon as every replica has the new file.
@@ -254,8 +280,17 @@ def remove(tokens_file: Path, name: str) -> None:
         files = [file for file in texts if name in token_file.names_in(texts[file])]
         if not files:
             raise ValueError(f"there is no token with the name {name!r}")
-        for file in files:
-            _replace(file, token_file.without(texts[file], name))
+        files.sort(key=lambda file: file.name == FILE_IN_FOLDER)  # The newest is there.
+        rests = {
+            file: token_file.without(
+                texts[file], name, keeps_last=keep_newest and file == files[-1]
+            )
+            for file in files
+        }
+        if all(rest == texts[file] for file, rest in rests.items()):
+            raise ValueError(f"{name} has no older token, so nothing was removed")
+        for file, rest in rests.items():
+            _replace(file, rest)
         left = read_tokens(tokens_file)
     except ValueError as error:
         raise CommandFailed(str(error)) from None

@@ -223,6 +223,8 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
     what = " and ".join(missing)
     if right in PER_KEY:
         missing, what = list(map(covering, missing)), f"the key {toml_texts(missing)}"
+    elif right is Right.LOCK:
+        what = f"the lock {what}"
     elif EVERY in services:
         missing, what = [EVERY], "all services"
     entry = _line(grant, right, missing)

@@ -34,6 +34,8 @@ class Right(StrEnum):
 
 # An entry grants these rights per service. The other rights are true or false.
 PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
+# These rights list names, or prefixes of names.
+PER_NAME = (*PER_SERVICE, Right.LOCK)
 # These rights list keys, not services.
 PER_KEY = (Right.READ_KEYS, Right.WRITE_KEYS)
 
@@ -83,7 +85,7 @@ class Grant:
     backs_up_by_discover: bool = False
 
     def patterns(self, right: Right) -> tuple[str, ...]:
-        """Return the services or keys for which it has a right."""
+        """Return the services, locks or keys for which it has a right."""
         return (EVERY,) if self.is_admin else self.services.get(right, ())
 
     def allows(self, right: Right, service: str) -> bool:

@@ -5,6 +5,7 @@
     sha256 = "2cf24dba5fb0a30e26e83b2ac5…"  # of the token, which is stored nowhere
     register = ["billing", "billing-*"]
     discover = ["*"]
+    lock = ["billing-nightly"]
     write_keys = ["locks/billing/*"]        # see `key_patterns.py`
 
     [[token]]
@@ -51,11 +52,12 @@ from registry.http.access.accounts import (
 from registry.http.access.grants import (
     EVERY,
     PER_KEY,
-    PER_SERVICE,
+    PER_NAME,
     Grant,
     RateLimit,
     Right,
 )
+from registry.locks.limits import ELECTION_PREFIX
 from registry.texts.redaction import HIDDEN, redact
 from registry.texts.spelling import Names
 from registry.texts.text_files import decode, parse_toml, toml_texts
@@ -99,6 +101,7 @@ _EXAMPLES = {
     "service_account": '"NAMESPACE/NAME"',
     "subject": '"repo:example/shop:*"',
     "issuer": '"NAME"',
+    "lock": '["nightly", "billing-*"]',
     "read_keys": '["config/shop/*", "config/common"]',
     "write_keys": '["service/pg/*", "locks/nightly"]',
 }
@@ -321,9 +324,7 @@ def _convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
         # A comma or a space may be part of a key, so such a text needs its brackets.
         if meant in PER_KEY and isinstance(value, str) and not _BETWEEN.search(value):
             value = [value]
-        if meant in (*PER_SERVICE, "lock", "service_account") and isinstance(
-            value, str
-        ):
+        if meant in (*PER_NAME, "service_account") and isinstance(value, str):
             value = [part for part in _BETWEEN.split(value) if part]
         if meant == "sha256" and isinstance(value, str):
             digests = _DIGEST_SOMEWHERE.findall(value)
@@ -369,16 +370,17 @@ def entry(
     return text
 
 
-def without(text: str, name: str) -> str:
+def without(text: str, name: str, *, keeps_last: bool = False) -> str:
     """Return the file without the entries of a name; the rest stays as it is.
 
     Raises ValueError if there is no such entry.
     """
     parts = _EACH.split(text)[::2]  # The kinds stand between them.
-    kept = [part for part in parts if name not in names_in(part)]
-    if len(kept) == len(parts):
+    places = [place for place, part in enumerate(parts) if name in names_in(part)]
+    if not places:
         raise ValueError(f"there is no token with the name {name!r}")
-    rest = "".join(kept)
+    removed = set(places[:-1] if keeps_last else places)
+    rest = "".join(part for place, part in enumerate(parts) if place not in removed)
     # An empty file counts as damaged, and the former tokens would stay valid.
     return (
         rest if rest.strip() else "# There are no tokens: every request is refused.\n"
@@ -419,14 +421,21 @@ def _mistakes(of: _TokenEntry) -> list[str]:
         found.append("has the sha256 of an empty text")
     if of.per_second is not None and not 0 < of.per_second <= MAX_PER_SECOND:
         found.append(f"needs a per_second above 0 and up to {MAX_PER_SECOND}, or none")
-    for right in (*PER_SERVICE, Right.LOCK):
+    for right in PER_NAME:
+        what = "lock" if right is Right.LOCK else "service"
         for pattern in getattr(of, right) or ():
             name = Account("a", "a").fill_in(pattern) if of.service_account else pattern
             if _PATTERN.fullmatch(name) is None:
-                rule = f"use the name of a service, or the start of one and {EVERY}"
+                rule = f"use the name of a {what}, or the start of one and {EVERY}"
                 if "{" in name:
                     rule += "; with service_account also {name} and {namespace}"
                 found.append(f"has {right} = {pattern!r}: {rule}")
+    found += [
+        f"has lock = {pattern!r}: that is an election, which needs only the right to"
+        " register its service"
+        for pattern in of.lock
+        if pattern.lower().startswith(ELECTION_PREFIX)
+    ]
     for right in PER_KEY:
         found += key_patterns.mistakes(
             right, getattr(of, right), has_placeholders=bool(of.service_account)
@@ -467,12 +476,13 @@ def _account_mistakes(of: _TokenEntry, issuers: Mapping[str, Issuer]) -> Iterato
             ', or set {namespace} apart by a dot, as in "{name}.{namespace}" or'
             ' "{namespace}.*" (a dash can be part of a namespace)'
         )
-    for right in (Right.REGISTER, Right.POLICY):
+    for right in (Right.REGISTER, Right.POLICY, Right.LOCK):
+        what = "locks" if right is Right.LOCK else "calls"
         for pattern in getattr(of, right):
             if not accounts.is_confined(pattern):
                 yield (
                     f"gives {right} = {pattern!r} to {who}, so one of them could take"
-                    f" the calls of another: {advice}"
+                    f" the {what} of another: {advice}"
                 )
 
 

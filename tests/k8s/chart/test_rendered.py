@@ -200,6 +200,7 @@ def test_replicas_understand_the_entries_and_settings():
     entries = [{"name": "it's: #1", "sha256": "a" * 64, "per_second": 1_000_000}]
     keys = ("config/shop,prod/*", 'a"\\ü')
     entries[0]["write_keys"] = list(keys)
+    entries[0]["lock"] = ["nightly-*"]
     settings = {"SERVICE_TTL": 2_000_000, "HANA_USERNAME": "a$$: $(SERVICE_TTL)"}
     values = EVERYTHING | {"tokens": {"entries": entries}, "settings": settings}
     manifests = rendered(values)
@@ -207,6 +208,7 @@ def test_replicas_understand_the_entries_and_settings():
     grant, _ = token_file.read(text).grants
     assert (grant.name, grant.rate_limit.per_second) == ("it's: #1", 1_000_000)
     assert grant.services["write_keys"] == keys
+    assert grant.services["lock"] == ("nightly-*",)
     (pods,) = manifests.servers()
     environment = pods.environment(f"{NAME}-0", NAME)
     assert environment["SERVICE_TTL"] == "2000000"

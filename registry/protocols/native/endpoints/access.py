@@ -9,7 +9,7 @@ import re
 import orjson
 from aiohttp import web
 
-from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Right
+from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
 from registry.http.answers import json_response
 from registry.http.guard import grant_of, page_obstacle
 from registry.model import PROBE_HEADER, Instance
@@ -20,7 +20,7 @@ from registry.texts.redaction import redact_url
 # A URL in the JSON of an annotation.
 _URL = re.compile(r'"(https?://[^"]*)')
 MAX_EXPOSED = 10
-_ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, *PER_KEY)
+_ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.LOCK, *PER_KEY)
 
 
 class AccessApi(Endpoints):
@@ -36,7 +36,7 @@ class AccessApi(Endpoints):
             "admin": grant is not None and grant.is_admin,
             "backup": grant is None or grant.allows(Right.BACKUP, EVERY),
         }
-        for right in (*PER_SERVICE, *PER_KEY):
+        for right in (*PER_NAME, *PER_KEY):
             if grant is None:
                 patterns: tuple[str, ...] = (EVERY,) if right in _ANYONE else ()
             else:

@@ -735,8 +735,9 @@ class Activity(Struct):
 class Access(Struct):
     """What the client may do: for all services (`*`), for some, or everything.
 
-    `read_keys` and `write_keys` have keys, and prefixes that end in `*`. `page_writes`
-    says why the page may not write at this address, or is empty.
+    `lock` has names of locks, `read_keys` and `write_keys` have keys, and all have
+    prefixes that end in `*`. `page_writes` says why the page may not write at this
+    address, or is empty.
     """
 
     tokens: bool
@@ -746,6 +747,7 @@ class Access(Struct):
     discover: list[str]
     report: list[str]
     policy: list[str]
+    lock: list[str]
     read_keys: list[str]
     write_keys: list[str]
     backup: bool
