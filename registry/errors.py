@@ -97,6 +97,8 @@ class RegistryError(Exception):
     title = "The registry had an internal error"
     # For the audit log: a client that has proved its name, but is not admitted.
     client = ""
+    # Clients get it in their normal work, so it is not logged or counted as a refusal.
+    is_routine = False
     retry_safe = False
     retry_after_s: int | None = None
 
@@ -405,6 +407,7 @@ class LockHeld(RegistryError):
     code = "lock_held"
     title = "Another client holds the lock"
     retry_safe = True
+    is_routine = True
 
     def __init__(self, detail: str = "", *, holder: str = "", fence: int = 0) -> None:
         super().__init__(detail)
@@ -419,6 +422,7 @@ class LockDelayed(RegistryError):
     code = "lock_delayed"
     title = "The lock cannot be granted yet"
     retry_safe = True
+    is_routine = True
 
 
 class NotListed(RegistryError):
@@ -428,6 +432,7 @@ class NotListed(RegistryError):
     code = "not_listed"
     title = "Only a listed instance can lead"
     retry_safe = True
+    is_routine = True
 
 
 class ServiceIdTaken(RegistryError):

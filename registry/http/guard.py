@@ -91,7 +91,7 @@ class Guard:
             await self._judge(request, rule, grant)
             answer = await handler(request)
         except RegistryError as error:
-            if is_logged or error.status in _DENIED:
+            if (is_logged and not error.is_routine) or error.status in _DENIED:
                 self._audit.refused(
                     request, route_template(request), client or error.client, error.code
                 )

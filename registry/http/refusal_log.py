@@ -56,7 +56,7 @@ class RefusalLog:
         elif isinstance(error, UnknownServiceId) and path == _HEARTBEAT:
             unknown_id = request.match_info["service_id"]
             self._new_cluster.note_heartbeat(request.remote, unknown_id)
-        if path == UNMATCHED or request.method in _READS:
+        if path == UNMATCHED or request.method in _READS or error.is_routine:
             return
         self._observer.observe_refusal(error.code)
         if not is_kept:

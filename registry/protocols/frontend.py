@@ -21,6 +21,7 @@ from registry.services.keys.old_values import OldValues
 from registry.services.keys.usage import KeyMeter
 from registry.services.keys.watches import KeyWatches
 from registry.services.keys.writes import KeyWrites
+from registry.services.lock_watches import LockWatches
 from registry.services.locks import Locks
 from registry.services.versions.answers import Versions
 from registry.services.watch import Watch
@@ -77,9 +78,9 @@ class Context(ServerContext):
         return Locks(self, self.barriers)
 
     @cached_property
-    def lock_watches(self) -> KeyWatches:
+    def lock_watches(self) -> LockWatches:
         """Wakes the clients that wait for locks."""
-        return KeyWatches(self.locks, self.discovery.is_fresh)
+        return LockWatches(self.locks, self.discovery.is_fresh)
 
     @cached_property
     def barriers(self) -> SharedBarriers:

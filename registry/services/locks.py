@@ -3,9 +3,13 @@
 A release wakes all waiters, and each then asks for the lock. A replica proposes only
 one of these requests at a time, and refuses the others from its own state. So a
 hand-over costs one entry for the release, and at most one for each replica.
+
+Requests for locks wait in a queue. Renewals and releases do not, so they pass a crowd.
 """
 
 import asyncio
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
@@ -16,12 +20,15 @@ from registry.catalog.elections import LockEnd, claimant
 from registry.catalog.name_claims import rights_that_matter
 from registry.catalog.outcomes import Code
 from registry.errors import (
+    ClientGone,
     InternalRefusal,
     InvalidField,
     LockDelayed,
     LockHeld,
     LockNotHeld,
+    NoLeader,
     NotListed,
+    OutcomeUnknown,
     Overloaded,
     RegistryError,
     TooManyLocks,
@@ -33,6 +40,7 @@ from registry.model import ServiceId
 from registry.replication.context import ReplicaContext
 from registry.services.command_groups import CommandGroups
 from registry.services.keys.barriers import SharedBarriers
+from registry.services.write_queue import WriteQueue
 
 # What has happened to the last holder, behind "the lock" or "the lead".
 ENDS = {
@@ -79,6 +87,10 @@ class Contender:
         return f"{self.client}/{self.id}"
 
 
+def _never() -> bool:
+    return False
+
+
 class Locks:
     """Each method that changes a lock raises like ``Proposals.propose``."""
 
@@ -86,7 +98,10 @@ class Locks:
         self._context = context
         self._locks = context.locks
         self._barriers = barriers
-        self._renewals = CommandGroups(context.proposals)
+        self._urgent = CommandGroups(context.proposals)
+        has_leader = context.proposals.has_leader
+        queue = WriteQueue(context.clock, has_leader, unit="requests for locks")
+        self._queued = CommandGroups(context.proposals, queue)
         # By lock, while this replica has proposed to take it.
         self._taking: dict[str, asyncio.Event] = {}
 
@@ -109,43 +124,50 @@ class Locks:
         service_id: str = "",
         rights: tuple[str, ...] | None = None,
         deadline_s: float,
+        is_abandoned: Callable[[], bool] = _never,
     ) -> Lock:
         """Take a lock, or renew it if the contender has it. It waits for no holder.
 
         An election needs a ``service_id``, and takes ``rights`` like a registration.
+        Its ``holder`` may be empty, and is then the address of the instance.
         """
         name, clock = contender.lock, self._context.clock
         service = elected_service(name)
         ties = (Tie(ServiceId(service_id), listed_in=service),) if service else ()
-        command = TakeLock(
-            session_id=name,
-            terms=Terms(ttl_s, ties=ties, owner=contender.owner, name=holder),
-            at_ms=clock.wall_ms(),
-            rights=rights and rights_that_matter(rights, claimant(service)),
-        )
+        # True once this replica has all that was acknowledged before this request.
         is_current = False
-        while clock.now_s() < deadline_s:
+        while (left_s := deadline_s - clock.now_s()) > 0:
             if (ahead := self._taking.get(name)) is not None:
-                await ahead.wait()  # Its proposal has a deadline.
-            elif (obstacle := self._locks.obstacle(command)) is None:
-                if await self._propose_alone(command, deadline_s) and (
-                    held := self._held_by(contender)
-                ):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(left_s):
+                        await ahead.wait()
+                continue
+            shown = holder or self._address(service_id)
+            command = TakeLock(
+                session_id=name,
+                terms=Terms(ttl_s, ties=ties, owner=contender.owner, name=shown),
+                at_ms=clock.wall_ms(),
+                rights=rights and rights_that_matter(rights, claimant(service)),
+            )
+            if (obstacle := self._obstacle(command, holder)) is None:
+                is_done = await self._propose_alone(command, deadline_s, is_abandoned)
+                held = self._held_by(contender)
+                if is_done and held and holder in ("", held.holder):
                     return held
-                is_current = True
             elif is_current:
                 raise self._refusal(obstacle, command)
             else:  # This replica may not know of a release yet.
                 await self._barriers.barrier(deadline_s)
-                is_current = True
+            is_current = True
+        if not self._context.proposals.has_leader():
+            raise NoLeader("the cluster has no leader now, so no lock is granted")
         raise Overloaded("other requests for this lock have used up the deadline")
 
     async def renew(self, contender: Contender, deadline_s: float) -> Lock:
         """Restart the TTL of a lock. Raises LockNotHeld."""
         command = RenewLock(session_id=contender.lock, client=contender.owner)
-        answer, place = self._renewals.add(command, lambda: False, deadline_s)
-        _, failed = await answer
-        if place in failed or (held := self._held_by(contender)) is None:
+        is_done = await self._propose(command, deadline_s)
+        if not is_done or (held := self._held_by(contender)) is None:
             raise self._not_held(contender)
         return held
 
@@ -165,20 +187,45 @@ class Locks:
             raise LockNotHeld(f"{name} {now}, so nothing was broken")
 
     async def _propose(
-        self, command: TakeLock | ReleaseLock | BreakLock, deadline_s: float
+        self,
+        command: TakeLock | RenewLock | ReleaseLock | BreakLock,
+        deadline_s: float,
+        is_abandoned: Callable[[], bool] = _never,
     ) -> bool:
         """Return True if the command has had its effect."""
-        done = await self._context.proposals.propose(command, deadline_s=deadline_s)
-        if done.outcome.code is Code.INTERNAL_REFUSAL:
+        groups = self._queued if isinstance(command, TakeLock) else self._urgent
+        answer, place = groups.add(command, is_abandoned, deadline_s)
+        try:
+            _, failed = await answer
+        except OutcomeUnknown as unknown:
+            unknown.retry_safe = True  # Each command names its contender or its fence.
+            raise
+        if (code := failed.get(place, Code.OK)) is None:
+            raise ClientGone("its client left while the request waited for a leader")
+        if code is Code.INTERNAL_REFUSAL:
             raise InternalRefusal("the change of the lock was refused")
-        return done.outcome.code in (Code.OK, Code.UNCHANGED)
+        return code is Code.OK
 
-    async def _propose_alone(self, command: TakeLock, deadline_s: float) -> bool:
+    async def _propose_alone(
+        self, command: TakeLock, deadline_s: float, is_abandoned: Callable[[], bool]
+    ) -> bool:
         self._taking[command.session_id] = asyncio.Event()
         try:
-            return await self._propose(command, deadline_s)
+            return await self._propose(command, deadline_s, is_abandoned)
         finally:
             self._taking.pop(command.session_id).set()
+
+    def _obstacle(self, command: TakeLock, holder: str) -> Code | None:
+        """Another holder under the same id is another process, and no repetition."""
+        held = self._locks.store.sessions.get(command.session_id)
+        is_own = held is not None and held.terms.owner == command.terms.owner
+        if held and is_own and holder not in ("", held.terms.name):
+            return Code.SESSION_ID_TAKEN
+        return self._locks.obstacle(command)
+
+    def _address(self, service_id: str) -> str:
+        found = self._context.catalog.registration(service_id)
+        return "" if found is None else host_port(found.host, found.port)
 
     def _held_by(self, contender: Contender) -> Lock | None:
         held = self._locks.store.sessions.get(contender.lock)
@@ -210,9 +257,17 @@ class Locks:
             return LockNotHeld(
                 f"the lock {contender.lock} {ENDS[LockEnd(delay.cause)]}"
             )
+        held = self._locks.store.sessions.get(contender.lock)
+        client, _, held_id = (held.terms.owner if held else "").rpartition("/")
+        if held_id == contender.id and client != contender.client:
+            how = f"with the token {client!r}" if client else "without a token"
+            return LockNotHeld(
+                f"{contender.lock} was taken {how}, and a token with another name"
+                " cannot renew or release it"
+            )
         return LockNotHeld(
             f"this id does not hold {contender.lock}: it was released, not renewed in"
-            " time, or taken with another token"
+            " time, or never taken"
         )
 
     def _refusal(self, code: Code, command: TakeLock) -> RegistryError:
@@ -234,8 +289,9 @@ class Locks:
                 return NotListed(self._why_not_listed(command.terms.ties[0]))
             case Code.SESSION_ID_TAKEN:
                 return InvalidField(
-                    f"this id holds {name} with another ttl_seconds or service_id:"
-                    " release it first",
+                    f"this id already holds {name}, as {lock.holder}, with another"
+                    " holder, ttl_seconds or service_id. Each contender needs an id of"
+                    " its own, such as a UUID",
                     field="id",
                 )
         return TooManyLocks(f"{self._locks.max_locks} locks are held: release some")

@@ -41,6 +41,7 @@ from registry.keys.limits import (
     MAX_OPERATIONS,
     MAX_VALUE_BYTES,
 )
+from registry.locks import limits as lock_limits
 from registry.node import issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
@@ -111,6 +112,7 @@ from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
 from registry.services import (
     client_troubles,
+    lock_watches,
     machine_list,
     refusals,
     write_queue,
@@ -283,6 +285,13 @@ BOUNDS = {
     "written-out length of a filter's": f"{patterns.MAX_WRITTEN_OUT} characters",
     "memory of a compiled pattern": _size(patterns.MAX_BYTES),
     "compiled patterns in the cache": f"{patterns.MAX_CACHED}",
+    # Locks
+    "locks that are held": f"{lock_limits.MAX_LOCKS:,}",
+    "TTL of a lock": f"{lock_limits.MIN_TTL_S:g} to {lock_limits.MAX_TTL_S:g} s",
+    "`holder` of a lock": f"{lock_limits.MAX_HOLDER_CHARS} characters",
+    "requests for locks that wait": f"{write_queue.MAX_WAITING:,}",
+    "rows of `/locks`": f"{options.MAX_PAGE:,}",
+    "locks whose last change": f"{lock_watches.MAX_REMEMBERED:,}",
     # Keys and sessions
     "keys in the store": f"{KEY_LIMITS.keys:,}",
     "size of all keys": _size(KEY_LIMITS.size_bytes),

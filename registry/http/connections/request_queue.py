@@ -30,6 +30,7 @@ class Priority(Enum):
     WATCH = "watch"
     # Picks and reports: one request may hold hundreds.
     BATCH = "batch"
+    # Also requests for locks.
     REGISTRATION = "registration"
     # Answers about many services, for people and tools.
     COSTLY = "costly"

@@ -70,7 +70,10 @@ def subject_of(request: Request) -> dict[str, str]:
     known = request.get(SUBJECT, {})
     is_whole = "name" in known and "host" in known
     body = b"" if is_whole else request.get(BODY, b"")
-    return {**claimed(body), **request.match_info, **known}
+    subject = {**claimed(body), **request.match_info, **known}
+    if "lock" in request.match_info:
+        subject.pop("id", None)  # The id of a contender is never shown.
+    return subject
 
 
 def claimed(body: bytes) -> dict[str, str]:

@@ -9,7 +9,7 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import ADMIN, KNOWN, OPEN, Rule, every
 from registry.http.connections.request_queue import Priority
 from registry.http.request import Request
-from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.messages import locks, options, parameters
 
 
 def named(request: Request) -> Iterable[str]:
@@ -26,6 +26,12 @@ def watched(request: Request) -> Iterable[str]:
 def filtered(request: Request) -> Iterable[str]:
     """The service in the query; without one: all."""
     return (options.ONE_SERVICE.read(request.query) or EVERY,)
+
+
+def fenced(request: Request) -> Iterable[str]:
+    """All services. A release that lacks its id is told so, and not to be an admin."""
+    locks.fence_to_break(request.query)
+    return (EVERY,)
 
 
 # Metrics contain names of services. A setting can open them to everyone.
@@ -111,7 +117,7 @@ RULES: dict[str, Rule] = {
     # The handlers check the right for the lock's name, or for the election's service.
     "GET /locks": READ_SOME,
     "GET /locks/{lock}": READ_SOME,
-    "DELETE /locks/{lock}": ADMIN,
+    "DELETE /locks/{lock}": Rule(Right.ADMIN, fenced, is_local=True),
     "PUT /locks/{lock}/{id}": Rule(Right.LOCK),
     "POST /locks/{lock}/{id}": Rule(Right.LOCK, is_routine=True),
     "DELETE /locks/{lock}/{id}": Rule(Right.LOCK),
@@ -147,6 +153,8 @@ PRIORITIES: dict[str, Priority] = {
     "POST /route": Priority.BATCH,
     "POST /route/{service_name}/trial": Priority.BATCH,
     "POST /report": Priority.BATCH,
+    "PUT /locks/{lock}/{id}": Priority.REGISTRATION,
+    "GET /locks/{lock}": Priority.WATCH,
     "GET /events": Priority.WATCH,
     "GET /services": Priority.COSTLY,
     "GET /services/{service_name}/history": Priority.COSTLY,

@@ -52,6 +52,8 @@ KNOWN = {
     "service_id": "web-1",
     "host": "10.0.0.1",
     "instance": "10.0.0.1:80",
+    "lock": "nightly",
+    "id": "mine",
 }
 
 

@@ -34,6 +34,7 @@ ROLES: dict[str, Entry | None] = {
     "discover all": {"discover": ["*"]},
     "report": {"report": [NAME]},
     "policy": {"policy": [NAME]},
+    "lock": {"lock": [NAME]},
     "backup": {"backup": True},
     "admin": {"admin": True},
 }
@@ -47,6 +48,8 @@ PERMITTED = {
     "`report` or `discover`": {"report", "discover", "discover all", "admin"},
     "`policy`": {"policy", "admin"},
     "`policy` and `discover`": {"admin"},
+    "`lock`": {"lock", "admin"},
+    '`lock`, or `discover = ["*"]`': {"lock", "discover all", "admin"},
     # No entry has `backup` while the role is "discover all".
     "`backup`": {"backup", "discover all", "admin"},
     "`admin`": {"admin"},
@@ -83,12 +86,14 @@ class Client:
             ("host", host),
             ("machine", host),
             ("sync", "vms"),
+            ("lock", name),
+            ("id", "mine"),
             ("instance", f"{host}:80"),
             ("action", "open"),
             ("node_id", "b"),
         ):
             path = path.replace(f"{{{variable}}}", value)
-        path = path.replace("=NAME", f"={name}")
+        path = path.replace("=NAME", f"={name}").replace("fence=N", "fence=1")
         body: object = {}
         if path == "/register":
             body = registration

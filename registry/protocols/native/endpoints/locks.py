@@ -5,14 +5,12 @@ service instead. A client that may discover all services sees all locks.
 """
 
 from functools import partial
-from heapq import nsmallest
+from typing import cast
 
 import msgspec
 from aiohttp import web
 
-from registry.addresses import host_port
 from registry.catalog.records import POSITION_BITS
-from registry.fields import invalid
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -22,6 +20,8 @@ from registry.http.answers import (
     read_headers,
 )
 from registry.http.guard import judged_grant, may, permit
+from registry.http.reading.parse import SUBJECT
+from registry.http.request import Client
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
 from registry.locks.limits import elected_service
@@ -29,6 +29,7 @@ from registry.locks.machine import EVERY_LOCK
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import locks, options, parameters
 from registry.services.barred_names import barred_warnings
+from registry.services.discovery import CONSISTENT
 from registry.services.keys.watches import ALL_SESSIONS, Kind, Subject
 from registry.services.locks import Contender, Lock
 
@@ -49,49 +50,52 @@ class LocksApi(Endpoints):
 
     @handles("PUT /locks/{lock}/{id}")
     async def take(self, request: web.Request) -> web.Response:
-        context, contender = self._context, _contender(request)
+        context, contender = self._context, self._contender(request)
         body = await context.read_body(request)
-        wanted = locks.wanted(contender.lock, body, partial(warn, request))
-        grant, rights = judged_grant(request), None
-        if wanted.service_id and grant and not grant.allows(Right.REGISTER, EVERY):
-            rights = grant.patterns(Right.REGISTER)
+        wanted = locks.wanted(contender.lock, request.query, body)
+        holder, service_id, rights = wanted.holder, wanted.service_id, None
+        if service := elected_service(contender.lock):
+            service_id = await self._full_id(service_id, service)
+            grant = judged_grant(request)
+            if grant is not None and not grant.allows(Right.REGISTER, EVERY):
+                rights = grant.patterns(Right.REGISTER)
+        elif not holder:
+            holder = request.remote or "a local client"
+        connection = cast(Client, request.protocol)
         lock = await context.lock_service.take(
             contender,
             ttl_s=wanted.ttl_seconds,
-            holder=wanted.holder or self._address(request, wanted.service_id),
-            service_id=wanted.service_id,
+            holder=holder,
+            service_id=service_id,
             rights=rights,
             deadline_s=context.deadline_s(),
+            # Other contenders would wait a whole TTL for a client that has gone.
+            is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
         )
-        if leader := context.catalog.instance(wanted.service_id):
+        if leader := context.catalog.instance(service_id):
             for text in barred_warnings(leader.registration):
                 warn(request, text)
+        request[SUBJECT] = {"fence": str(lock.fence)}
         return self._written(lock)
 
     @handles("POST /locks/{lock}/{id}")
     async def renew(self, request: web.Request) -> web.Response:
-        context, contender = self._context, _contender(request)
-        if request.body_exists:
-            warn(request, "the body is ignored: a lock keeps the terms of its PUT")
+        context, contender = self._context, self._contender(request)
+        locks.check_renewal(request.query, await context.read_body(request))
         lock = await context.lock_service.renew(contender, context.deadline_s())
         return self._written(lock)
 
     @handles("DELETE /locks/{lock}/{id}")
     async def release(self, request: web.Request) -> web.Response:
-        context, contender = self._context, _contender(request)
+        context, contender = self._context, self._contender(request)
         await context.lock_service.release(contender, context.deadline_s())
         return self._written(context.lock_service.describe(contender.lock))
 
     @handles("DELETE /locks/{lock}")
     async def break_lock(self, request: web.Request) -> web.Response:
-        """The fence is required, so that a release without its id breaks nothing."""
         context, name = self._context, parameters.LOCK.read(request)
-        if (fence := locks.FENCE.read(request.query)) is None:
-            raise invalid(
-                "fence",
-                "is missing: name the grant to break. To release a lock, add your id"
-                " to the path",
-            )
+        fence = locks.fence_to_break(request.query)
+        request[SUBJECT] = {"fence": str(fence)}
         await context.lock_service.break_lock(name, fence, context.deadline_s())
         return self._written(context.lock_service.describe(name))
 
@@ -102,11 +106,8 @@ class LocksApi(Endpoints):
             service = elected_service(name)
             permit(request, Right.DISCOVER if service else Right.LOCK, service or name)
         headers = await self._reach(request)
-        store = self._context.locks.store
-        held = store.sessions.get(name)
-        position = store.sessions_changed_at if held is None else held.created_at
-        subject = (Kind.SESSION, EVERY_LOCK if EVERY_LOCK in store.delays else name)
-        return self._held(request, subject, position) or json_response(
+        changed_at = self._context.lock_watches.changed_at(name)
+        return self._held(request, (Kind.SESSION, name), changed_at) or json_response(
             _encode(self._context.lock_service.describe(name)), headers
         )
 
@@ -119,10 +120,11 @@ class LocksApi(Endpoints):
         store = context.locks.store
         if held := self._held(request, ALL_SESSIONS, store.sessions_changed_at):
             return held
-        lane, seen = context.pacer.lane("locks"), []
+        names: list[str] = []
+        lane = context.pacer.lane("locks")
         async for some in lane.slices([*store.sessions, *store.delays]):
-            seen += [n for n in some if n > after and _sees(request, n)]
-        names = nsmallest(limit + 1, (name for name in seen if name != EVERY_LOCK))
+            names += [n for n in some if n > after and _sees(request, n)]
+            names = sorted(names)[: limit + 1]
         found = map(context.lock_service.describe, names[:limit])
         page = LockList(
             locks=[lock for lock in found if lock.state != "free"],
@@ -152,31 +154,35 @@ class LocksApi(Endpoints):
         if position >> POSITION_BITS > blocking.index:
             return None
         watches = self._context.lock_watches
-        watches.wake_when_cut_off()
+        if not options.consistency(request.rel_url).stale:
+            watches.wake_when_cut_off()
         change = partial(watches.change, subject)
         return Held((watches, subject), change, blocking.wait_s)
 
-    def _address(self, request: web.Request, service_id: str) -> str:
-        """Return what people are told of a holder that has not described itself."""
-        if (leader := self._context.catalog.registration(service_id)) is not None:
-            return host_port(leader.host, leader.port)
-        return request.remote or "a local client"
+    async def _full_id(self, sent: str, service: str) -> str:
+        """Return the registration of a service that an id or a short id stands for."""
+        short_ids = self._context.short_ids
+        if short_ids.is_exact(sent, service.__eq__):
+            return sent
+        await self._context.reach(CONSISTENT)
+        return await short_ids.meant(sent, service.__eq__) or sent
+
+    def _contender(self, request: web.Request) -> Contender:
+        """Raises NotPermitted unless the client may hold the lock in the path."""
+        name, grant = parameters.LOCK.read(request), judged_grant(request)
+        service = elected_service(name)
+        permit(request, Right.REGISTER if service else Right.LOCK, service or name)
+        client = "" if grant is None or self._context.gate.is_open else grant.name
+        return Contender(name, parameters.CONTENDER.read(request), client)
 
     def _written(self, lock: Lock) -> web.Response:
         headers = {INDEX_HEADER: str(self._context.catalog.index)}
         return json_response(_encode(lock), headers)
 
 
-def _contender(request: web.Request) -> Contender:
-    """Raises NotPermitted unless the client may hold the lock in the path."""
-    name, grant = parameters.LOCK.read(request), judged_grant(request)
-    service = elected_service(name)
-    permit(request, Right.REGISTER if service else Right.LOCK, service or name)
-    client = "" if grant is None else grant.name
-    return Contender(name, parameters.CONTENDER.read(request), client)
-
-
 def _sees(request: web.Request, name: str) -> bool:
+    if name == EVERY_LOCK:
+        return False
     if service := elected_service(name):
         rights = (Right.DISCOVER, Right.REGISTER)
         return any(may(request, right, service) for right in rights)

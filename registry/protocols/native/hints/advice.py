@@ -14,13 +14,12 @@ from registry.http.warnings import warn, warnings_of
 from registry.protocols.native.hints.known_options import ALL, BY_REQUEST, Options
 from registry.protocols.native.hints.nearly_right import is_right
 from registry.protocols.native.hints.wrong_paths import refusal
+from registry.protocols.native.messages.parameters import NO_VALUES
 from registry.texts.spelling import MAX_SEARCHED
 
 # Some libraries send an empty body with a GET: {}, [] or "".
 MAX_EMPTY_BYTES = 2
 _LIST = "GET /services"
-# What programs write for a variable without a value.
-_NO_VALUES = frozenset(("null", "undefined", "None", "nil"))
 
 # In policies, the attributes of a call that are headers begin with this.
 _HEADER = "header."
@@ -32,7 +31,7 @@ async def advise(request: web.Request, handler: Handler) -> web.StreamResponse:
     unmatched = request.match_info.http_exception
     if unmatched is not None:
         raise refusal(unmatched, request.method, request.path)
-    if request.match_info.get("service_name") in _NO_VALUES:
+    if request.match_info.get("service_name") in NO_VALUES:
         name = request.match_info["service_name"]
         warn(request, f"the service's name is {name}: a variable has no value")
     if request.rel_url.raw_query_string:
@@ -46,7 +45,7 @@ async def advise(request: web.Request, handler: Handler) -> web.StreamResponse:
 
 def needs_hints(request: PlainRequest) -> bool:
     """True if a request would be corrected, or ``advise`` would warn of it."""
-    if request.match_info.get("service_name") in _NO_VALUES:
+    if request.match_info.get("service_name") in NO_VALUES:
         return True
     warn_of_options(request, f"{request.method} {request.template}")
     has_body = request.method == "GET" and request.body_exists
@@ -80,7 +79,7 @@ def warn_of_options(request: Request, operation: str) -> None:
 
 def _doubt(value: str) -> str:
     """Return what is odd about the value of an option; empty: nothing."""
-    if value in _NO_VALUES:
+    if value in NO_VALUES:
         return f" is {value}: a variable has no value"
     if len(value) > 1 and value[0] == value[-1] and value[0] in "\"'":
         return " has quotes around its value: leave them out"

@@ -13,16 +13,18 @@ from multidict import MultiDict, MultiMapping
 from yarl import URL
 
 from registry.errors import InvalidField
+from registry.http.access.pages import READS
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.warnings import warn
 from registry.protocols.native.hints.known_options import ALL
+from registry.protocols.native.hints.wrong_paths import WITHOUT_CONTENDER
 
 AnyRequest = TypeVar("AnyRequest", bound=web.BaseRequest)
 
 # The page's links are relative, so it must have only one address.
 _PAGE = "/docs/"
-# Perhaps the name of a service is missing, as in a script with an empty variable.
-_ALL_SERVICES = "/services/"
+# Perhaps a name is missing, as in a script with an empty variable.
+_LISTS = ("/services/", "/locks/")
 _BLANKS = ("%20", "%09", "%0A", "%0a", "%0D", "%0d")
 
 
@@ -43,6 +45,8 @@ def corrected(request: AnyRequest) -> AnyRequest:
     url = request.rel_url
     path = url.raw_path
     right_path = _right(path) if path[-1:] == "/" or path[-3:-2] == "%" else path
+    if request.method not in READS and WITHOUT_CONTENDER.fullmatch(url.path):
+        return request  # Without its slash, a release would break the lock.
     renamed = _renamed(url.query) if url.raw_query_string else None
     if right_path == path and renamed is None:
         return request
@@ -50,8 +54,9 @@ def corrected(request: AnyRequest) -> AnyRequest:
     right = URL.build(path=right_path, encoded=True)
     changed = cast(AnyRequest, request.clone(rel_url=right.with_query(query)))
     changed[_RESPELLED] = respelled
-    if path == _ALL_SERVICES and isinstance(changed, web.Request):
-        warn(changed, "these are all services: for one, its name belongs in the path")
+    if path in _LISTS and isinstance(changed, web.Request):
+        listed = path.strip("/")
+        warn(changed, f"these are all {listed}: for one, its name belongs in the path")
     return changed
 
 

@@ -1,16 +1,20 @@
 """Errors for unknown paths and methods that name the right request."""
 
+import re
 from typing import NamedTuple
 
 from aiohttp import web
 
 from registry.errors import MethodNotAllowed, NotFound, RegistryError
+from registry.fields import invalid
 from registry.protocols.native.openapi.operations import OPERATIONS
 from registry.texts.spelling import Names
 
 # A longer path is none of ours.
 MAX_SEGMENTS = 8
 _DOCS = "GET /docs lists the paths of this API"
+# The path of a lock's contender, from a script whose variable for the id is empty.
+WITHOUT_CONTENDER = re.compile(r"/locks/[^/]+/")
 
 # What people try, by method and first segment, and the right request.
 _REGISTER, _DEREGISTER = "POST /register", "DELETE /deregister/{service_id}"
@@ -70,6 +74,8 @@ def refusal(unmatched: web.HTTPException, method: str, path: str) -> RegistryErr
             f"{method} is not allowed here: use {instead or ' or '.join(allow)}",
             allow=allow,
         )
+    if WITHOUT_CONTENDER.fullmatch(path):
+        return invalid("id", "is empty: the path must end with the contender's own id")
     if "://" in path:
         return NotFound("the path has a whole URL in it: send only its path")
     if "{" in path:
@@ -78,6 +84,8 @@ def refusal(unmatched: web.HTTPException, method: str, path: str) -> RegistryErr
     advice = _DOCS if meant is None else f"did you mean {meant}? {_DOCS}"
     if "//" in path:
         return NotFound(f"the path has an empty segment (//); {advice}")
+    if segments[:1] == ["locks"] and len(segments) > 3:
+        return NotFound(f"the name of a lock has no slash; {advice}")
     return NotFound(advice)
 
 

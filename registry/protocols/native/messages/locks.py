@@ -1,6 +1,7 @@
 """What the requests about locks have in their paths, options and bodies."""
 
 import re
+from itertools import islice
 from typing import NamedTuple
 
 from registry.catalog import limits
@@ -18,8 +19,8 @@ from registry.fields import (
     whole,
 )
 from registry.http.reading.json_body import optional_object
-from registry.http.reading.known_fields import KnownFields
-from registry.http.warnings import Warn
+from registry.http.reading.known_fields import MAX_SHOWN_CHARS, KnownFields
+from registry.http.warnings import ignore
 from registry.locks.limits import (
     DEFAULT_TTL_S,
     ELECTION_PREFIX,
@@ -28,7 +29,8 @@ from registry.locks.limits import (
     MIN_TTL_S,
     elected_service,
 )
-from registry.protocols.native.messages.parameters import Option
+from registry.protocols.native.messages.parameters import Option, Query
+from registry.texts.spelling import MAX_SEARCHED, Names
 
 _ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 
@@ -63,6 +65,11 @@ _TERMS: Table = (
 )
 TERMS_SCHEMA = described("LockTerms", "What a contender asks for.", _TERMS)
 _KNOWN = KnownFields(_TERMS)
+_NAMES = Names((field.name for field in _TERMS), {"ttl": "ttl_seconds"})
+_NEVER_WAITS = (
+    "is no part of a request for a lock, which never waits: after 409, wait with"
+    " GET /locks/NAME?index=N"
+)
 
 
 class Wanted(NamedTuple):
@@ -73,10 +80,48 @@ class Wanted(NamedTuple):
     service_id: str = ""
 
 
-def wanted(name: str, body: bytes, warn: Warn) -> Wanted:
-    """Parse the optional body of a request for the lock with this name."""
-    sent, _ = _KNOWN.renamed(optional_object(body), warn)
-    found = Wanted(**Reading(sent).values(_TERMS))
+def fence_to_break(query: Query) -> int:
+    """The fence is required, so that a release without its id breaks nothing."""
+    if (fence := FENCE.read(query)) is None:
+        rule = "name the grant to break. To release a lock, add your id to the path"
+        raise invalid("fence", f"is missing: {rule}")
+    return fence
+
+
+def check_renewal(query: Query, body: bytes) -> None:
+    """Refuse terms in a renewal: its client would count on a TTL that it has not."""
+    if sent := _misplaced(query) or next(iter(optional_object(body)), ""):
+        rule = "is no part of a renewal: a lock keeps the terms of its PUT"
+        raise invalid(sent[:MAX_SHOWN_CHARS], rule)
+
+
+def _misplaced(query: Query) -> str:
+    """Return an option that was meant as a term. Proxies may add any others."""
+    options = islice(query, MAX_SEARCHED)
+    meant = (o for o in options if _NAMES.meant(o) or o.lower().startswith("ttl"))
+    return next(meant, "")[:MAX_SHOWN_CHARS]
+
+
+def wanted(name: str, query: Query, body: bytes) -> Wanted:
+    """Parse a request for the lock with this name. Its body is optional.
+
+    It ignores no field: a holder that is wrong about its TTL works on without the lock.
+    """
+    sent = optional_object(body)
+    if "wait" in query or "wait" in sent:
+        raise invalid("wait", _NEVER_WAITS)
+    if option := _misplaced(query):
+        raise invalid(option, "has no effect in the query: send it in the JSON body")
+    fields, _ = _KNOWN.renamed(sent, ignore)
+    for field, value in sent.items():
+        if value is None:
+            continue
+        if (meant := _NAMES.meant(field)) is None:
+            rule = "is unknown: a lock takes ttl_seconds, holder and service_id"
+            raise invalid(field[:MAX_SHOWN_CHARS], rule)
+        if value != fields[meant]:
+            raise invalid(meant, "was sent twice, with different values")
+    found = Wanted(**Reading(fields).values(_TERMS))
     if (service := elected_service(name)) and not found.service_id:
         raise invalid("service_id", f"is missing: only an instance can lead {service}")
     if found.service_id and not service:

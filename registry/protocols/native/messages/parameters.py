@@ -4,7 +4,6 @@
 the hints about mistyped options are derived from that list.
 """
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, cast
@@ -29,7 +28,7 @@ from registry.fields import (
 )
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.request import Request
-from registry.locks.limits import ELECTION_PREFIX
+from registry.locks.limits import ELECTION_PREFIX, elected_service
 from registry.model import ServiceId, ServiceName
 from registry.protocols.native.messages import report_rules
 from registry.routing.breakers.control import Action
@@ -38,6 +37,8 @@ Query = MultiMapping[str]
 
 # An ``if_empty`` that many options share.
 IGNORED = "it was ignored"
+# What programs write for a variable without a value.
+NO_VALUES = frozenset(("null", "undefined", "None", "nil"))
 
 
 class Header(Field[Value]):
@@ -128,6 +129,23 @@ def _node_id(part: str, field: str, _: object) -> str:
         raise invalid(field, str(error)) from None
 
 
+def _lock(part: str, field: str, _: object) -> str:
+    """An election in another spelling would silently be a plain lock."""
+    if part.lower().startswith(ELECTION_PREFIX) and not elected_service(part):
+        rule = f"is no election: write {ELECTION_PREFIX}SERVICE, with a lower-case"
+        raise invalid(field, f"{rule} {ELECTION_PREFIX} and the name of the service")
+    SERVICE.check(elected_service(part) or part, field, None)
+    return part
+
+
+def _contender(part: str, field: str, _: object) -> str:
+    if part in NO_VALUES:  # All contenders with this mistake would hold the lock.
+        raise invalid(field, f"is {part}: a variable has no value")
+    return _ANY_ID.check(part, field, None)
+
+
+_ANY_ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
+
 NAME = InPath(
     "service_name", cast(Kind[ServiceName], SERVICE), "The name of the service"
 )
@@ -150,20 +168,15 @@ MACHINE: InPath[str] = InPath(
     ),
     "The name of the machine, or one of its addresses",
 )
-SYNC = InPath(
-    "sync", matching(SERVICE_ID, limits.SERVICE_ID_RULE), "The name of the sync"
-)
+SYNC = InPath("sync", _ANY_ID, "The name of the sync")
 LOCK = InPath(
     "lock",
-    matching(
-        re.compile(f"(?:{ELECTION_PREFIX}|(?!{ELECTION_PREFIX})){limits.NAME_PATTERN}"),
-        limits.NAME_RULE,
-    ),
+    Kind(_lock, pattern_schema(f"(?:{ELECTION_PREFIX})?{limits.NAME_PATTERN}")),
     f"The name of the lock; for an election `{ELECTION_PREFIX}SERVICE`",
 )
 CONTENDER = InPath(
     "id",
-    matching(SERVICE_ID, limits.SERVICE_ID_RULE),
+    Kind(_contender, _ANY_ID.schema),
     "An id that the client has made for this one grant, such as a UUID",
 )
 ACTION = InPath("action", one_of(Action), "The new state of the breaker")

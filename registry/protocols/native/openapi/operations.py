@@ -13,6 +13,7 @@ from registry.errors import (
     BreakerChanged,
     CanaryRefused,
     ChangeRefused,
+    ClientGone,
     DiskFailed,
     InvalidField,
     InvalidPolicy,
@@ -357,6 +358,8 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (
                 *problems.WRITE,
                 *problems.BODY,
+                ClientGone,
+                AmbiguousId,
                 LockHeld,
                 LockDelayed,
                 NotListed,
@@ -366,7 +369,9 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             is_body_needed=False,
             example={"ttl_seconds": 15, "holder": "report on host-7"},
         ),
-        "POST /locks/{lock}/{id}": Operation("Renew a lock", Lock, _OF_HOLDER),
+        "POST /locks/{lock}/{id}": Operation(
+            "Renew a lock", Lock, (*problems.WRITE, *problems.BODY, LockNotHeld)
+        ),
         "DELETE /locks/{lock}/{id}": Operation(
             "Release a lock, after the work has stopped", Lock, _OF_HOLDER
         ),

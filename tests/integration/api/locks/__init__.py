@@ -1,0 +1,1 @@
+"""The routes of locks and elections."""
