@@ -407,8 +407,8 @@ class LockHeld(RegistryError):
     status = 409
     code = "lock_held"
     title = "Another client holds the lock"
-    is_routine = True
     retry_safe = True
+    is_routine = True
 
     def __init__(self, detail: str = "", *, holder: str = "", fence: int = 0) -> None:
         super().__init__(detail)
@@ -422,8 +422,8 @@ class LockDelayed(RegistryError):
     status = 409
     code = "lock_delayed"
     title = "The lock cannot be granted yet"
-    is_routine = True
     retry_safe = True
+    is_routine = True
 
 
 class NotListed(RegistryError):
@@ -432,8 +432,8 @@ class NotListed(RegistryError):
     status = 409
     code = "not_listed"
     title = "Only a listed instance can lead"
-    is_routine = True
     retry_safe = True
+    is_routine = True
 
 
 class ServiceIdTaken(RegistryError):
