@@ -17,6 +17,7 @@ from msgspec import Struct
 
 from registry.addresses import host_port
 from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.cause_texts import LEAD_ENDED
 from registry.catalog.declarations import Expectation
 from registry.catalog.elections import LockEnd
 from registry.catalog.outages import Outage, Reason, ServiceState, fails
@@ -134,11 +135,11 @@ _CODES = {
 }
 # The causes of NO_LEADER, whose address is that of the last leader.
 _LAST_LEADER = {
-    LockEnd.RELEASED: "lead ended: this instance released it",
-    LockEnd.NOT_RENEWED: "lead ended: this instance did not renew it in time",
-    LockEnd.NOT_LISTED: "lead ended: this instance failed, left, or was drained",
-    LockEnd.BROKEN: "lead ended: an administrator broke the lock",
-    LockEnd.RESTORED: "lead ended: the cluster was restored",
+    LockEnd.RELEASED: "this instance released it",
+    LockEnd.NOT_RENEWED: "this instance did not renew it in time",
+    LockEnd.NOT_LISTED: "this instance failed, left, or was drained",
+    LockEnd.BROKEN: "an administrator broke the lock",
+    LockEnd.RESTORED: "the cluster was restored",
 }
 
 
@@ -312,7 +313,8 @@ class _Judge:
     def _of_election(self) -> Iterator[Problem]:
         election = self._catalog.election(self._name)
         if election is not None and election.end is not None:
-            known = (election.since_ms, _LAST_LEADER[election.end], election.address)
+            cause = LEAD_ENDED + _LAST_LEADER[election.end]
+            known = (election.since_ms, cause, election.address)
             yield Problem(ProblemCode.NO_LEADER, *known)
 
     def _of_number(self) -> Iterator[Problem]:
