@@ -70,6 +70,7 @@ async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
             "shop, shop-*",
             "no service",
             "all services",
+            "none",
         ]
 
         await page.click("button", "Log out")
