@@ -99,6 +99,8 @@ class RegistryError(Exception):
     client = ""
     retry_safe = False
     retry_after_s: int | None = None
+    # Correct clients get it all day, so it is counted, but neither listed nor logged.
+    is_routine = False
 
     def __init__(self, detail: str = "", *, field: str = "") -> None:
         super().__init__(detail)
@@ -396,6 +398,7 @@ class LockNotHeld(RegistryError):
     status = 404
     code = "lock_not_held"
     title = "The lock is not held"
+    is_routine = True
 
 
 class LockHeld(RegistryError):
@@ -405,6 +408,7 @@ class LockHeld(RegistryError):
     code = "lock_held"
     title = "Another client holds the lock"
     retry_safe = True
+    is_routine = True
 
     def __init__(self, detail: str = "", *, holder: str = "", fence: int = 0) -> None:
         super().__init__(detail)
@@ -419,6 +423,7 @@ class LockDelayed(RegistryError):
     code = "lock_delayed"
     title = "The lock cannot be granted yet"
     retry_safe = True
+    is_routine = True
 
 
 class NotListed(RegistryError):
@@ -428,6 +433,7 @@ class NotListed(RegistryError):
     code = "not_listed"
     title = "Only a listed instance can lead"
     retry_safe = True
+    is_routine = True
 
 
 class ServiceIdTaken(RegistryError):

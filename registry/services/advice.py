@@ -121,6 +121,10 @@ _FORMER_ADDRESS = (
     "its name can lead to its former address for up to a minute, as DNS answers are"
     " cached"
 )
+_FEWER_LOCKS = (
+    "`registry locks` and the console's page Locks show the holders. Stop the program"
+    " that holds too many; its locks end within a minute"
+)
 _FEWER_KEYS = (
     "delete keys or end sessions that are unused; the console's page Keys shows the"
     " size of each folder, and all sessions. With little memory the limits are lower:"
@@ -248,6 +252,11 @@ ADVICE = {
     " tokens file. Such a program may be running on its defaults",
     "keys_need_backup": "`registry token create tokens.toml --name backup --backup`,"
     " and give that token to your backup job: docs/backups.md#the-token-for-backups",
+    # Locks.
+    "locks_delayed": "wait: by then all former holders have given up, provided that no"
+    " replica of the former cluster runs",
+    "locks_nearly_full": _FEWER_LOCKS,
+    "locks_full": _FEWER_LOCKS,
     # One replica: its own complaints.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",
@@ -339,9 +348,10 @@ ADVICE = {
     "service_cut_off": "`registry breakers` says how its calls have failed",
     "service_too_few": "start more instances, or lower the expected number: `registry"
     " expect {service} NUMBER`",
-    "service_no_leader": "start an instance that stands for election; `registry locks`"
-    " shows if the lead is only delayed. If the service elects no leader any more:"
-    " `registry dismiss {service}`",
+    "service_no_leader": "a hand-over takes a minute at most, and `registry locks`"
+    " shows if the lead is still delayed. After that, no listed instance asks for the"
+    " lead: read their logs, and start or undrain one that does. If the service needs"
+    " no leader any more: `registry dismiss {service}`",
     "service_worse_version": "`registry canary {service}` compares the versions, and"
     " `--instances` shows if only one instance fails. Take a version's calls away with"
     " `--abort` only if the other versions have enough instances for all calls",
@@ -369,7 +379,7 @@ ADVICE = {
     " has gone for good, let this service's token register it, too, and register again"
     " (docs/tokens.md#names-that-reach-several-services)",
     "name_free": "register the instances again, as by a restart: only a registration"
-    " ends a bar",
+    " ends a bar, or for the tag of an elected leader the next election",
     "barred": "`registry why {service}` says which name it is, and what to do",
     "panic": "look at what its instances have in common, such as a new version or a"
     " slow database; `registry breakers` lists them",
