@@ -13,7 +13,6 @@ from registry.protocols.native.messages.short_lists import MAX_INSTANCES
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import Client, ResourceType
 from tests.integration.api.streams import watching
-from tests.integration.api.test_shared_names import platform
 from tests.support.api.eureka import instance_body
 from tests.support.api.protocols import running_protocol
 from tests.support.dns_bed import DnsBed
@@ -255,38 +254,3 @@ async def test_consul_client_that_writes_back_what_it_read_keeps_the_own_tag(
 
         assert sorted((await db.get("/v1/agent/service/b"))["Tags"]) == ["blue", *own]
         assert tagged((await db.get("/services/db"))["instances"]) == [leader]
-
-
-async def elect_with_token(p):
-    await p.add("db", A)
-    answer = await p.send("db", "PUT", LOCK, {"service_id": f"db-{A}"})
-    assert answer.status == 200, answer.body
-    return answer
-
-
-async def test_later_services_of_other_tokens_do_not_capture_the_name():
-    async with platform() as p:
-        await elect_with_token(p)
-        assert p.by_dns("leader.db") == [A]
-        assert await p.add("leader.db", B)
-        assert await p.add("DB", C, "leader")
-        await p.send("DB", "PUT", LOCK.replace("db", "DB"), {"service_id": f"DB-{C}"})
-        assert p.by_dns("leader.db") == p.by_dns("_db._leader") == [A]
-        assert await p.by_consul("db?tag=leader") == [A]
-        await p.send("db", "DELETE", LOCK)
-
-        assert p.by_dns("leader.db") == await p.by_consul("db?tag=leader") == []
-
-
-async def test_election_does_not_take_the_name_of_a_senior_service():
-    async with platform() as p:
-        await p.add("leader.db", B)
-        answer = await elect_with_token(p)
-        assert "leader.db.service keeps meaning" in answer.json["warnings"][0]
-        assert p.by_dns("leader.db") == [B]
-        assert (await p.get("/services"))["services"][0]["barred"] == 1
-        assert "name_barred" in str(await p.get("/why?q=db"))
-        await p.end("leader.db", B)
-
-        assert p.by_dns("leader.db") == []
-        assert await p.by_consul("db?tag=leader") == [A]

@@ -35,6 +35,7 @@ RIGHTS = {
 }
 TOKENS = {name: token_file.mint() for name in RIGHTS}
 FIRST, SECOND = "10.0.0.1", "10.0.0.2"
+LOCK = "/locks/leader:db/0123456789abcdef"
 
 
 class Platform:
@@ -350,3 +351,40 @@ async def test_why_finds_an_ended_registration_whose_id_another_token_has_taken(
         for query in ("x", f"{FIRST}:80"):
             findings = (await p.get(f"/why?q={query}", "blind"))["findings"]
             assert any("exit code 3" in finding["text"] for finding in findings)
+
+
+async def elect(p):
+    await p.add("db", FIRST)
+    answer = await p.send("db", "PUT", LOCK, {"service_id": f"db-{FIRST}"})
+    assert answer.status == 200, answer.body
+    return answer
+
+
+async def test_later_services_of_other_tokens_do_not_capture_the_name_of_a_leader():
+    async with platform() as p:
+        await elect(p)
+        assert p.by_dns("leader.db") == [FIRST]
+        assert await p.add("leader.db", SECOND)
+        assert await p.add("DB", SECOND, "leader")
+        await p.send(
+            "DB", "PUT", LOCK.replace("db", "DB"), {"service_id": f"DB-{SECOND}"}
+        )
+        assert p.by_dns("leader.db") == p.by_dns("_db._leader") == [FIRST]
+        assert await p.by_consul("db?tag=leader") == [FIRST]
+        await p.send("db", "DELETE", LOCK)
+
+        assert p.by_dns("leader.db") == await p.by_consul("db?tag=leader") == []
+
+
+async def test_election_does_not_take_the_name_of_a_senior_service():
+    async with platform() as p:
+        await p.add("leader.db", SECOND)
+        answer = await elect(p)
+        assert "leader.db.service keeps meaning" in answer.json["warnings"][0]
+        assert p.by_dns("leader.db") == [SECOND]
+        assert (await p.get("/services"))["services"][0]["barred"] == 1
+        assert "name_barred" in str(await p.get("/why?q=db"))
+        await p.end("leader.db", SECOND)
+
+        assert p.by_dns("leader.db") == []
+        assert await p.by_consul("db?tag=leader") == [FIRST]
