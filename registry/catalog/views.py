@@ -200,6 +200,11 @@ class Catalog:
         service = self._state.services.get(ServiceName(name))
         return service is not None and is_panic(service)
 
+    def hides_instances(self, name: str) -> bool:
+        """True if a filter may find healthy instances that the plain list lacks."""
+        service = self._state.services.get(ServiceName(name))
+        return service is not None and bool(service.cut_off or service.crowds)
+
     def removal_index(self, name: str) -> int:
         """Return the index of a service without instances.
 

@@ -5,12 +5,13 @@ makes the same ones.
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from hashlib import blake2b
 from itertools import accumulate, pairwise
 from struct import Struct
 from typing import NamedTuple
 
+from registry.catalog.elections import LEADER
 from registry.catalog.policy import Route, Subset, attribute_name
 
 # Splits are exact to a thousandth of a percent.
@@ -29,7 +30,7 @@ class Part(NamedTuple):
 
 Parts = tuple[Part, ...]
 WHOLE = Part(-1, -1)
-_WHOLE = (WHOLE,)
+UNROUTED: Parts = (WHOLE,)
 
 # A route's conditions, the points between its shares, and the parts for each share.
 _Row = tuple[tuple[tuple[str, str], ...], list[float], list[Parts]]
@@ -64,11 +65,20 @@ class RouteTable:
                     return orders[0]
                 point = self._point_of(key) if key else 100.0 * self._random()
                 return orders[bisect_right(borders, point)]
-        return _WHOLE
+        return UNROUTED
 
     def stays_near(self, key: str, share: float) -> bool:
         """Decide whether a call belongs to the share that the caller's zone keeps."""
         return (self._zone_point_of(key) if key else 100 * self._random()) < 100 * share
+
+
+def asks_for_leader(tags: Iterable[str]) -> bool:
+    """True if a call with these tags is ``UNROUTED`` where a service holds elections.
+
+    Routes choose among instances. An election leaves no choice, so a route could only
+    hide the leader. A service's own tag ``leader`` may mark one instance per route.
+    """
+    return any(part.strip() == LEADER for tag in tags for part in tag.split(","))
 
 
 def _row(number: int, route: Route) -> _Row:
@@ -90,7 +100,7 @@ def draws_of(routes: Sequence[Route], number: int | None) -> list[tuple[float, P
     """
     if number is None:
         if not routes or routes[-1].match:
-            return [(100.0, _WHOLE)]
+            return [(100.0, UNROUTED)]
         number = len(routes) - 1
     _, borders, orders = _row(number, routes[number])
     pcts = [high - low for low, high in pairwise([0.0, *borders, 100.0])]

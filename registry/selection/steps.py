@@ -6,7 +6,7 @@ If none is left, the service is in panic: instances that are cut off are used, t
 step has a name, which the answers show as the reason why an instance was left out.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from registry.catalog.policy import Route, Subset
@@ -55,6 +55,17 @@ def is_in(registration: Registration, subset: Subset) -> bool:
     return all(
         name in metadata and _is_same(metadata[name], value)
         for name, value in subset.metadata.items()
+    )
+
+
+def has_tags(tags: Collection[str], wanted: Iterable[str]) -> bool:
+    """Return True if all wanted tags are there.
+
+    ``a,b`` is a tag of that name, or both a and b: people write lists like that.
+    """
+    return all(
+        tag in tags or ("," in tag and all(p.strip() in tags for p in tag.split(",")))
+        for tag in wanted
     )
 
 

@@ -22,6 +22,7 @@ from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
 from registry.ports import Consensus
 from registry.replication.readiness import answer_age_ms, not_caught_up
+from registry.selection.steps import has_tags
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +58,7 @@ class InstanceFilter:
         for name, value in self.labels:
             if getattr(registration, name) != value:
                 return False
-        if self.tags and not _has_tags(registration.tags, self.tags):
+        if self.tags and not has_tags(registration.tags, self.tags):
             return False
         return _has_metadata(registration.metadata, self.metadata)
 
@@ -131,6 +132,7 @@ class Discovery:
         # The index of a service's last change. Not a method: each read calls it.
         self.service_index = machine.catalog.service_index
         self.policy_in_force = machine.catalog.policy_in_force
+        self.hides_instances = machine.catalog.hides_instances
 
     async def reach(self, wanted: Consistency, *, deadline_s: float) -> Provenance:
         """Wait until this replica may answer with the wanted consistency.
@@ -316,17 +318,6 @@ def _candidates_in(view: ServiceView, wanted: InstanceFilter) -> tuple[Instance,
     if wanted.status is Status.HEALTHY:
         return view.listed_of(wanted.matches)
     return view.preferring(wanted.matches).instances
-
-
-def _has_tags(tags: Collection[str], wanted: Iterable[str]) -> bool:
-    """Return True if all wanted tags are there.
-
-    ``a,b`` is a tag of that name, or both a and b: people write lists like that.
-    """
-    return all(
-        tag in tags or ("," in tag and all(p.strip() in tags for p in tag.split(",")))
-        for tag in wanted
-    )
 
 
 def _has_metadata(

@@ -34,7 +34,15 @@ from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from registry.selection.choosing import NEED_KEYS, Choice, Chooser
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
-from registry.selection.routes import WHOLE, Part, Parts, subset_of, trial_parts
+from registry.selection.routes import (
+    UNROUTED,
+    WHOLE,
+    Part,
+    Parts,
+    asks_for_leader,
+    subset_of,
+    trial_parts,
+)
 from registry.selection.steps import is_in
 from registry.services.discovery import EVERY
 
@@ -43,7 +51,6 @@ BY_LOAD = frozenset(("least_connections", "p2c"))
 # How often plain picks look for skipped instances.
 LOOK_EACH_S = 0.25
 
-_WHOLE: Parts = (WHOLE,)
 _NONE: frozenset[str] = frozenset()
 
 
@@ -156,9 +163,9 @@ class Picker:
             if not is_failover:
                 raise InvalidField(f"key is missing: {policy} needs it", field="key")
             policy = ROUND_ROBIN  # The caller asked another service, without a key.
-        parts, excluded = _WHOLE, _NONE
+        parts, excluded = UNROUTED, _NONE
         if service.policy.routes:
-            parts = _parts(service, wanted)
+            parts = self._parts(service, wanted)
         if wanted.exclude:
             excluded = self._addresses(name, wanted.exclude)
         if name in self._permits and not wanted.is_explained:
@@ -232,7 +239,7 @@ class Picker:
             self._observer.observe_no_instance(UnknownService.code)
             raise UnknownService(f"no instance of {wanted.name} is registered")
         self._observer.observe_no_instance(NoAvailableInstance.code)
-        parts = _parts(service, wanted)
+        parts = self._parts(service, wanted)
         excluded = self._addresses(service.name, wanted.exclude)
         counts = reasons(service, parts, wanted, excluded)
         listed = ", ".join(
@@ -243,6 +250,13 @@ class Picker:
             f"none of the instances of {wanted.name} can be picked: {listed}",
             reasons=counts,
         )
+
+    def _parts(self, service: ServicePools, wanted: PickRequest) -> Parts:
+        tags = wanted.filters.tags
+        if tags and asks_for_leader(tags) and self._catalog.election(service.name):
+            return UNROUTED
+        known = {attribute_name(n): value for n, value in wanted.attributes.items()}
+        return service.routes.parts(known, wanted.key)
 
     def _policy_of(self, service: ServicePools) -> str:
         policy = service.policy.balancing.policy or self._strategy
@@ -314,8 +328,3 @@ class Picker:
             now_s=now_s,
             is_ahead=is_ahead,
         )
-
-
-def _parts(service: ServicePools, wanted: PickRequest) -> Parts:
-    known = {attribute_name(name): value for name, value in wanted.attributes.items()}
-    return service.routes.parts(known, wanted.key)

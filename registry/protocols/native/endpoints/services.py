@@ -54,6 +54,7 @@ from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
 from registry.services.machines import maintenance_warnings
 
 POLICY_HEADER = "X-Registry-Policy"
+HIDDEN_HEADER = "X-Registry-Hidden"
 
 
 class ServicesApi(Endpoints):
@@ -291,6 +292,8 @@ class ServicesApi(Endpoints):
             headers["ETag"] = etag(cluster_id, index, wanted)
         if position := self._context.discovery.policy_position(name):
             headers[POLICY_HEADER] = str(position)
+        if self._context.discovery.hides_instances(name):
+            headers[HIDDEN_HEADER] = "1"
         return headers
 
     async def _built(

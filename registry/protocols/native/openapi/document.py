@@ -66,6 +66,7 @@ SECURITY = {
 _HEADERS = {
     "X-Registry-Index": "The index of this write, or of the last change to the list",
     "X-Registry-Policy": "The position of the policy, if callers have one to follow",
+    "X-Registry-Hidden": "`1`: a filter may find instances that the plain list lacks",
     "X-Registry-Changed": "`false`: there was no policy to remove",
     "ETag": "For `If-None-Match`",
 }
@@ -185,7 +186,7 @@ def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Sch
     if NotCaughtUp in operation.refused:
         headers.append("X-Registry-Index")
     if operation.answer is Service:
-        headers.append("X-Registry-Policy")
+        headers += "X-Registry-Policy", "X-Registry-Hidden"
     if options.UNCHANGED in operation.takes:
         headers.append("ETag")
         yield "304", {"description": "Not changed since the `ETag` in `If-None-Match`"}

@@ -83,7 +83,7 @@ class EventSource:
         instances = [(key, discovery.instance(key)) for key in newest]
         instances.sort(key=lambda each: each[1] is not None and each[1].is_elected)
         policies = {name: discovery.policy(name) for name in service_index}
-        crowds = {key: discovery.crowd(key) for key in newest if policies[key[0]]}
+        crowds = {key: discovery.crowd(key) for key in newest}
         events: Events = {name: [] for name in service_index}
         async for key, instance in self._lane.paced(instances):
             name = key[0]
@@ -91,7 +91,7 @@ class EventSource:
                 cause = cause_for(discovery.departure(key), self._sees)
                 event = gone_event(key, index=service_index[name], cause=cause)
             else:
-                others = await self._others(instance, crowds.get(key), policies[name])
+                others = await self._others(instance, crowds[key], policies[name])
                 index = service_index[name]
                 event = self._event(instance, index, is_panic[name], others)
             events[name].append((newest[key], event))
@@ -153,20 +153,27 @@ class EventSource:
     ) -> Sequence[Instance]:
         """Return the instances that a pick may take instead of an address's speaker.
 
-        Of those with the same zone and the same subsets, it takes only the best.
+        Of those with the same zone, subsets and tags, it takes only the best. If they
+        are too many, those that a pick without a tag may take come first.
         """
-        if not crowd or policy is None:
+        if not crowd:
             return ()
-        subsets = [route.subset for route in policy.routes if route.subset]
-        subsets += [share.subset for route in policy.routes for share in route.split]
+        routes = policy.routes if policy else ()
+        subsets = [route.subset for route in routes if route.subset]
+        subsets += [share.subset for route in routes for share in route.split]
         best: dict[object, Instance] = {}
+        tagged: dict[object, Instance] = {}
         async for instance in self._lane.paced(crowd):
             registration = instance.registration
             kind = (registration.zone, *[is_in(registration, s) for s in subsets])
-            best[kind] = min(best.get(kind, instance), instance, key=_rank)
-        own_id = speaker.registration.service_id
-        others = [i for i in best.values() if i.registration.service_id != own_id]
-        return sorted(others, key=_rank)[:MAX_OTHERS]
+            if policy:
+                _keep_best(best, kind, instance)
+            if registration.tags:
+                _keep_best(tagged, (kind, registration.tags), instance)
+        found = *sorted(best.values(), key=_rank), *sorted(tagged.values(), key=_rank)
+        others = {instance.registration.service_id: instance for instance in found}
+        others.pop(speaker.registration.service_id, None)
+        return sorted(list(others.values())[:MAX_OTHERS], key=_rank)
 
     def _event(
         self, instance: Instance, index: int, is_panic: bool, others: Sequence[Instance]
@@ -178,6 +185,10 @@ class EventSource:
             drain=self._discovery.drain(instance),
             others=others,
         )
+
+
+def _keep_best(best: dict[object, Instance], kind: object, instance: Instance) -> None:
+    best[kind] = min(best.get(kind, instance), instance, key=_rank)
 
 
 def _rank(instance: Instance) -> tuple[bool, bool, bool, int]:

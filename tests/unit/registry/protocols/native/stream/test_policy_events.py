@@ -130,6 +130,18 @@ async def test_others_has_the_best_instance_of_each_subset_and_zone():
 
 
 @virtually
+async def test_others_has_the_best_instance_of_each_set_of_tags_without_a_policy():
+    replica = Replica()
+    for name, *tags in ("ax", "bx", "cxy", "d", "e"):
+        replica.log.register(name, tags=tuple(tags), is_separate=True)
+    client = follow(replica, "web")
+    await settle()
+
+    (shown,) = client.picture.instances.values()
+    assert [other["service_id"] for other in shown["others"]] == ["c", "b"]
+
+
+@virtually
 async def test_the_routing_of_a_large_service_equals_its_events():
     replica = Replica()
     for port in range(1, 301):
