@@ -29,6 +29,7 @@ from registry.client.asking.queries import (
     Words,
     route_path,
     service_path,
+    tags_of,
 )
 from registry.client.asking.transport import HttpTransport
 from registry.client.authorities import tls_context
@@ -53,7 +54,7 @@ from registry.client.presence.switch import is_off, warn_of_off
 from registry.client.presence.unentered import warns_unless_entered
 from registry.client.watching.polling import InstanceList
 from registry.client.watching.source import ServicePage, ViewSource
-from registry.client.watching.view import View
+from registry.client.watching.view import HAND_OVER_S, View
 
 TIMEOUT_S = 10.0
 
@@ -405,7 +406,8 @@ class AsyncRegistry:
         ``raise_for_status``), count as failures. The registry cuts off an instance that
         fails for many callers.
 
-        ``choice``: see ``registry.client.calling.calls.Choice``. Raises NoInstance.
+        ``choice``: see ``registry.client.calling.calls.Choice``. With ``tag="leader"``
+        only an instance with that tag is picked. Raises NoInstance.
 
         >>> async def main():
         ...     async with AsyncRegistry(URLS) as registry:
@@ -416,6 +418,9 @@ class AsyncRegistry:
         'http://10.0.0.7:8080/v1'
         """
         view = self.calls.known(name) or await self.calls.view(name)
+        if "tag" in choice:
+            tags = choice["tag"] = tags_of(choice["tag"])
+            await view.await_hand_over(tags, HAND_OVER_S)
         with self.calls.made(view, **choice) as call:
             yield call.instance
 

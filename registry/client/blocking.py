@@ -34,6 +34,7 @@ from typing import (
 
 from registry.client import uwsgi
 from registry.client.aio import TIMEOUT_S, AsyncRegistry
+from registry.client.asking.queries import Words
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.names import UrlName
 from registry.client.calling.picking import BY_POLICY, Headers
@@ -55,7 +56,7 @@ from registry.client.presence.signals import DEPARTURES
 from registry.client.presence.switch import is_off
 from registry.client.presence.unentered import warns_unless_entered
 from registry.client.watching.source import REFRESH_WITHIN_S
-from registry.client.watching.view import Change, View
+from registry.client.watching.view import HAND_OVER_S, Change, View
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -271,7 +272,7 @@ class Registry:
         if view is None:
             view = self._run(lambda inner: inner.calls.view(name))
         self._refresh(view)
-        with inner.calls.made(view, **choice) as call:
+        with inner.calls.made(view, HAND_OVER_S, **choice) as call:
             yield call
 
     def found(self, wanted: UrlName) -> tuple[Calls, View]:
@@ -379,6 +380,7 @@ class BlockingView:
         exclude: Collection[str] = (),
         headers: Headers | None = None,
         attributes: Mapping[str, object] | None = None,
+        tag: Words = (),
     ) -> Instance:
         """Return the instance for the next call; see View.pick."""
         return self._here().pick(
@@ -388,6 +390,7 @@ class BlockingView:
             exclude=exclude,
             headers=headers,
             attributes=attributes,
+            tag=tag,
         )
 
     def __iter__(self) -> Iterator[Change]:

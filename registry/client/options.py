@@ -12,6 +12,5 @@ _log = logging.getLogger("registry.client")
 @lru_cache(100)
 def warn_of_unknown(method: str, option: str) -> None:
     """Log once that an option is ignored."""
-    is_filter = option in ("tag", "tags")
-    advice = ": to choose by tags, use route(name, tag=...)" if is_filter else ""
+    advice = ": to choose by tags, write tag=..." if option == "tags" else ""
     _log.warning("%s() has no option %r, and ignores it%s", method, option, advice)

@@ -11,6 +11,7 @@ from registry import errors, pacer
 from registry.catalog import limits
 from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
+from registry.client.watching.view import HAND_OVER_S
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.copying.sync.docker.sharing import MAX_OWNERS
@@ -241,7 +242,9 @@ BOUNDS = {
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
     "changes that a stream": f"{MAX_REMEMBERED:,}",
-    "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy",
+    "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy"
+    " or in tags",
+    "wait of the library's calls": f"{HAND_OVER_S:g} s",
     "time for a stream's": f"{catch_up.SLOW_S:g} s",
     "services whose versions": f"{comparisons.MAX_SERVICES:,}, or"
     f" {comparisons.MAX_WITH_RELEASES:,} with those that have a running"

@@ -27,6 +27,7 @@ RECEIVED = {"BlockingView", "Kept", "Registered", "View"}
 # Other modules of the library use these; users are not told of them.
 INTERNAL = {
     "Registry.found",
+    "View.await_hand_over",
     "View.choose",
     "View.count_left",
     "View.release_policy",

@@ -14,6 +14,15 @@ from registry.labels import (
 Words = str | Sequence[str]
 
 
+def tags_of(tag: Words | None) -> tuple[str, ...]:
+    """Return the tags in an option ``tag``. An empty tag is one that nothing has.
+
+    >>> tags_of("leader"), tags_of(["eu", "new"]), tags_of(""), tags_of(None)
+    (('leader',), ('eu', 'new'), ('',), ())
+    """
+    return (tag,) if isinstance(tag, str) else tuple(map(str, tag or ()))
+
+
 def service_path(
     name: str,
     *,

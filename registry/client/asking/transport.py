@@ -63,8 +63,9 @@ class ReplicaResponse:
     etag: str = ""
     # The ``Date`` header: the time of the replica.
     date: str = ""
-    # True if the service that was read has a policy for callers.
-    has_policy: bool = False
+    # True if the service that was read has a policy for callers, or instances that
+    # only a filter finds.
+    has_routing: bool = False
 
 
 class Transport(Protocol):
@@ -125,7 +126,8 @@ class HttpTransport:
                 age_ms=_number(response, "X-Registry-Age-Ms"),
                 etag=response.headers.get("ETag", ""),
                 date=response.headers.get("Date", ""),
-                has_policy="X-Registry-Policy" in response.headers,
+                has_routing="X-Registry-Policy" in response.headers
+                or "X-Registry-Hidden" in response.headers,
             )
 
     @asynccontextmanager

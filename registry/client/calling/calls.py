@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, TypedDict, TypeVar, Unpack
 
+from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.names import UrlName, alike, choose
 from registry.client.calling.outcomes import (
     CANCELLED,
@@ -18,7 +19,7 @@ from registry.client.calling.outcomes import (
     outcome_of,
     outcome_of_status,
 )
-from registry.client.calling.picking import BY_POLICY, Headers, key_of
+from registry.client.calling.picking import BY_POLICY, Headers, Tags, key_of
 from registry.client.calling.reporter import NO_INSTANCE, Reporter
 from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
@@ -47,6 +48,7 @@ class Choice(TypedDict, total=False):
 
     policy: str
     key: str
+    tag: Words
     zone: str
     exclude: Collection[str]
     headers: Headers
@@ -209,17 +211,24 @@ class Calls:
         return self._views.get(name)
 
     @contextmanager
-    def made(self, view: View, **choice: Unpack[Choice]) -> Iterator[Call]:
+    def made(
+        self, view: View, wait_s: float = 0.0, /, **choice: Unpack[Choice]
+    ) -> Iterator[Call]:
         """Pick an instance, and count the outcome of the ``with`` block.
 
+        ``wait_s``: see ``View.choose``; a task calls ``View.await_hand_over`` instead.
         Raises NoInstance. It may be called from any thread.
         """
         for option in choice:
             if option not in Choice.__optional_keys__:
                 warn_of_unknown("call", option)
-        permit = self._permit(view, choice) if view.half_open else None
+        tags = tags_of(choice["tag"]) if "tag" in choice else ()
+        permit = self._permit(view, choice, tags) if view.half_open else None
         view.called_s = time.monotonic()
-        view, instance = (view, permit.instance) if permit else self._pick(view, choice)
+        if permit:
+            instance = permit.instance
+        else:
+            view, instance = self._pick(view, choice, tags, wait_s)
         slow_s = choice.get("slow_s")
         call = Call(instance, view.name)
         call.is_trial = permit is not None
@@ -242,7 +251,9 @@ class Calls:
                     view.name, key_of(instance), outcome, took_s=took_s, is_slow=is_slow
                 )
 
-    def _pick(self, view: View, choice: Choice) -> tuple[View, Instance]:
+    def _pick(
+        self, view: View, choice: Choice, tags: Tags, wait_s: float
+    ) -> tuple[View, Instance]:
         try:
             return view.choose(
                 choice.get("policy") or BY_POLICY,
@@ -251,15 +262,19 @@ class Calls:
                 choice.get("exclude", ()),
                 choice.get("headers"),
                 choice.get("attributes"),
+                tags,
+                wait_s,
             )
         except NoInstance:
+            if tags and view.instances:
+                raise  # As in the registry, an empty filter is no fault of the service.
             self._source.misses.add(view.name)
             self._reporter.count(
                 view.name, NO_INSTANCE, "error", took_s=0.0, is_slow=False
             )
             raise
 
-    def _permit(self, view: View, choice: Choice) -> Permit | None:
+    def _permit(self, view: View, choice: Choice, tags: Tags) -> Permit | None:
         """Return a permit if this call is to be a trial call. A retry never is."""
         if choice.get("exclude"):
             return None
@@ -269,6 +284,7 @@ class Calls:
             choice.get("zone", ""),
             choice.get("headers"),
             choice.get("attributes"),
+            tags,
         )
         return self._trials.take(view, is_suitable)
 

@@ -7,6 +7,8 @@ instead of reading all of them:
 
     ORDERSERVICE ... OrderService ... oRDERSERVICE ... orderservice
     |<- one page ->|                 |<- one page ->|
+
+Tags follow the name, as in ``registry://db;tag=leader/``. No name has a semicolon.
 """
 
 import re
@@ -33,19 +35,25 @@ class UrlName:
     is_exact: bool
     # The name ends like ``:8080``, which may be a port or a part of the name.
     has_port: bool = field(default=False, repr=False)
+    # They do not change which service is meant, so they are no part of a cache's key.
+    tags: tuple[str, ...] = field(default=(), repr=False, compare=False)
 
 
 def url_name(host: str, *, keeps_case: bool = False) -> UrlName:
     """Parse the part of a URL that names the service.
 
     A quoted letter keeps its case in every HTTP library. Raises InvalidRequest if there
-    is no name.
+    is no name, or if anything but tags follows it.
 
     >>> url_name("orderservice")
     UrlName(name='orderservice', is_exact=False)
     >>> url_name("%4Frder%53ervice")
     UrlName(name='OrderService', is_exact=True)
+    >>> url_name("db;tag=leader;tag=shard:%41").tags
+    ('leader', 'shard:A')
     """
+    host, *options = host.split(";")
+    tags = tuple(map(_tag_in, options)) if options else ()
     if not host:
         raise InvalidRequest.of(
             "name", "the URL names no service; write registry://NAME/PATH"
@@ -53,7 +61,16 @@ def url_name(host: str, *, keeps_case: bool = False) -> UrlName:
     has_letter = any(unquote(sign).isalpha() for sign in _QUOTED.findall(host))
     name, _, port = host.rpartition(":")
     has_port = bool(name) and port.isdigit()
-    return UrlName(unquote(host), keeps_case or has_letter, has_port)
+    return UrlName(unquote(host), keeps_case or has_letter, has_port, tags)
+
+
+def _tag_in(option: str) -> str:
+    """A colon belongs to the tag: if a port were cut off, another tag would be left."""
+    name, _, tag = option.partition("=")
+    if name.lower() != "tag" or not tag:
+        rule = "only tags may follow the name in a URL: registry://NAME;tag=TAG/PATH"
+        raise InvalidRequest.of("tag", rule)
+    return unquote(tag)
 
 
 def quoted(name: str) -> str:

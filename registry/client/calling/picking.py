@@ -19,6 +19,8 @@ AVOIDED_S = 10.0
 MAX_AVOIDED = 1_000
 
 Random = Callable[[], float]
+# The tags that an instance must have to take a call.
+Tags = tuple[str, ...]
 
 
 class _Default(str):

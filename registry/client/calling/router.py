@@ -24,6 +24,7 @@ from registry.client.calling.picking import (
     Headers,
     Picker,
     Random,
+    Tags,
     addresses_of,
     check_key,
     check_policy,
@@ -39,8 +40,14 @@ from registry.selection.pools import (
     ServicePools,
     address_of,
 )
-from registry.selection.routes import Parts, subset_of, trial_parts
-from registry.selection.steps import is_in
+from registry.selection.routes import (
+    UNROUTED,
+    Parts,
+    asks_for_leader,
+    subset_of,
+    trial_parts,
+)
+from registry.selection.steps import has_tags, is_in
 
 # A policy has at most 512 parts.
 MAX_LANES = 1_024
@@ -53,22 +60,24 @@ _CUT_OFF = {state.value: model.Breaker(state, "", 0, 0) for state in model.CUT_O
 _Side = tuple[BalancingPolicy, Pool, list[Instance]]
 
 
-class _NoFilter:
-    is_empty = True
+class _Filter(msgspec.Struct, frozen=True):
+    tags: Tags
+    only_reserve: bool
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.tags or self.only_reserve)
 
     def matches(self, instance: model.Instance) -> bool:
-        return True
+        registration = instance.registration
+        if self.only_reserve and (registration.weight or instance.is_cut_off):
+            return False
+        return not self.tags or has_tags(registration.tags, self.tags)
 
 
-class _InReserve:
-    is_empty = False
-
-    def matches(self, instance: model.Instance) -> bool:
-        return not (instance.registration.weight or instance.is_cut_off)
-
-
-# Instances of weight 0 also take the calls for which all others have failed.
-_FILTERS: tuple[Filter, ...] = _NoFilter(), _InReserve()
+def _filters(tags: Tags) -> tuple[Filter, ...]:
+    """Instances of weight 0 also take the calls for which all others have failed."""
+    return _Filter(tags, only_reserve=False), _Filter(tags, only_reserve=True)
 
 
 class _Wanted(msgspec.Struct):
@@ -106,9 +115,10 @@ class Router:
             ServicePools(name, since_s=self._since_s, random=random, load=picker.load)
             for _ in range(2)
         )
-        # By the identity of the parts, the balancing policy and the caller's zone.
-        self._lanes: dict[tuple[int, str, str], _Lane] = {}
-        self._allowed: dict[tuple[int, str], set[str]] = {}
+        # By the identity of the parts, the balancing policy, the zone and the tags.
+        self._lanes: dict[tuple[int, str, str, Tags], _Lane] = {}
+        self._allowed: dict[tuple[int, str, Tags], set[str]] = {}
+        self._has_elected = False
         self._entries: dict[str, Entry] = {}
         self._failed: list[Instance] = []
         self._failed_keys = _NOBODY
@@ -130,6 +140,7 @@ class Router:
         exclude: Collection[str],
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
+        tags: Tags,
         avoids_unreachable: bool = True,
     ) -> Instance | None:
         """Return an instance, if the policy allows any. See ``View.pick``."""
@@ -146,19 +157,22 @@ class Router:
         known = _NO_ATTRIBUTES
         if attributes or (self._headers and headers is not None):
             known = self._attributes(headers, attributes)
-        parts = self._pools.routes.parts(known, key)
+        if tags:
+            parts = self._parts(known, key, tags)
+        else:  # The usual case, without a further call.
+            parts = self._pools.routes.parts(known, key)
         if exclude or self._unreachable.avoided:
             excluded = self._excluded(exclude, avoids_unreachable)
             pools = self._retry_pools if exclude else self._pools
             return self._instance(
-                self._choose(pools, parts, policy, key, zone, excluded)
+                self._choose(pools, parts, policy, key, zone, tags, excluded)
             )
-        lane = self._lanes.get((id(parts), policy, zone))
+        lane = self._lanes.get((id(parts), policy, zone, tags))
         if lane is None or (lane.until_s and lane.until_s <= time.monotonic()):
-            choice = self._choose(self._pools, parts, policy, key, zone, _NOBODY)
+            choice = self._choose(self._pools, parts, policy, key, zone, tags, _NOBODY)
             if len(self._lanes) >= MAX_LANES:
                 self._lanes.clear()
-            self._lanes[id(parts), policy, zone] = self._lane(choice)
+            self._lanes[id(parts), policy, zone, tags] = self._lane(choice)
             return self._instance(choice)
         side = lane.near
         if side is None:
@@ -174,12 +188,13 @@ class Router:
         exclude: Collection[str],
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
+        tags: Tags,
     ) -> int:
         """Return how many instances the policy allows for such a call."""
         if not self._is_current:
             self._adopt()
-        parts = self._pools.routes.parts(self._attributes(headers, attributes), "")
-        keys = self._allowed.get((parts[0].route, zone))
+        parts = self._parts(self._attributes(headers, attributes), "", tags)
+        keys = self._allowed.get((parts[0].route, zone, tags))
         if keys is None:
             if len(self._allowed) >= MAX_LANES:
                 self._allowed.clear()
@@ -187,10 +202,10 @@ class Router:
             pools = (
                 self._pools.pool(part, filters, zone, now_s)
                 for part in parts
-                for filters in _FILTERS
+                for filters in _filters(tags)
             )
             keys = {key for pool in pools if pool for key in pool.nominal.ids}
-            self._allowed[parts[0].route, zone] = keys
+            self._allowed[parts[0].route, zone, tags] = keys
         return len(keys) - len(keys & self._excluded(exclude, False))
 
     def suitable_for_trial(
@@ -200,11 +215,12 @@ class Router:
         zone: str,
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
+        tags: Tags,
     ) -> Callable[[Instance], bool]:
         """Return a test: whether such a call may go to a half-open instance.
 
-        A trial call keeps to the routes and the caller's zone, and takes no key away
-        from its instance.
+        A trial call keeps to the routes, the tags and the caller's zone, and takes no
+        key away from its instance.
         """
         if not self._is_current:
             self._adopt()
@@ -213,13 +229,15 @@ class Router:
         if policy in NEED_KEYS or policy not in POLICIES:
             return lambda _: False
         key, in_force = str(key or ""), self._routing.policy
-        parts = self._pools.routes.parts(self._attributes(headers, attributes), key)
+        parts = self._parts(self._attributes(headers, attributes), key, tags)
         routes = in_force.routes
         subsets = [subset_of(routes, part) for part in trial_parts(routes, parts, key)]
         is_zoned = bool(zone) and in_force.balancing.zone is not ZoneUse.IGNORE
 
         def is_suitable(instance: Instance) -> bool:
-            if is_zoned and instance.zone != zone:
+            if (is_zoned and instance.zone != zone) or not has_tags(
+                instance.tags, tags
+            ):
                 return False
             registration = self._registration(instance, 0)
             return any(s is None or is_in(registration, s) for s in subsets)
@@ -235,6 +253,11 @@ class Router:
         for lane in self._lanes.values():
             for balancer, _, _ in filter(None, (lane.near, lane.far)):
                 balancer.released(key)
+
+    def _parts(self, attributes: Mapping[str, str], key: str, tags: Tags) -> Parts:
+        if self._has_elected and asks_for_leader(tags):
+            return UNROUTED
+        return self._pools.routes.parts(attributes, key)
 
     def _attributes(
         self, headers: Headers | None, attributes: Mapping[str, object] | None
@@ -277,10 +300,11 @@ class Router:
         policy: str,
         key: str,
         zone: str,
+        tags: Tags,
         excluded: frozenset[str],
     ) -> Choice | None:
         check_policy(policy)
-        for filters in _FILTERS:
+        for filters in _filters(tags):
             wanted, now_s = _Wanted(key, zone, filters), time.monotonic()
             choice = self._chooser.choose(
                 pools, parts, wanted, policy=policy, excluded=excluded, now_s=now_s
@@ -316,6 +340,7 @@ class Router:
         """Give the present state to the pools."""
         policy = _in_force(self._routing.policy)
         self._entries = {one.instance.address: one for one in self._routing.entries}
+        self._has_elected = any(one.is_elected for one in self._routing.entries)
         service = self._service()
         for pools in (self._pools, self._retry_pools):
             pools.update(service, policy, time.monotonic())

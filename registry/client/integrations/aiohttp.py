@@ -199,14 +199,17 @@ class ServiceSession:
             connect_s=_least(timeout.total, timeout.connect, timeout.sock_connect),
             answer_s=_least(timeout.total, timeout.sock_read),
             has_stream=has_stream,
+            tags=target.name.tags,
         )
-        with attempts:
+        # As in the other libraries, a URL with tags has cookies of its own.
+        owner = ";".join((view.name, *target.name.tags))
+        async with attempts:
             while True:
                 call = attempts.call
                 there = target.at(call.instance)
                 headers = given.copy()
                 own = headers.get("Cookie") or self._session.headers.get("Cookie") or ""
-                hop = Hop(self._session.cookie_jar, view.name, there, own)
+                hop = Hop(self._session.cookie_jar, owner, there, own)
                 if cookies := hop.cookies_for(there):
                     headers["Cookie"] = cookies
                 if "%" in call.instance.address:

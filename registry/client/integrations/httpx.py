@@ -54,7 +54,7 @@ class AsyncRegistryTransport(httpx.AsyncBaseTransport):
             return await self._transport.handle_async_request(request)
         calls, name = self._registry.calls, _name(request)
         view = calls.found(name) or await calls.find(name)
-        with _attempts(request, calls, view, self._options) as attempts:
+        async with _attempts(request, name, calls, view, self._options) as attempts:
             while True:
                 call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
@@ -98,8 +98,9 @@ class RegistryTransport(httpx.BaseTransport):
         """Send the request to an instance of the service. Raises NoInstance."""
         if request.url.scheme != SCHEME:
             return self._transport.handle_request(request)
-        calls, view = self._registry.found(_name(request))
-        with _attempts(request, calls, view, self._options) as attempts:
+        name = _name(request)
+        calls, view = self._registry.found(name)
+        with _attempts(request, name, calls, view, self._options) as attempts:
             while True:
                 call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
@@ -169,7 +170,7 @@ def _name(request: httpx.Request) -> UrlName:
 
 
 def _attempts(
-    request: httpx.Request, calls: Calls, view: View, options: Options
+    request: httpx.Request, name: UrlName, calls: Calls, view: View, options: Options
 ) -> Attempts:
     timeout = request.extensions.get("timeout", {})
     return Attempts(
@@ -181,6 +182,7 @@ def _attempts(
         connect_s=timeout.get("connect"),
         answer_s=timeout.get("read"),
         has_stream=not isinstance(request.stream, httpx.ByteStream),
+        tags=name.tags,
     )
 
 

@@ -111,7 +111,8 @@ class RegistryAdapter(BaseAdapter):
             raise requests.exceptions.InvalidSchema(
                 f'mount a RegistryAdapter only at "{SCHEME}://"'
             )
-        calls, view = self._registry.found(url_name(url[2], keeps_case=True))
+        name = url_name(url[2], keeps_case=True)
+        calls, view = self._registry.found(name)
         connect_s, read_s, total_s = _seconds(timeout)
         body = b"" if request.body is None else request.body
         has_stream = not isinstance(body, str | bytes)
@@ -126,6 +127,7 @@ class RegistryAdapter(BaseAdapter):
             connect_s=connect_s,
             answer_s=read_s,
             has_stream=has_stream,
+            tags=name.tags,
         ) as attempts:
             while True:
                 there = self._addressed(request, view.name, attempts.call)

@@ -4,6 +4,7 @@ All integrations treat a request to such a URL in the same way:
 
 - The instance gets its own address as the ``Host`` header, unless the caller gives one.
 - The policy of the service picks the instance, by the headers of the request.
+- With ``registry://db;tag=leader/``, each try goes to an instance with that tag.
 - ``Attempts`` decides whether the request is sent again.
 - Redirects to the instance's own address, and cookies, belong to the service.
 """
@@ -17,11 +18,12 @@ from typing import Any, Self, TypedDict, cast
 from msgspec.structs import replace
 
 from registry.catalog.policy import DEFAULT, Retry
+from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.outcomes import NOT_CONNECTED, RESET
-from registry.client.calling.picking import check_policy
+from registry.client.calling.picking import Tags, check_policy
 from registry.client.errors import NoInstance
-from registry.client.watching.view import View
+from registry.client.watching.view import HAND_OVER_S, View
 
 SCHEME = "registry"
 # The user with its @, the name, and the rest.
@@ -45,6 +47,8 @@ class Options(TypedDict, total=False):
     policy: str
     key: str
     zone: str
+    # The tags in a URL are added to these.
+    tag: Words
     attributes: Mapping[str, object]
     slow_s: float
     # The most tries of a request, instead of the policy's number; 1: no retries.
@@ -62,6 +66,8 @@ def checked(options: Options) -> Options:
     attempts = options.get("attempts", 1)
     if type(attempts) is not int or attempts < 1:
         raise ValueError(f"attempts must be a whole number from 1, not {attempts!r}")
+    if "tag" in options:
+        options["tag"] = tags_of(options["tag"])
     return options
 
 
@@ -74,7 +80,8 @@ def refuse(registry: object, wrong: type, advice: str) -> None:
 class Attempts:
     """The tries of one request. Together they keep the caller's time limits.
 
-    ``with`` picks the first instance, or raises NoInstance, and ends the last try.
+    ``with`` picks the first instance, or raises NoInstance, and ends the last try. It
+    may wait for a hand-over of the tags, so a task uses ``async with``.
     ``failed`` and ``answered`` return True only after they have picked the next
     instance, so the caller never gives up an answer for a retry that cannot be made.
     """
@@ -93,8 +100,12 @@ class Attempts:
         connect_s: float | None,
         answer_s: float | None,
         has_stream: bool = False,
+        tags: Tags = (),
     ) -> None:
-        """``headers`` ignore letter case. ``has_stream``: the body is readable once."""
+        """``headers`` ignore letter case. ``has_stream``: the body is readable once.
+
+        ``options`` have passed ``checked``. ``tags`` are those in the URL.
+        """
         self._calls = calls
         self._view = view
         self._retry = view.retry
@@ -103,6 +114,9 @@ class Attempts:
         choice: dict[str, Any] = {**options, "headers": headers, "exclude": self._tried}
         if key := headers.get(KEY_HEADER):
             choice["key"] = key.decode("latin-1") if isinstance(key, bytes) else key
+        self._tags = (*tags, *choice.pop("tag", ()))
+        if self._tags:
+            choice["tag"] = self._tags
         self._most: int = choice.pop(
             "attempts", retry.attempts if retry else MAX_ATTEMPTS
         )
@@ -118,13 +132,28 @@ class Attempts:
         self._end = ExitStack()
 
     def __enter__(self) -> Self:
-        self._pick()
-        if self._retry:
-            self._view.retry_budget.deposit(self._retry.budget_pct)
-        return self
+        return self._begin(self._hand_over_s() if self._tags else 0.0)
+
+    async def __aenter__(self) -> Self:
+        if self._tags:
+            await self._view.await_hand_over(self._tags, self._hand_over_s())
+        return self._begin(0.0)
 
     def __exit__(self, *error: Any) -> None:
         self._end.__exit__(*error)
+
+    async def __aexit__(self, *error: Any) -> None:
+        self._end.__exit__(*error)
+
+    def _hand_over_s(self) -> float:
+        """A caller that is in a hurry to connect waits for a tag only half as long."""
+        return HAND_OVER_S if self._connect_s is None else self._connect_s / 2
+
+    def _begin(self, wait_s: float) -> Self:
+        self._pick(wait_s)
+        if self._retry:
+            self._view.retry_budget.deposit(self._retry.budget_pct)
+        return self
 
     def detach(self) -> ExitStack:
         """Let the present try outlast the block; closing the result ends it."""
@@ -198,10 +227,11 @@ class Attempts:
             return False
         return True
 
-    def _pick(self) -> None:
+    def _pick(self, wait_s: float = 0.0) -> None:
         """Begin the next try, and end the former one."""
         former, end = self._end, ExitStack()
-        self.call = end.enter_context(self._calls.made(self._view, **self._choice))
+        made = self._calls.made(self._view, wait_s, **self._choice)
+        self.call = end.enter_context(made)
         self._end = end
         former.close()
 
@@ -222,6 +252,7 @@ class Attempts:
             headers=self._choice["headers"],
             attributes=self._choice.get("attributes"),
             exclude=exclude,
+            tags=self._tags,
         )
 
 

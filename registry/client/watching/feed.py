@@ -28,7 +28,7 @@ from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.errors import ClientClosed, problem_of
 from registry.client.watching.event_stream import Event, EventParser, Garbage
-from registry.client.watching.listing import Listing
+from registry.client.watching.listing import Listing, listed_in
 from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
@@ -409,12 +409,13 @@ class Feed:
         for name in names:
             views = self._views.get(name)
             if views:
-                instances = self._mirror.instances(name)
                 routing = self._mirror.routing(name)
+                entries = routing.entries if routing else self._mirror.entries(name)
+                instances = listed_in(entries)
                 half_open = self._mirror.half_open(name)
                 for view in tuple(views):
                     view.half_open = half_open
-                    view.update(instances, routing)
+                    view.update(instances, routing, entries)
 
     def _release(self) -> None:
         self._show(self._mirror.release(now_s()))

@@ -16,13 +16,15 @@ _LASTING = [
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """One address of a service. Policies also count those that are not listed."""
+    """One address of a service. Policies and tags also reach unlisted ones."""
 
     instance: Instance
     listed: bool = True
     breaker: str = ""
-    # Separate instances at this address, which a route may select.
+    # Separate instances at this address, which a route or a tag may select.
     others: tuple[Instance, ...] = ()
+    # True if an instance here has the tag ``leader`` by an election.
+    is_elected: bool = False
 
     @property
     def is_available(self) -> bool:
@@ -42,11 +44,12 @@ class InstanceEvent(Instance, frozen=True, kw_only=True):
     listed: bool = False
     breaker: str = ""
     others: tuple[Instance, ...] = ()
+    elected: bool = False
 
     def entry(self) -> Entry:
         """Return what a client keeps of it."""
         others = tuple(map(_lasting, self.others))
-        return Entry(_lasting(self), self.listed, self.breaker, others)
+        return Entry(_lasting(self), self.listed, self.breaker, others, self.elected)
 
 
 class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -92,6 +95,11 @@ class Routing(msgspec.Struct, frozen=True):
     def of(cls, instances: Iterable[Instance], policy: Policy = DEFAULT) -> Self:
         """Return the routing of a service whose instances are all listed."""
         return cls(policy, [Entry(instance) for instance in instances])
+
+
+def listed_in(entries: Iterable[Entry]) -> tuple[Instance, ...]:
+    """Return the instances that a plain list shows."""
+    return tuple([entry.instance for entry in entries if entry.listed])
 
 
 def _lasting(instance: Instance) -> Instance:

@@ -76,10 +76,6 @@ class Mirror:
         """The index in ``last_id``; 0 if there is none."""
         return _index_of(self.last_id)
 
-    def instances(self, name: str) -> tuple[Instance, ...]:
-        """Return the listed instances, sorted, so that changes keep the order."""
-        return tuple([entry.instance for entry in self._entries(name) if entry.listed])
-
     def half_open(self, name: str) -> tuple[Instance, ...]:
         """Return the instances that wait for trial calls."""
         entries = self._services.get(name, {}).values()
@@ -90,9 +86,10 @@ class Mirror:
         if name not in self._policies:
             return None
         policy, since_s = self._policies[name]
-        return Routing(policy, self._entries(name), dict(since_s))
+        return Routing(policy, self.entries(name), dict(since_s))
 
-    def _entries(self, name: str) -> list[Entry]:
+    def entries(self, name: str) -> list[Entry]:
+        """Return all addresses of a service, sorted, so that changes keep the order."""
         shown = self._held.get(name, {}) | self._services.get(name, {})
         in_order = sorted(shown)
         if name in self._respelled:

@@ -57,11 +57,11 @@ async def listing_of(
     instances: list[Instance],
     min_index: int = 0,
 ) -> Listing:
-    """Complete a list that was just read by the service's policy, if it has one.
+    """Complete a list that was just read by the policy and the hidden instances.
 
     Raises Refused or Unavailable.
     """
-    if answer.has_policy:
+    if answer.has_routing:
         try:
             routing = await asker.read(
                 f"{service_path(name)}/routing", min_index=max(min_index, answer.index)

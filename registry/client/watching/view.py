@@ -6,29 +6,39 @@ import math
 import random
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Self
 
 from msgspec.structs import replace
 
 from registry.catalog.policy import DEFAULT, Policy, Retry
+from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.picking import (
     BY_POLICY,
     Headers,
     Picker,
+    Tags,
     without,
 )
 from registry.client.calling.retry_budget import RetryBudget
 from registry.client.calling.router import Router
 from registry.client.errors import NoInstance
 from registry.client.instance import Instance
-from registry.client.watching.listing import Routing
+from registry.client.watching.listing import Entry, Routing
+from registry.model import Status
+from registry.selection.steps import has_tags
 
 # A replica sends a sign of life every 15 s.
 SIGN_S = 20.0
 # Longer outages are logged; the restart of a replica is shorter.
 LOG_AFTER_S = 3.0
+# After a tag has gone, calls wait this long for another instance to get it.
+HAND_OVER_S = 1.0
+
+_Update = tuple[tuple[Instance, ...], Routing | None, Sequence[Entry]]
 
 _log = logging.getLogger("registry.client")
 
@@ -55,6 +65,21 @@ def change(before: tuple[Instance, ...], after: tuple[Instance, ...]) -> Change:
         removed=tuple([one for address, one in old.items() if address not in new]),
         changed=tuple([i for a, i in new.items() if a in old and old[a] != i]),
     )
+
+
+def _tags_in(entries: Sequence[Entry]) -> set[Tags]:
+    """Return the tags of each healthy instance that has any."""
+    return {
+        one.tags
+        for entry in entries
+        for one in (entry.instance, *entry.others)
+        if one.tags and one.status == Status.HEALTHY
+    }
+
+
+def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
+    """Return a test: whether one instance has all the wanted tags."""
+    return lru_cache(16)(lambda wanted: any(has_tags(own, wanted) for own in known))
 
 
 class Freshness:
@@ -133,6 +158,15 @@ class View:
         self._router: Router | None = None
         # Reentrant: the garbage collector may end an abandoned call at any moment.
         self._lock = threading.RLock()
+        # All addresses of the service, and the tags of its healthy instances.
+        self._entries: Sequence[Entry] = ()
+        self._tags: set[Tags] = set()
+        self._has = _finder(self._tags)
+        # Until when a missing tag may be on its way. A new view may begin in that gap.
+        self._hand_over_ends_s = time.monotonic() + HAND_OVER_S
+        # These wake the threads and the tasks that wait for a tag.
+        self._retagged = threading.Condition(self._lock)
+        self._retagged_event = asyncio.Event()
         # The rest is for other modules of the library.
         self.policy: Policy | None = None
         # The policy's retries, unless they are the defaults.
@@ -145,7 +179,7 @@ class View:
         # Only where the loop may stand still: when to read the list again before use.
         self.fresh_until_s = 0.0
         # The last arguments of ``update``, and the failover services that they name.
-        self._latest: tuple[tuple[Instance, ...], Routing | None] = (), None
+        self._latest: _Update = (), None, ()
         self.failover: tuple[str, ...] = ()
         # True while a new policy waits for its standbys.
         self.holds_policy = False
@@ -189,6 +223,7 @@ class View:
         exclude: Collection[str] = (),
         headers: Headers | None = None,
         attributes: Mapping[str, object] | None = None,
+        tag: Words = (),
     ) -> Instance:
         """Return the instance for the next call, by the policy of the service.
 
@@ -200,10 +235,12 @@ class View:
           only if it has none.
         - ``headers``, ``attributes``: those of the call, for the policy's routes.
         - ``exclude``: addresses to leave out, for example after a failed try.
+        - ``tag``: pick only an instance with this tag, or with all of these tags.
 
         Raises NoInstance, and ValueError for an unknown policy.
         """
-        return self.choose(policy, key, zone, exclude, headers, attributes)[1]
+        tags = () if tag == () else tags_of(tag)
+        return self.choose(policy, key, zone, exclude, headers, attributes, tags)[1]
 
     def choose(
         self,
@@ -213,12 +250,21 @@ class View:
         exclude: Collection[str],
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
+        tags: Tags = (),
+        wait_s: float = 0.0,
     ) -> tuple["View", Instance]:
-        """Like ``pick``, but also return the view that has the instance."""
+        """Like ``pick``, but also return the view that has the instance.
+
+        ``wait_s``: how long this thread may wait for a hand-over of the tags.
+        """
         with self._lock:
-            if self.policy is not None:
+            if tags and (wait_s := min(wait_s, self._hand_over_left_s())) > 0:
+                self._retagged.wait_for(lambda: self._has(tags), wait_s)
+            if tags or self.policy is not None:
                 router = self._router or self._new_router()
-                found = router.pick(policy, key, zone, exclude, headers, attributes)
+                found = router.pick(
+                    policy, key, zone, exclude, headers, attributes, tags
+                )
                 if found is not None:
                     return self, found
             elif self.instances:
@@ -232,12 +278,31 @@ class View:
                 for view in views:
                     with view._lock:
                         found = (view._router or view._new_router()).pick(
-                            policy, key, zone, left_out, headers, attributes, avoids
+                            policy,
+                            key,
+                            zone,
+                            left_out,
+                            headers,
+                            attributes,
+                            tags,
+                            avoids,
                         )
                     if found is not None:
                         return view, found
                 views, self.has_run_out = (self, *standbys), True
-        raise NoInstance(self._why_none(zone), code="no_instance")
+        raise NoInstance(self._why_none(zone, tags), code="no_instance")
+
+    async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
+        """Wait as ``choose`` does, but on the loop of the view."""
+        wait_s = min(wait_s, self._hand_over_left_s())
+        if wait_s > 0 and not self._has(tags):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    while not self._has(tags):
+                        await self._retagged_event.wait()
+
+    def _hand_over_left_s(self) -> float:
+        return self._hand_over_ends_s - time.monotonic()
 
     def suitable_for_trial(
         self,
@@ -246,11 +311,14 @@ class View:
         zone: str,
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
+        tags: Tags = (),
     ) -> Callable[[Instance], bool]:
         """Return a test: whether such a call may go to a half-open instance."""
         with self._lock:
             router = self._router or self._new_router()
-            return router.suitable_for_trial(policy, key, zone, headers, attributes)
+            return router.suitable_for_trial(
+                policy, key, zone, headers, attributes, tags
+            )
 
     def count_left(
         self,
@@ -259,32 +327,42 @@ class View:
         exclude: Collection[str] = (),
         headers: Headers | None = None,
         attributes: Mapping[str, object] | None = None,
+        tags: Tags = (),
     ) -> int:
         """Return how many instances could take such a call, failover included."""
-        if self.policy is None:
+        if self.policy is None and not tags:
             return len(without(self.instances, exclude) if exclude else self.instances)
         count = 0
         for view in (self, *self.standbys):
             with view._lock:
                 router = view._router or view._new_router()
-                count += router.count(zone, exclude, headers, attributes)
+                count += router.count(zone, exclude, headers, attributes, tags)
         return count
 
     def _new_router(self) -> Router:
-        routing = Routing.of(self.instances)
+        routing = Routing(DEFAULT, self._entries)
         self._router = Router(self.name, routing, self._picker, random.random)
         return self._router
 
-    def _why_none(self, zone: str) -> str:
+    def _why_none(self, zone: str, tags: Tags) -> str:
         text, policy = f"{self.name} has no healthy instance", self.policy or DEFAULT
-        if self.instances:
+        if tags:
+            text += f" with the tag{'s' * (len(tags) > 1)} {', '.join(map(repr, tags))}"
+        if self._has(tags) if tags else self.instances:
             call = f"this call from the zone {zone}" if zone else "this call"
             text += f" that its policy allows for {call}"
+        elif alike := self._in_other_case(tags):
+            text += f"; it has {alike!r}, and in a URL capitals must be percent-encoded"
         known = {view.name for view in self.standbys}
         for name in policy.failover:
             why = "has none either" if name in known else "cannot be read; see the log"
             text += f"; its failover {name} {why}"
         return text
+
+    def _in_other_case(self, tags: Tags) -> str:
+        """Return a tag of the service that is one of these in lower case."""
+        own = (tag for some in self._tags for tag in some)
+        return next((t for t in own if t not in tags and t.lower() in tags), "")
 
     def began(self, instance: Instance) -> None:
         """Record the start of a call, as some policies count calls in progress."""
@@ -307,10 +385,18 @@ class View:
                 self._picker.not_reached(instance, time.monotonic())
 
     def update(
-        self, instances: tuple[Instance, ...], routing: Routing | None = None
+        self,
+        instances: tuple[Instance, ...],
+        routing: Routing | None = None,
+        entries: Sequence[Entry] | None = None,
     ) -> None:
-        """Replace the list by a newer one; ``routing``: if the service has a policy."""
-        self._latest, before = (instances, routing), self.failover
+        """Replace the list by a newer one; ``routing``: if the service has a policy.
+
+        ``entries``: all addresses, as a pick by tag also finds unlisted instances.
+        """
+        if entries is None:
+            entries = (routing or Routing.of(instances)).entries
+        self._latest, before = (instances, routing, entries), self.failover
         self.failover = () if routing is None else routing.policy.failover
         if self.failover != before:
             self.on_failover()
@@ -318,10 +404,14 @@ class View:
             routing = replace(routing, policy=self.policy) if self.policy else None
         is_changed = instances != self.instances
         policy = DEFAULT if routing is None else routing.policy
+        tags = _tags_in(entries)
         with self._lock:
+            self._entries = entries
+            if tags != self._tags:
+                self._retag(tags)
             if routing is not None or self._router is not None:
                 router = self._router or self._new_router()
-                router.update(routing or Routing.of(instances))
+                router.update(routing or Routing(DEFAULT, entries))
             self.policy = None if routing is None else policy
             self.retry = None if policy.retry == DEFAULT.retry else policy.retry
             if is_changed:
@@ -329,6 +419,14 @@ class View:
         if is_changed:
             former, self._changed = self._changed, asyncio.Event()
             former.set()
+
+    def _retag(self, tags: set[Tags]) -> None:
+        if not self._tags <= tags:
+            self._hand_over_ends_s = time.monotonic() + HAND_OVER_S
+        self._tags, self._has = tags, _finder(tags)
+        self._retagged.notify_all()
+        former, self._retagged_event = self._retagged_event, asyncio.Event()
+        former.set()
 
     def release_policy(self) -> None:
         """Begin to follow the newest policy."""

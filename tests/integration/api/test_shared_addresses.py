@@ -148,19 +148,16 @@ async def test_library_reports_a_check_also_to_a_registry_that_lost_it() -> None
         assert cause() == "warning: db: a"
 
 
-async def test_library_says_how_to_pick_a_role(caplog: Any) -> None:
+async def test_library_picks_a_role_and_says_how(caplog: Any) -> None:
     async with running() as api, AsyncRegistry(api.url) as registry:
+        await two_roles(api)
         for role in ("master", "replica"):
-            answer = await api.add(
-                "pg", service_id=role, separate=True, tags=[role], **HERE
-            )
-            assert answer.json == {"service_id": role, "status": "registered"}
-        for _ in range(2):
-            async with registry.call("pg", tag="master", zone="a"):
-                await registry.route("pg", tags=["master"])
-        pick = await registry.route("pg", tag="master")
+            async with registry.call("pg", tag=role, zone="a") as instance:
+                pick = await registry.route("pg", tag=role)
+                assert instance.service_id == pick.instance.service_id == role
+            async with registry.call("pg", tags=[role]):
+                await registry.route("pg", tags=[role])
 
-    assert pick.instance.service_id == "master"
     advised = [line for line in caplog.messages if "has no option" in line]
     assert [line.partition("(")[0] for line in advised] == ["call", "route"]
-    assert all("use route(name, tag=...)" in line for line in advised)
+    assert all("write tag=..." in line for line in advised)

@@ -10,7 +10,7 @@ from registry.client.watching.event_stream import (
     EventParser,
     Garbage,
 )
-from registry.client.watching.listing import Listing
+from registry.client.watching.listing import Listing, listed_in
 from registry.client.watching.mirror import HELD_S, Mirror
 from tests.support.fakes.scripted_registry import gone, instance, reset
 
@@ -36,7 +36,7 @@ def tell(mirror: Mirror, *events: Told, at: str, now_s: float = 0.0) -> set[str]
 
 def ports(mirror: Mirror, name: str = "web") -> list[int]:
     """Return the instances that are shown."""
-    return [one.port for one in mirror.instances(name)]
+    return [one.port for one in listed_in(mirror.entries(name))]
 
 
 def test_events_may_arrive_in_any_pieces() -> None:
@@ -140,13 +140,13 @@ def test_spellings_of_one_address_are_one_instance() -> None:
     mirror = following()
     hosts = ("[FD00::A]", "fd00::a", "fd00:0::a", "Web.Example.com", "web.example.com")
     tell(mirror, reset(), *(instance("web", 1, host=host) for host in hosts), at="c-5")
-    assert [one.host for one in mirror.instances("web")] == [
+    assert [one.host for one in listed_in(mirror.entries("web"))] == [
         "fd00::a",
         "web.example.com",
     ]
     tell(mirror, ("gone", gone("web", 1)[1] | {"host": "fd00::a"}), at="c-6")
 
-    assert [one.host for one in mirror.instances("web")] == [
+    assert [one.host for one in listed_in(mirror.entries("web"))] == [
         "fd00:0::a",
         "web.example.com",
     ]
@@ -156,7 +156,7 @@ def test_null_in_an_event_means_the_default() -> None:
     mirror = following()
     tell(mirror, reset(), instance("web", 1, zone=None, metadata=None), at="c-5")
 
-    [one] = mirror.instances("web")
+    [one] = listed_in(mirror.entries("web"))
     assert (one.port, one.zone, one.metadata) == (1, "", {})
 
 
