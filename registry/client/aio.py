@@ -39,10 +39,11 @@ from registry.client.calling.trials import Trials
 from registry.client.credentials import Authorization
 from registry.client.errors import ClientClosed, UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
-from registry.client.locking.block import holding
+from registry.client.locking.block import LockBlock
 from registry.client.locking.contender import TTL_S as LOCK_TTL_S
 from registry.client.locking.contender import Contender
 from registry.client.locking.lock import Lock
+from registry.client.locking.locks import Locks
 from registry.client.options import warn_of_unknown
 from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.crashes import crash_of
@@ -123,8 +124,9 @@ class AsyncRegistry:
             timeout_s=timeout_s,
             reads_ca_setting=tls is None,
         )
+        self.locks = Locks(self._asker)
         self.registrations = Registrations(
-            self._asker, self._caller, timeout_s=timeout_s
+            self._asker, self._caller, timeout_s=timeout_s, locks=self.locks
         )
         self._views = ViewSource(
             self._asker,
@@ -147,7 +149,7 @@ class AsyncRegistry:
         await self.close()
 
     async def close(self) -> None:
-        """Deregister everything that ``registered`` keeps, and disconnect."""
+        """End the registrations of ``registered``, then all locks, and disconnect."""
         # All steps run, even if one of them is cancelled.
         async with AsyncExitStack() as steps:
             closer, self._closer = self._closer, None
@@ -158,6 +160,7 @@ class AsyncRegistry:
             steps.push_async_callback(self._reporter.close)
             steps.push_async_callback(self._views.close)
             steps.push_async_callback(self.calls.close)
+            steps.push_async_callback(self.locks.close)
             for holder, client in _holders.copy().items():
                 if client is self:
                     steps.push_async_callback(_release, holder)
@@ -319,12 +322,21 @@ class AsyncRegistry:
         - ``ttl_s``: the lock passes on so long after this process has died.
         - ``wait_s``: raise LockHeld after this time. Default: wait for ever.
         - ``holder``: what people are told. Default: this machine and process.
+
+        >>> async def main():
+        ...     async with AsyncRegistry(URLS) as registry:
+        ...         async with registry.lock("nightly") as lock:
+        ...             return lock.is_held
+        >>> asyncio.run(main())
+        True
         """
-        return holding(
-            lambda on_change: self.contender(
+        return LockBlock(
+            "lock(...)",
+            lambda: self.locks,
+            lambda locks, on_change: locks.contender(
                 name, ttl_s=ttl_s, holder=holder, on_change=on_change
             ),
-            wait_s,
+            wait_s=wait_s,
         )
 
     def contender(
@@ -337,8 +349,7 @@ class AsyncRegistry:
         on_change: Callable[[Lock], None],
     ) -> Contender:
         """For the command line, which decides itself when the work has stopped."""
-        return Contender(
-            self._asker,
+        return self.locks.contender(
             name,
             ttl_s=ttl_s,
             holder=holder,

@@ -39,6 +39,9 @@ from registry.client.calling.names import UrlName
 from registry.client.calling.picking import BY_POLICY, Headers
 from registry.client.errors import ClientClosed
 from registry.client.instance import Instance
+from registry.client.locking.block import LockBlock
+from registry.client.locking.contender import TTL_S as LOCK_TTL_S
+from registry.client.locking.lock import Lock
 from registry.client.loop_thread import (
     LoopThread,
     close_later,
@@ -155,7 +158,7 @@ class Registry:
         self.close()
 
     def close(self) -> None:
-        """Deregister everything that ``registered`` keeps, and disconnect.
+        """End the registrations of ``registered``, then all locks, and disconnect.
 
         At the end of the process, this is done for clients that are still open.
         """
@@ -213,7 +216,7 @@ class Registry:
                 _log.warning(_NO_DEPUTY, name, error)
                 own = self._new()
                 stack.callback(lambda: never_paused().close(own))
-                one = stack.enter_context(kept(own, never_paused().add(own)))
+                one = stack.enter_context(kept(own, _add(own, never_paused())))
             wait_for(loop, inner.registrations.kept_elsewhere(name, one.index))
             try:
                 yield one
@@ -240,6 +243,33 @@ class Registry:
         _blocks[block] = self
         keeper.close = lambda: _release(block)
         return keeper
+
+    def lock(
+        self,
+        name: str,
+        *,
+        ttl_s: float = LOCK_TTL_S,
+        wait_s: float | None = None,
+        holder: str = "",
+    ) -> AbstractContextManager[Lock]:
+        """Hold a lock while the ``with`` block runs; see AsyncRegistry.lock.
+
+        A loss cannot interrupt the block. So call ``lock.check()`` before each step,
+        and sleep with ``lock.lost.wait(seconds)``. The end of the block raises LockLost
+        if the lock was lost.
+
+        >>> with Registry(URLS) as registry, registry.lock("nightly") as lock:
+        ...     lock.lost.is_set()
+        False
+        """
+        return LockBlock(
+            "lock(...)",
+            lambda: self._running()[0].locks,
+            lambda locks, on_change: locks.contender(
+                name, ttl_s=ttl_s, holder=holder, on_change=on_change
+            ),
+            wait_s=wait_s,
+        )
 
     def watch(self, name: str) -> "BlockingView":
         """Return a view of a service; see AsyncRegistry.watch.
@@ -311,7 +341,7 @@ class Registry:
         if is_forked:
             self._inner = self._new()
         self._thread = shared()
-        loop = self._loop = self._thread.add(self._inner)
+        loop = self._loop = _add(self._inner, self._thread)
         weakref.finalize(self, close_later, self._inner).atexit = False
         self._pid = os.getpid()  # Last, as other threads look at it first.
         return loop
@@ -402,6 +432,13 @@ class BlockingView:
             if change is None:
                 return
             yield change
+
+
+def _add(inner: AsyncRegistry, thread: LoopThread) -> asyncio.AbstractEventLoop:
+    """Start a client on the loop of a thread, and return that loop."""
+    loop = thread.add(inner)
+    inner.locks.blocking = loop, functools.partial(wait_for, loop)
+    return loop
 
 
 @contextmanager

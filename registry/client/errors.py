@@ -112,7 +112,7 @@ class Unavailable(RegistryError):
 
 
 class ClientClosed(RegistryError):
-    """The client was closed, or is used from another event loop than its own."""
+    """The client or registration has ended, or belongs to another loop or process."""
 
 
 class Problem(msgspec.Struct, frozen=True):

@@ -12,6 +12,7 @@ registration under an id that the client chose, a heartbeat, a deregistration. O
 """
 
 import asyncio
+import copy
 import logging
 import random as random_module
 from collections.abc import Callable, Sequence
@@ -90,6 +91,23 @@ class Asker:
         self._reasons: dict[str, str] = {}
         # True if the last read was answered by a replica without a leader.
         self._is_old = False
+        # The codes of a 503 that no other replica is asked about.
+        self._final_codes: tuple[str, ...] = (NO_INSTANCE,)
+
+    @property
+    def timeout_s(self) -> float:
+        """The time limit of a call, unless the call has its own."""
+        return self._timeout_s
+
+    def sibling(self, *, final_code: str) -> "Asker":
+        """Return an asker for the same client, with a retry budget of its own.
+
+        It raises a 503 with ``final_code`` at once, as a refusal.
+        """
+        other = copy.copy(self)
+        other._budget = RetryBudget()
+        other._final_codes = (*self._final_codes, final_code)
+        return other
 
     async def read(
         self, path: str, *, waits_s: float = 0.0, min_index: int = 0
@@ -139,12 +157,23 @@ class Asker:
         path: str,
         body: object = None,
         timeout_s: float | None = None,
-        try_s: float = TRY_S,
     ) -> ReplicaResponse:
         """Send a write. Later reads of this client will include it."""
         before = self.writes.min_index
-        answer = await self._ask(method, path, body, timeout_s=timeout_s, try_s=try_s)
+        answer = await self._ask(method, path, body, timeout_s=timeout_s)
         self.writes.wrote(answer.index, before=before)
+        return answer
+
+    async def write_at(self, url: str, method: str, path: str) -> ReplicaResponse:
+        """Renew (POST) or release a lock: one try, even at a replica that is paused."""
+        before = self.writes.min_index
+        answer = await self._try(url, method, path, None, TRY_S, is_cut_short=False)
+        if answer is None:
+            raise Unavailable(f"{url}: {self._reasons[url]}")
+        if answer.status >= 300:
+            raise refusal(answer.status, answer.body, url)
+        note = self.writes.renewed if method == "POST" else self.writes.wrote
+        note(answer.index, before=before)
         return answer
 
     async def renew(self, path: str, body: object, *, timeout_s: float) -> None:
@@ -256,7 +285,7 @@ class Asker:
                 self.replicas.failed(url, now_s())
                 return None
             problem = problem_of(answer.body) if answer.status in TRY_ANOTHER else None
-            if problem is None or problem.code == NO_INSTANCE:
+            if problem is None or problem.code in self._final_codes:
                 self.replicas.worked(url, kind)
                 self._reasons.pop(url, None)
                 return answer
@@ -317,6 +346,8 @@ def _kind(path: str) -> str:
     >>> _kind("/services/billing?zone=b"), _kind("/services?after=web")
     ('services', 'services')
     """
+    if path.startswith("/locks/") and "?" in path:
+        return "watches of locks"
     return path.partition("?")[0].split("/")[1]
 
 

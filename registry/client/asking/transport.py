@@ -38,7 +38,12 @@ _MAX_CONNECTIONS_FOR = {
     "reads": MAX_CONNECTIONS,
     "writes": MAX_CONNECTIONS,
     "streams": _ANY_NUMBER,
+    "contenders": MAX_CONNECTIONS,
+    "holders": _ANY_NUMBER,
 }
+# By replica, so that one that hangs leaves connections for the others.
+_MAX_CONNECTIONS_TO_ONE_FOR = {"holders": MAX_CONNECTIONS}
+_PURPOSES_OF_LOCKS = {"GET": "streams", "PUT": "contenders"}
 
 # The exceptions of a request without an answer.
 FAILURES = (aiohttp.ClientError, OSError, TimeoutError)
@@ -107,7 +112,7 @@ class HttpTransport:
         """See Transport."""
         data = None if body is None else msgspec.json.encode(body)
         headers = {} if data is None else {"Content-Type": "application/json"}
-        async with self._session("reads" if method == "GET" else "writes").request(
+        async with self._session(_purpose(method, path)).request(
             method,
             url + path,
             data=data,
@@ -160,7 +165,7 @@ class HttpTransport:
         return {**token, **name, **policies_header(), **self._headers}
 
     def _session(self, purpose: str) -> aiohttp.ClientSession:
-        """Return the session for reads, writes or streams. Raises ClientClosed."""
+        """Return the session for one purpose. Raises ClientClosed."""
         if self._is_closed:
             raise ClientClosed("this client is closed")
         running = asyncio.get_running_loop()
@@ -176,6 +181,9 @@ class HttpTransport:
             self._sessions[purpose] = session = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(
                     limit=_MAX_CONNECTIONS_FOR[purpose],
+                    limit_per_host=_MAX_CONNECTIONS_TO_ONE_FOR.get(
+                        purpose, _ANY_NUMBER
+                    ),
                     keepalive_timeout=IDLE_S,
                     ttl_dns_cache=_DNS_S,
                     ssl=self._tls,
@@ -184,6 +192,12 @@ class HttpTransport:
                 cookie_jar=aiohttp.DummyCookieJar(),
             )
         return session
+
+
+def _purpose(method: str, path: str) -> str:
+    if path.startswith("/locks/"):
+        return _PURPOSES_OF_LOCKS.get(method, "holders")
+    return "reads" if method == "GET" else "writes"
 
 
 async def read_body(response: aiohttp.ClientResponse) -> bytes:

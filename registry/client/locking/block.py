@@ -1,37 +1,214 @@
-"""The ``async with`` block of a lock, which is cancelled at a loss."""
+"""The ``with`` or ``async with`` block of a lock.
+
+    wait for the grant --> the work --> release --> LockLost, if it was lost meanwhile
+
+A loss cancels an ``async with`` block. A thread cannot be interrupted, so a ``with``
+block must look at its lock. In both, the release comes after the work has ended.
+
+If SIGTERM has stopped the work, the error is held back until the program has got the
+signal. So a program without a handler ends as usual, and not with a traceback.
+"""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+import logging
+import os
+import threading
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
+from typing import Any
 
-from registry.client.locking.contender import Contender
-from registry.client.locking.lock import Lock
+from registry.client import uwsgi
+from registry.client.errors import ClientClosed, LockLost, Refused
+from registry.client.locking.contender import STOP_S, Contender
+from registry.client.locking.lock import LAST_SHARE, Lock
+from registry.client.locking.locks import Locks, Run
+from registry.client.presence.signals import DEPARTURES
+from registry.client.presence.unentered import warn_unless_entered
+
+# A block that goes on after its cancellation gets the next one after this share of the
+# TTL, or shortly before the lock can pass on, whichever is later.
+AGAIN_SHARE = 1 / 5
+_SIGNAL_LOOK_S = 0.05
 
 # Makes the contender, with this ``on_change``.
-NewContender = Callable[[Callable[[Lock], None]], Contender]
+NewContender = Callable[[Locks, Callable[[Lock], None]], Contender]
+
+_log = logging.getLogger("registry.client")
 
 
-@asynccontextmanager
-async def holding(new: NewContender, wait_s: float | None) -> AsyncIterator[Lock]:
-    """Wait for a lock, and release it when the block has ended.
+class _Nesting(threading.local):
+    depth = 0
 
-    Raises LockLost if the lock was lost before that, also if the block did not notice.
-    """
-    scope = asyncio.timeout(None)
 
-    def cancel_at_loss(lock: Lock) -> None:
-        if not lock.is_held and not scope.expired():
-            scope.reschedule(0)
+_nesting = _Nesting()
 
-    contender = new(cancel_at_loss)
-    try:
-        lock = await contender.acquire(wait_s)
+
+class LockBlock:
+    """Holds a lock, once: in ``async with`` for AsyncRegistry, else in ``with``."""
+
+    def __init__(
+        self,
+        call: str,
+        locks: Callable[[], Locks],
+        new: NewContender,
+        *,
+        wait_s: float | None,
+        is_election: bool = False,
+    ) -> None:
+        """``call`` is the method that the program has called, for messages."""
+        self._call = call
+        self._locks = locks
+        self._new = new
+        self._wait_s = wait_s
+        self._is_election = is_election
+        self._block: Any = None
+        self._entered = warn_unless_entered(
+            self,
+            f"{call} has not been entered, so it holds no lock. Do the work inside"
+            " `with` or `async with`",
+            depth=2,
+        )
+
+    def __enter__(self) -> Lock:
+        locks = self._begin()
+        if locks.blocking is None:
+            raise TypeError(f"with AsyncRegistry, {self._call} needs `async with`")
+        if uwsgi.may_fork():
+            raise Refused(
+                "no thread can renew a lock while uWSGI loads the application: take the"
+                " lock in a worker, or set lazy-apps"
+            )
+        block: AbstractContextManager[Lock] = self._blocking(locks, *locks.blocking)
+        self._block = block
+        return block.__enter__()
+
+    def __exit__(self, *error: Any) -> None:
+        self._block.__exit__(*error)
+
+    async def __aenter__(self) -> Lock:
+        locks = self._begin()
+        if locks.blocking is not None:
+            raise TypeError(
+                f"with Registry, {self._call} needs `with`; for asyncio, use"
+                " AsyncRegistry"
+            )
+        block: AbstractAsyncContextManager[Lock] = self._cancelling(locks)
+        self._block = block
+        return await block.__aenter__()
+
+    async def __aexit__(self, *error: Any) -> None:
+        await self._block.__aexit__(*error)
+
+    def _begin(self) -> Locks:
+        self._entered()
+        if self._block is not None:
+            raise TypeError(f"call {self._call} again for each block")
+        return self._locks()
+
+    @asynccontextmanager
+    async def _cancelling(self, locks: Locks) -> AsyncIterator[Lock]:
+        canceller = _Canceller()
+        contender = self._new(locks, canceller.on_change)
         try:
-            async with scope:
-                yield lock
-        except TimeoutError:
-            if not scope.expired():
-                raise
+            with self._stopped_by_sigterm(contender, asyncio.get_running_loop()):
+                try:
+                    lock = await contender.acquire(self._wait_s)
+                    with canceller.during(lock):
+                        yield lock
+                finally:
+                    await contender.release()
+        except (LockLost, ClientClosed):
+            while DEPARTURES.holds_signal:
+                await asyncio.sleep(_SIGNAL_LOOK_S)
+            raise
+
+    @contextmanager
+    def _blocking(
+        self, locks: Locks, loop: asyncio.AbstractEventLoop, run: Run
+    ) -> Iterator[Lock]:
+        contender, pid = self._new(locks, lambda _lock: None), os.getpid()
+        _nesting.depth += 1
+        try:
+            with self._stopped_by_sigterm(contender, loop):
+                try:
+                    lock = run(contender.acquire(self._wait_s))
+                    lock.check()
+                    yield lock
+                    lock.check()
+                finally:
+                    if pid == os.getpid():
+                        with suppress(ClientClosed):
+                            run(contender.release())
+        except (LockLost, ClientClosed):
+            # The signal waits for the outer blocks, which need the error to end.
+            while _nesting.depth == 1 and DEPARTURES.holds_signal:
+                time.sleep(_SIGNAL_LOOK_S)
+            raise
+        finally:
+            _nesting.depth -= 1
+
+    def _stopped_by_sigterm(
+        self, contender: Contender, loop: asyncio.AbstractEventLoop
+    ) -> AbstractContextManager[object]:
+        async def stop() -> None:
+            await asyncio.wait([contender.stop("the process has got SIGTERM")])
+
+        if self._is_election:  # Its registration stops it.
+            return nullcontext()
+        return DEPARTURES.last(stop, loop, within_s=STOP_S)
+
+
+class _Canceller:
+    """Cancels the task of a block at a loss, and turns that into LockLost.
+
+    It counts cancellations like ``asyncio.timeout``, so those of others pass through.
+    """
+
+    def __init__(self) -> None:
+        # Set while the block runs.
+        self._task: asyncio.Task[Any] | None = None
+        self._cancels = 0
+        self._again: asyncio.TimerHandle | None = None
+
+    @contextmanager
+    def during(self, lock: Lock) -> Iterator[None]:
         lock.check()
-    finally:
-        await asyncio.shield(contender.release())
+        task = self._task = asyncio.current_task()
+        assert task is not None
+        before = task.cancelling()
+        try:
+            yield
+        except asyncio.CancelledError:
+            if not self._cancels or task.cancelling() - self._cancels > before:
+                raise
+        finally:
+            self._task = None
+            if self._again is not None:
+                self._again.cancel()
+            for _ in range(self._cancels):
+                task.uncancel()
+        lock.check()
+
+    def on_change(self, lock: Lock) -> None:
+        if self._task is None or lock.is_held:
+            return
+        if self._cancels == 1:
+            _log.warning(
+                "The block of the lost lock %s still runs, so it is cancelled again",
+                lock.name,
+            )
+        if self._task.cancel():
+            self._cancels += 1
+            after_s = max(
+                lock.ttl_s * AGAIN_SHARE, lock.ttl_s * LAST_SHARE - lock.age_s
+            )
+            loop = self._task.get_loop()
+            self._again = loop.call_later(after_s, self.on_change, lock)

@@ -4,165 +4,276 @@
 
 Each contender has an id of its own. So a request that was delayed on its way cannot
 release a later grant.
+
+Only ``release`` lets a lock pass on early, as only its caller knows that the work has
+stopped. Everything else merely tells the holder to stop, and ends the renewals.
 """
 
 import asyncio
 import logging
 import math
 import os
-import random
 import socket
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from urllib.parse import quote
+from typing import Any
 
-import msgspec
-
-from registry.client.asking.asker import TRY_S, Asker, decoded
+from registry.client.asking.asker import TRY_S
 from registry.client.errors import (
+    ClientClosed,
+    InvalidRequest,
     LockHeld,
+    LockLost,
     Refused,
     RegistryError,
     Unavailable,
 )
-from registry.client.locking.lock import RENEW_SHARE, Lock, steady_s
+from registry.client.locking.lock import (
+    GIVE_UP_SHARE,
+    LAST_SHARE,
+    LOOK_S,
+    RENEW_SHARE,
+    Lock,
+)
+from registry.client.locking.requests import (
+    PAUSE_S,
+    LockRequests,
+    Reply,
+    path_of,
+    pause,
+)
+from registry.client.presence.claim import number
 
 TTL_S = 15.0
-# One replica gets this share of the TTL to answer, so a holder can try three of them.
-TRY_SHARE, MIN_TRY_S = 1 / 8, 0.25
-# The longest wait of one blocking read.
-WATCH_S = 10.0
-# The pause after a failure, and while the instance of a candidate is not listed.
-PAUSE_S = 0.5
-# How often a holder reads its clock. The timers of a loop stand still in a suspend.
-LOOK_S = 0.25
-# Time limit for the release. Without it, the lock ends with its TTL.
+ELECTION_PREFIX = "leader:"
+# How long a holder waits for its release. Other contenders wait for PAUSE_S.
 RELEASE_S = 3.0
+# How long ``stop`` waits for the work to end and the lock to be released.
+STOP_S = 3.0
+# A candidate that is not listed for so long says so. Most are only starting.
+UNLISTED_S = 5.0
 
 _log = logging.getLogger("registry.client")
 
 
-class _Shown(msgspec.Struct):
-    """The fields of a lock's document that are needed here."""
+class Group:
+    """The contenders that end with one client, or with one registration."""
 
-    state: str
-    fence: int = 0
-    ttl_seconds: float = 0.0
+    def __init__(self) -> None:
+        self.members: set[Contender] = set()
+        # Why the group has ended; empty until then.
+        self.why_ended = ""
+
+    def end(self, why: str) -> list[asyncio.Future[None]]:
+        """Stop all members, and admit no more. Returns the results of ``stop``."""
+        self.why_ended = self.why_ended or why
+        return [one.stop(why) for one in tuple(self.members)]
 
 
 class Contender:
-    """Call ``acquire`` once, and then ``release``, also if the former has failed."""
+    """Call ``acquire`` until it succeeds, and in any case ``release`` at the end."""
 
     def __init__(
         self,
-        asker: Asker,
+        requests: LockRequests,
         name: str,
         *,
-        ttl_s: float = TTL_S,
+        ttl_s: float | None = TTL_S,
         holder: str = "",
         service_id: str = "",
         on_change: Callable[[Lock], None] = lambda _lock: None,
+        groups: Sequence[Group] = (),
     ) -> None:
-        """``on_change`` is called on the loop after each renewal, and at a loss."""
-        self._asker = asker
+        """``on_change`` is called on the loop after each renewal, and at a loss.
+
+        If it raises, the lock is lost. Raises InvalidRequest.
+        """
+        _check_name(name, is_election=bool(service_id))
+        self._requests = requests
         self._name = name
-        self._lock_path = f"/locks/{quote(name, safe=':')}"
-        self._own_path = f"{self._lock_path}/{uuid.uuid4()}"
-        self._terms: dict[str, object] = {"ttl_seconds": ttl_s}
+        self._path = f"{path_of(name)}/{uuid.uuid4()}"
+        self._ttl_s = _seconds(ttl_s, "ttl_s", default=TTL_S)
+        if math.isinf(self._ttl_s):
+            raise InvalidRequest.of("ttl_s", "ttl_s must be finite")
+        self._terms: dict[str, object] = {"ttl_seconds": self._ttl_s}
         if service_id:
             self._terms["service_id"] = service_id
         if holder or not service_id:
-            self._terms["holder"] = (
-                holder or f"{socket.gethostname()}, pid {os.getpid()}"
-            )
-        self._try_s = min(TRY_S, max(MIN_TRY_S, ttl_s * TRY_SHARE))
+            own = f"{socket.gethostname()}, pid {os.getpid()}"
+            self._terms["holder"] = str(holder or own)
         self._on_change = on_change
+        self._groups = groups
+        self._pid = os.getpid()
         self._lock: Lock | None = None
+        # The replica that has answered last.
+        self._url = ""
         # True once a request for the lock may have succeeded.
         self._may_hold = False
+        # Why it neither waits nor renews any more; empty until then.
+        self._why_ended = ""
         self._doubt = asyncio.Event()
-        self._tasks: list[asyncio.Task[None]] = []
+        # What waits for the lock or keeps it.
+        self._tasks: list[asyncio.Task[Any]] = []
+        self._guard: asyncio.TimerHandle | None = None
+        self._releasing: asyncio.Task[None] | None = None
+        # Done when the lock is released, or no longer worth waiting for.
+        self._over: asyncio.Future[None] | None = None
 
     async def acquire(self, wait_s: float | None = None) -> Lock:
         """Wait for the lock; None: for ever, also through outages of the registry.
 
-        After ``wait_s`` it raises LockHeld or Unavailable. Raises Refused at once.
+        After ``wait_s`` it raises LockHeld or Unavailable. Raises Refused at once, and
+        ClientClosed when the client is closed or the registration leaves.
         """
-        until_s = math.inf if wait_s is None else steady_s() + wait_s
-        is_logged = False
-        while self._lock is None:
+        wait_s = _seconds(wait_s, "wait_s", default=math.inf)
+        for group in self._groups:
+            self._why_ended = self._why_ended or group.why_ended
+        if not self._why_ended:
+            for group in self._groups:
+                group.members.add(self)
+            waiting = asyncio.create_task(self._wait(wait_s), name=f"wait {self._name}")
+            self._tasks.append(waiting)
             try:
-                self._lock = await self._take()
-            except RegistryError as error:
-                left_s = until_s - steady_s()
-                if left_s <= 0 or not error.retry_safe:
-                    raise
-                is_taken = isinstance(error, LockHeld) and error.code != "not_listed"
-                if not isinstance(error, LockHeld) and not is_logged:
-                    _log.warning("The lock %s: %s; still waiting", self._name, error)
-                is_logged = not isinstance(error, LockHeld)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(None if wait_s is None else left_s):
-                        await (self._until_free() if is_taken else _pause())
-        self._tasks = [
-            asyncio.create_task(work(self._lock), name=f"lock {self._name}")
-            for work in (self._renew, self._watch, self._guard)
-        ]
-        return self._lock
+                await asyncio.wait([waiting])
+            finally:
+                waiting.cancel()
+            if not waiting.cancelled():
+                lock = waiting.result()
+                if not self._why_ended:
+                    self._keep(lock)
+                    return lock
+        why = self._why_ended or "the event loop ends"
+        raise ClientClosed(f"the lock {self._name} is not taken: {why}")
 
     def lose(self, why: str) -> None:
         """Tell the holder to stop. The lock passes on at ``release``, or by its TTL."""
-        if self._lock is not None and self._tasks:
-            self._lock.lose(why)
-            for task in self._tasks:
-                task.cancel()
-            self._tasks = []
-            self._on_change(self._lock)
+        if self._guard is not None:
+            self._end(why)
+
+    def stop(self, why: str) -> asyncio.Future[None]:
+        """Like ``lose``, but it also ends a wait. The result is done within STOP_S.
+
+        It is done earlier if the lock is released.
+        """
+        self._end(why)
+        return self._over_within(STOP_S)
 
     async def release(self) -> None:
-        """Let the lock pass on. The work must have stopped. It never raises."""
+        """Let the lock pass on. The work must have stopped. It never raises.
+
+        If no replica answers soon, or if this is cancelled, a task keeps trying.
+        """
+        if self._pid != os.getpid():
+            return
         self._on_change = lambda _lock: None
-        self.lose("it was released")
-        if self._may_hold:
-            self._may_hold = False
-            try:
-                await self._asker.write(
-                    "DELETE", self._own_path, timeout_s=RELEASE_S, try_s=self._try_s
-                )
-            except RegistryError as error:
-                if self._lock is not None and getattr(error, "status", 0) != 404:
-                    _log.warning("The lock %s ends with its TTL: %s", self._name, error)
+        self._end("it was released")
+        self._releasing = self._releasing or asyncio.create_task(
+            self._release(), name=f"release {self._name}"
+        )
+        within_s = PAUSE_S
+        if (lock := self._lock) is not None:
+            within_s = min(RELEASE_S, lock.ttl_s * LAST_SHARE - lock.age_s)
+        await asyncio.wait([self._over_within(within_s)])
 
-    async def _take(self) -> Lock | None:
-        """Return None if the answer came too late to rely on."""
-        sent_s, may_hold, self._may_hold = steady_s(), self._may_hold, True
-        try:
-            answer = await self._asker.write("PUT", self._own_path, self._terms)
-        except Refused:
-            self._may_hold = may_hold
-            raise
-        shown = decoded(answer, _Shown)
-        lock = Lock(self._name, shown.fence, ttl_s=shown.ttl_seconds, sent_s=sent_s)
-        return lock if lock.age_s < lock.ttl_s * RENEW_SHARE else None
+    async def close(self) -> None:
+        """Stop trying to release the lock."""
+        if self._releasing is not None:
+            self._releasing.cancel()
+            await asyncio.wait([self._releasing])
 
-    async def _until_free(self) -> None:
-        try:
-            await self._until(lambda shown: shown.state == "free")
-        except RegistryError:
-            await _pause()
+    # -- waiting
 
-    async def _until(self, is_wanted: Callable[[_Shown], bool]) -> None:
-        """Follow the lock with blocking reads. Raises RegistryError."""
-        index = 0
+    async def _wait(self, wait_s: float) -> Lock:
+        requests, clock = self._requests, self._requests.clock
+        began_s, within_s = clock(), math.inf
+        logged: set[str] = set()
+        # The pause grows while a replica shows a free lock that is refused.
+        pause_s, listed_s = 0.0, began_s
         while True:
-            path = f"{self._lock_path}?index={index}&wait={WATCH_S:g}s"
-            answer = await self._asker.read(path, waits_s=WATCH_S if index else 0.0)
-            if is_wanted(decoded(answer, _Shown)):
-                return
-            index = answer.index
+            try:
+                return await self._take(within_s)
+            except RegistryError as error:
+                left_s = began_s + wait_s - clock()
+                if left_s <= 0 or not error.retry_safe:
+                    raise
+                code = error.code if isinstance(error, Refused) else ""
+                is_taken = isinstance(error, LockHeld) and code != "not_listed"
+                is_starting = code == "not_listed" and clock() < listed_s + UNLISTED_S
+                if is_taken:
+                    logged.clear()
+                elif code not in logged and not is_starting:
+                    logged.add(code)
+                    _log.warning("Still waiting for the lock %s: %s", self._name, error)
+            failed_s = clock()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if math.isinf(left_s) else left_s):
+                    if is_taken:
+                        await asyncio.sleep(pause_s)
+                        await requests.until_free(self._name)
+                    else:
+                        await (pause() if code else requests.back_off(self._name))
+            if is_taken:
+                listed_s = clock()
+                has_waited = listed_s - failed_s > pause_s + PAUSE_S / 10
+                pause_s = 0.0 if has_waited else min(PAUSE_S, pause_s * 2 + 0.001)
+            within_s = max(TRY_S, began_s + wait_s - clock())
 
-    # -- the tasks of a holder
+    async def _take(self, within_s: float) -> Lock:
+        # An answer can be too late to rely on. The same request then renews the lock.
+        for limit_s in (within_s, TRY_S):
+            may_hold, self._may_hold = self._may_hold, True
+            try:
+                shown, self._url, sent_s = await self._requests.take(
+                    self._path, self._terms, within_s=limit_s
+                )
+            except (Refused, ClientClosed):
+                self._may_hold = may_hold
+                raise
+            lock = Lock(
+                self._name,
+                shown.fence,
+                ttl_s=shown.ttl_seconds,
+                sent_s=sent_s,
+                clock=self._requests.clock,
+            )
+            if lock.age_s < lock.ttl_s * GIVE_UP_SHARE / 2:
+                return lock
+        raise Unavailable(
+            f"the registry took {lock.age_s:.1f} s to answer, which is too long for a"
+            f" lock with a TTL of {self._ttl_s:g} s"
+        )
+
+    # -- holding
+
+    def _keep(self, lock: Lock) -> None:
+        self._lock = lock
+        self._tasks = [
+            asyncio.create_task(self._safely(work, lock), name=f"keep {self._name}")
+            for work in (self._renew, self._watch)
+        ]
+        self._look_later(lock)
+
+    def _look_later(self, lock: Lock) -> None:
+        # A timer, not a task: after a blocked loop it runs before the work is woken.
+        self._guard = asyncio.get_running_loop().call_later(
+            min(lock.valid_for_s, LOOK_S), self._look, lock
+        )
+
+    def _look(self, lock: Lock) -> None:
+        if lock.is_held:
+            self._look_later(lock)
+        else:
+            self._lose_and_log(lock, "it was not renewed in time")
+
+    async def _safely(
+        self, work: Callable[[Lock], Coroutine[Any, Any, None]], lock: Lock
+    ) -> None:
+        try:
+            await work(lock)
+        except Exception as error:
+            _log.exception("Keeping the lock %s failed unexpectedly", self._name)
+            self.lose(f"the client has failed with {type(error).__name__}")
 
     async def _renew(self, lock: Lock) -> None:
         while True:
@@ -170,41 +281,110 @@ class Contender:
                 async with asyncio.timeout(lock.ttl_s * RENEW_SHARE - lock.age_s):
                     await self._doubt.wait()
             self._doubt.clear()
-            sent_s = steady_s()
+            if not lock.is_held:
+                return
             try:
-                answer = await self._asker.write(
-                    "POST",
-                    self._own_path,
-                    timeout_s=lock.valid_for_s,
-                    try_s=self._try_s,
-                )
-                if decoded(answer, _Shown).fence != lock.fence:
-                    return self.lose("it has ended, and was granted again")
-            except RegistryError as error:
-                if isinstance(error, Refused) and error.code == "lock_not_held":
-                    return self.lose(error.detail)
-                if isinstance(error, Unavailable):
-                    await asyncio.sleep(MIN_TRY_S * random.random())
-                else:
-                    _log.warning("The lock %s is not renewed: %s", self._name, error)
-                    await _pause()
-            else:
-                lock.renewed(sent_s)
+                shown, self._url, sent_s = await self._insist("POST", lock.not_renewed)
+            except (Refused, ClientClosed) as error:
+                why = error.detail if isinstance(error, Refused) else str(error)
+                why = why.replace(f"the lock {self._name} ", "it ", 1)
+                return self._lose_and_log(lock, why)
+            if shown.fence != lock.fence:
+                return self._lose_and_log(lock, "it has ended, and was granted again")
+            lock.renewed(sent_s)
+            if lock.is_held:
                 self._on_change(lock)
 
     async def _watch(self, lock: Lock) -> None:
         """Learn at once of a break or a drain. Only a renewal's answer is believed."""
-        while True:
-            with suppress(RegistryError):
-                await self._until(lambda s: (s.state, s.fence) != ("held", lock.fence))
-                self._doubt.set()
-            await _pause()
+        async with self._requests.watches_of_holders:
+            while True:
+                with suppress(RegistryError):
+                    await self._requests.until(
+                        self._name, lambda s: (s.state, s.fence) != ("held", lock.fence)
+                    )
+                    self._doubt.set()
+                await pause()
 
-    async def _guard(self, lock: Lock) -> None:
-        while left_s := lock.valid_for_s:
-            await asyncio.sleep(min(left_s, LOOK_S))
-        self.lose("")
+    async def _insist(self, method: str, on_failure: Callable[[str], None]) -> Reply:
+        return await self._requests.insist(
+            method,
+            self._path,
+            first_url=self._url,
+            ttl_s=self._ttl_s,
+            on_failure=on_failure,
+        )
+
+    # -- ending
+
+    def _lose_and_log(self, lock: Lock, why: str) -> None:
+        self.lose(why)
+        try:
+            lock.check()
+        except LockLost as error:
+            _log.warning("The work must stop, as %s", error)
+
+    def _end(self, why: str) -> None:
+        if self._why_ended:
+            return
+        self._why_ended = why or "it was given up"
+        for task in self._tasks:
+            task.cancel()
+        if self._lock is not None and self._guard is not None:
+            self._guard.cancel()
+            self._lock.lose(why)
+            try:
+                self._on_change(self._lock)
+            except Exception:
+                _log.exception("The holder of %s could not be stopped", self._name)
+
+    def _over_within(self, seconds: float) -> asyncio.Future[None]:
+        loop = asyncio.get_running_loop()
+        over = self._over = self._over or loop.create_future()
+        timer = loop.call_later(seconds, self._set_over)
+        over.add_done_callback(lambda _: timer.cancel())
+        return over
+
+    def _set_over(self) -> None:
+        if self._over is not None and not self._over.done():
+            self._over.set_result(None)
+
+    async def _release(self) -> None:
+        """Try for a whole TTL, as the registry does not count the time of an outage."""
+        is_released = not self._may_hold
+        try:
+            if not is_released:
+                async with asyncio.timeout(self._ttl_s):
+                    await self._insist("DELETE", lambda _failure: None)
+                is_released = True
+        except (RegistryError, TimeoutError) as error:
+            is_released = isinstance(error, Refused)
+        except Exception:
+            _log.exception("Releasing the lock %s failed unexpectedly", self._name)
+        finally:
+            if self._lock is not None and not is_released:
+                _log.warning(
+                    "The lock %s is not released; it ends by its TTL", self._name
+                )
+            for group in self._groups:
+                group.members.discard(self)
+            self._set_over()
 
 
-async def _pause() -> None:
-    await asyncio.sleep(PAUSE_S * (0.5 + random.random()))
+def _check_name(name: object, *, is_election: bool) -> None:
+    """Refuse what would not reach the registry as a name; it checks the rest."""
+    if not isinstance(name, str) or not name.strip(".") or not name.isprintable():
+        raise InvalidRequest.of("name", f"{name!r} is not the name of a lock")
+    if name.startswith(ELECTION_PREFIX) and not is_election:
+        raise InvalidRequest.of(
+            "name",
+            f"{name} is the lock of an election, which only a registered instance can"
+            " hold: use its leading(), or `registry run --elect`",
+        )
+
+
+def _seconds(value: object, field: str, *, default: float) -> float:
+    seconds = default if value is None else number(value, float, field)
+    if not seconds >= 0:
+        raise InvalidRequest.of(field, f"{field} must be 0 or more, not {value!r}")
+    return seconds

@@ -7,6 +7,8 @@ The time counts from the sending of the last acknowledged request. The registry 
 from its arrival, which is later. So the holder learns of a loss first (K3).
 """
 
+import math
+import os
 import sys
 import threading
 import time
@@ -15,6 +17,10 @@ from collections.abc import Callable
 from registry.client.errors import LockLost
 
 RENEW_SHARE, GIVE_UP_SHARE = 1 / 4, 2 / 3
+# By then the program must have got LockLost, as the lock is about to pass on.
+LAST_SHARE = 9 / 10
+# How often a holder reads its clock. Timers stand still while a machine is suspended.
+LOOK_S = 0.25
 
 
 def steady_s() -> float:
@@ -47,10 +53,15 @@ class Lock:
         self.name = name
         self.fence = fence
         self.ttl_s = ttl_s
-        self.lost = threading.Event()
+        self._wake = threading.Event()
+        self.lost = Lost(self, self._wake)
         self._sent_s = sent_s
         self._clock = clock
+        self._pid = os.getpid()
+        # The cause of the loss; empty until then.
         self._why = ""
+        # Why the last renewal has failed, if it has.
+        self._failure = ""
 
     def __repr__(self) -> str:
         state = "held" if self.is_held else "not held"
@@ -64,10 +75,14 @@ class Lock:
     @property
     def valid_for_s(self) -> float:
         """How long the work may go on without another renewal; 0 after a loss."""
+        # This takes no mutex, so it is safe in a signal handler and after a fork.
         left_s = self.ttl_s * GIVE_UP_SHARE - self.age_s
-        if left_s <= 0:
-            self.lose("no replica has renewed it in time")
-        return 0.0 if self.lost.is_set() else left_s
+        if self._pid != os.getpid():
+            self._why = "it belongs to the parent of this process"
+        elif left_s <= 0 and not self._why:
+            cause = self._failure or "this process was paused or too busy"
+            self._why = f"it was not renewed in time: {cause}"
+        return 0.0 if self._why else left_s
 
     @property
     def is_held(self) -> bool:
@@ -82,9 +97,42 @@ class Lock:
     def renewed(self, sent_s: float) -> None:
         """For the library: a renewal was acknowledged. A lost lock stays lost."""
         if self.is_held:
-            self._sent_s = max(self._sent_s, sent_s)
+            self._sent_s, self._failure = max(self._sent_s, sent_s), ""
+
+    def not_renewed(self, failure: str) -> None:
+        """For the library: a renewal is overdue or has failed."""
+        self._failure = failure
 
     def lose(self, why: str) -> None:
         """For the library: the work must stop. The first cause counts."""
-        self._why = self._why or why
-        self.lost.set()
+        if self.is_held:
+            self._why = why or "it was given up"
+        if self._pid == os.getpid():
+            self._wake.set()
+
+
+class Lost:
+    """The reading half of a ``threading.Event``, set once a lock is lost.
+
+    It reads the clock itself, so it is on time even if the client's thread is stuck.
+    """
+
+    def __init__(self, lock: Lock, wake: threading.Event) -> None:
+        self._lock = lock
+        self._wake = wake
+
+    def __bool__(self) -> bool:
+        return self.is_set()
+
+    def is_set(self) -> bool:
+        """Return True if the work must stop."""
+        return not self._lock.is_held
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait for the loss, at most ``timeout`` seconds; return ``is_set()``."""
+        until_s = math.inf if timeout is None else time.monotonic() + timeout
+        while valid_s := self._lock.valid_for_s:
+            if (left_s := until_s - time.monotonic()) <= 0:
+                return False
+            self._wake.wait(min(valid_s, left_s, LOOK_S))
+        return True

@@ -25,6 +25,9 @@ from contextlib import AbstractContextManager, suppress
 from typing import Any, NoReturn
 
 from registry.client import uwsgi
+from registry.client.errors import Refused
+from registry.client.locking.block import LockBlock
+from registry.client.locking.contender import TTL_S
 from registry.client.presence.keeper import LEAVE_S, Keeper, RegistrationStatus
 
 LOOK_EVERY_S = 0.25
@@ -109,6 +112,15 @@ class Deputy:
     def report_check(self, check: str, status: str, note: str = "") -> None:
         """See Registered."""
         self._order("report_check", check, status, note)
+
+    def leading(
+        self, *, ttl_s: float = TTL_S, wait_s: float | None = None
+    ) -> LockBlock:
+        """Raise Refused: the deputy could not stop the work of a leader in time."""
+        raise Refused(
+            "a child process keeps this registration, so it cannot lead. Set uWSGI's"
+            " options enable-threads and lazy-apps"
+        )
 
     def crashed(self, cause: str) -> None:
         """Set the cause for ``leave``."""

@@ -20,7 +20,7 @@ import math
 import os
 import random
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
 from enum import StrEnum
 from functools import lru_cache
 from typing import Any, Protocol, TypeVar
@@ -32,18 +32,28 @@ from registry.addresses import canonical_host, host_port
 from registry.client.asking.asker import Asker, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.decoding import UNREADABLE, decode
-from registry.client.errors import RegistryError, Unavailable, UnknownServiceId
-from registry.client.locking.block import holding
-from registry.client.locking.contender import TTL_S, Contender
+from registry.client.errors import (
+    ClientClosed,
+    Refused,
+    RegistryError,
+    Unavailable,
+    UnknownServiceId,
+)
+from registry.client.locking.block import LockBlock
+from registry.client.locking.contender import ELECTION_PREFIX, TTL_S, Contender, Group
 from registry.client.locking.lock import Lock
+from registry.client.locking.locks import Locks
 from registry.client.presence.claim import Claim
 from registry.client.presence.crashes import crash_of, fatal_error
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.listeners import is_reached_at, listening_hosts
+from registry.client.presence.switch import off_notice
 
 # Time limit for the deregistration. Without it, the lease expires. Up to half of it is
 # for the answer to a first registration that is still under way.
 LEAVE_S = 3.0
+# Of that time, a leader's work gets this much to stop before the instance leaves.
+HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
 # Time limit of a heartbeat during an outage, so that its end is noticed soon.
 PROBE_S = 1.0
@@ -108,6 +118,16 @@ class Registered(Protocol):
         """Report ``healthy``, ``warning`` or ``unhealthy`` for a reported check.
 
         The report is not repeated, so the check fails when its own TTL is over.
+        """
+
+    def leading(
+        self, *, ttl_s: float = TTL_S, wait_s: float | None = None
+    ) -> LockBlock:
+        """Wait until this instance leads its service, and lead while the block runs.
+
+        It is a lock: see ``lock`` of the client. Only a listed instance can hold it,
+        and that instance has the tag ``leader``. When the registration leaves, the
+        leader gets LockLost and hands over, and a candidate gets ClientClosed.
         """
 
 
@@ -177,6 +197,7 @@ class Keeper:
         own_host: OwnHost | None,
         is_id_given: bool,
         drain_s: float,
+        locks: Locks,
     ) -> None:
         """``own_host`` finds the host; None if it was given.
 
@@ -185,6 +206,8 @@ class Keeper:
         self.claim = claim
         self._status = RegistrationStatus.REGISTERING
         self._asker = asker
+        self._locks = locks
+        self._candidates = Group()
         self._own_host = own_host
         self.is_id_given = is_id_given
         self._rivals = Rivals(asker) if is_id_given else None
@@ -290,17 +313,29 @@ class Keeper:
 
     def leading(
         self, *, ttl_s: float = TTL_S, wait_s: float | None = None
-    ) -> AbstractAsyncContextManager[Lock]:
+    ) -> LockBlock:
         """See Registered."""
-        return holding(
-            lambda on_change: Contender(
-                self._asker,
-                f"leader:{self.claim.name}",
+        name = str(self.claim.name).strip()
+
+        def candidate(locks: Locks, on_change: Callable[[Lock], None]) -> Contender:
+            if self._pid != os.getpid():
+                raise ClientClosed(
+                    f"only the process that has registered {name} can lead"
+                )
+            if self._status is RegistrationStatus.OFF:
+                raise Refused(
+                    f"{off_notice(name)}, so it cannot lead", code="not_listed"
+                )
+            return locks.contender(
+                f"{ELECTION_PREFIX}{name}",
                 ttl_s=ttl_s,
                 service_id=self.service_id,
                 on_change=on_change,
-            ),
-            wait_s,
+                group=self._candidates,
+            )
+
+        return LockBlock(
+            "leading()", lambda: self._locks, candidate, wait_s=wait_s, is_election=True
         )
 
     def _takes_reports(self) -> bool:
@@ -325,7 +360,7 @@ class Keeper:
             self._crash = self._crash or cause
 
     async def leave(self) -> None:
-        """Leave the list, then wait for ``drain_s``. It never raises.
+        """Hand over the lead, leave the list, then wait for ``drain_s``. Never raises.
 
         In a forked child it does nothing: the registration is its parent's.
         """
@@ -468,11 +503,15 @@ class Keeper:
         until_s = now_s() + LEAVE_S
         if (error := fatal_error()) is not self._earlier_error:
             self._crash = self._crash or crash_of(error)
+        if stopping := self._candidates.end("its registration has ended"):
+            await asyncio.wait(stopping, timeout=HAND_OVER_S)
         may_be_listed = await self._end_tasks()
         was_listed = may_be_listed and await self._deregister(until_s)
         self._status = RegistrationStatus.LEFT
         if was_listed:
             await asyncio.sleep(self.drain_s)
+        if stopping:  # They are done after STOP_S, which is within LEAVE_S.
+            await asyncio.wait(stopping)
 
     async def _end_tasks(self) -> bool:
         """Return False if the registration was never sent, or was refused."""

@@ -10,6 +10,7 @@ from registry.addresses import is_wildcard
 from registry.client.asking.asker import Asker
 from registry.client.asking.caller import Caller
 from registry.client.errors import ClientClosed
+from registry.client.locking.locks import Locks
 from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.keeper import Keeper
@@ -24,7 +25,10 @@ SPREAD_S = 1.0
 class Registrations:
     """Starts and ends registrations. It belongs to one event loop."""
 
-    def __init__(self, asker: Asker, caller: Caller, *, timeout_s: float) -> None:
+    def __init__(
+        self, asker: Asker, caller: Caller, *, timeout_s: float, locks: Locks
+    ) -> None:
+        self._locks = locks
         self.caller = caller
         self._asker = asker
         self._timeout_s = timeout_s
@@ -61,6 +65,7 @@ class Registrations:
             own_host=None if host else self._own_host,
             is_id_given=claim.service_id != new_id,
             drain_s=drain_s,
+            locks=self._locks,
         )
 
     async def begin(self, keeper: Keeper, *, is_ending: bool = False) -> None:

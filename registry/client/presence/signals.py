@@ -8,6 +8,9 @@ Some event loops handle the signal themselves (``loop.add_signal_handler``, as i
 aiohttp's ``run_app``). They cannot be delayed, so registrations leave when their
 ``with`` block ends.
 
+If the signal is going to kill the process, its locks end after the registrations, so
+that they pass on at once. A program with a handler decides itself when its work ends.
+
 Signal handlers belong to the process, so this module has global state.
 """
 
@@ -28,10 +31,11 @@ _LOOPS = ("asyncio", "uvloop")
 
 @dataclass(frozen=True, slots=True)
 class _Departure:
-    """A registration that must leave before the process ends."""
+    """A registration or lock that must end before the process does."""
 
     loop: asyncio.AbstractEventLoop
     within_s: float
+    is_lock: bool = False
 
 
 class Departures:
@@ -44,11 +48,18 @@ class Departures:
     def __init__(self) -> None:
         self._waiting: dict[Leave, _Departure] = {}
         self._leaving: set[Leave] | None = None
+        # The locks among them that wait until the registrations have left.
+        self._later: dict[Leave, _Departure] = {}
         self._tasks: set[asyncio.Future[None]] = set()
         self._before: object = signal.SIG_DFL
         # Reentrant, as the handler can interrupt the main thread anywhere.
         self._lock = threading.RLock()
         self._pid = os.getpid()
+
+    @property
+    def holds_signal(self) -> bool:
+        """True from SIGTERM until it is passed on."""
+        return self._leaving is not None and self._pid == os.getpid()
 
     @contextmanager
     def first(
@@ -65,13 +76,30 @@ class Departures:
         self._forget_parent()
         if threading.current_thread() is threading.main_thread():
             with self._lock:
-                if self._waiting or self._install():
+                has_others = any(not one.is_lock for one in self._waiting.values())
+                if has_others or self._install():
                     self._waiting[leave] = _Departure(loop, within_s)
         leaving = self._leaving or ()
         try:
             yield bool(leaving) and leave not in leaving
         finally:
             self._remove(leave)
+
+    @contextmanager
+    def last(
+        self, stop: Leave, loop: asyncio.AbstractEventLoop, *, within_s: float
+    ) -> Iterator[None]:
+        """Like ``first``, for a lock: ``stop`` is called just before SIGTERM kills."""
+        self._forget_parent()
+        if threading.current_thread() is threading.main_thread():
+            with self._lock:
+                is_fatal = signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+                if self._waiting or (is_fatal and self._install()):
+                    self._waiting[stop] = _Departure(loop, within_s, is_lock=True)
+        try:
+            yield
+        finally:
+            self._remove(stop)
 
     def _forget_parent(self) -> None:
         """Start afresh in a forked child: the registrations belong to its parent."""
@@ -112,20 +140,31 @@ class Departures:
     def _handle(self, number: int, frame: FrameType | None) -> None:
         self._forget_parent()
         with self._lock:
-            if self._leaving is not None or not self._waiting:
+            waiting = self._waiting.items()
+            first = {leave: one for leave, one in waiting if not one.is_lock}
+            last = {leave: one for leave, one in waiting if one.is_lock}
+            if self._before is not signal.SIG_DFL:
+                last = {}
+            if self._leaving is not None or not (first or last):
                 self._pass_on(number, frame)
                 return
-            self._leaving = set(self._waiting)
-            longest_s = max(one.within_s for one in self._waiting.values())
+            self._leaving, self._later = {*first, *last}, last if first else {}
+            longest_s = sum(
+                max((one.within_s for one in some.values()), default=0.0)
+                for some in (first, last)
+            )
             timer = threading.Timer(longest_s + EXTRA_S, self._give_up, [self._leaving])
             timer.daemon = True
             timer.start()
-            for leave, departure in list(self._waiting.items()):
-                try:
-                    departure.loop.call_soon_threadsafe(self._begin, leave)
-                except RuntimeError:
-                    # Its loop is closed, so there is nothing to wait for.
-                    self._has_left(leave)
+            self._begin_all(first or last)
+
+    def _begin_all(self, departures: dict[Leave, _Departure]) -> None:
+        for leave, departure in departures.items():
+            try:
+                departure.loop.call_soon_threadsafe(self._begin, leave)
+            except RuntimeError:
+                # Its loop is closed, so there is nothing to wait for.
+                self._has_left(leave)
 
     def _begin(self, leave: Leave) -> None:
         """Start one departure, on its loop."""
@@ -142,8 +181,12 @@ class Departures:
         assert self._leaving is not None
         if leave in self._leaving:
             self._leaving.remove(leave)
+            self._later.pop(leave, None)
             if not self._leaving:
                 _terminate()
+            elif self._leaving == self._later.keys():
+                last, self._later = self._later, {}
+                self._begin_all(last)
 
     def _give_up(self, leaving: set[Leave]) -> None:
         """End the process without the registrations whose loop hangs."""

@@ -1,4 +1,4 @@
-"""Warns of a ``registered(...)`` that is never entered, and so registers nothing.
+"""Warns of a block that is never entered, and so registers or locks nothing.
 
 The warning comes once: when the result is dropped, when the process ends, or after
 ``ENTER_WITHIN_S``. It goes to the log, as ``warnings`` can be set to raise.
@@ -29,27 +29,47 @@ def warns_unless_entered(method: Callable[P, T]) -> Callable[P, T]:
 
     @functools.wraps(method)
     def watched(*args: P.args, **kwargs: P.kwargs) -> T:
-        manager, user = method(*args, **kwargs), sys._getframe(1)
+        manager = method(*args, **kwargs)
         kind = _Block if hasattr(manager, "__enter__") else _AsyncBlock
-        return cast(T, kind(manager, f"{user.f_code.co_filename}:{user.f_lineno}"))
+        return cast(T, kind(manager))
 
     return watched
+
+
+def warn_unless_entered(block: object, text: str, *, depth: int) -> Callable[[], None]:
+    """Return what ``block`` must call when it is entered, or else ``text`` is logged.
+
+    ``depth``: how many calls the program's own line is above the caller of this.
+    """
+    user = sys._getframe(depth + 1)
+    place = f"{user.f_code.co_filename}:{user.f_lineno}"
+    warn = weakref.finalize(block, _warn, place, text, os.getpid())
+    timer = _later(warn)
+
+    def entered() -> None:
+        warn.detach()
+        timer.cancel()
+
+    return entered
 
 
 class _Watched:
     ADVICE: str
 
-    def __init__(self, manager: Any, place: str) -> None:
+    def __init__(self, manager: Any) -> None:
         self._manager = manager
-        self._warn = weakref.finalize(self, _warn, place, self.ADVICE, os.getpid())
-        self._timer = _later(self._warn)
+        self._entered = warn_unless_entered(
+            self,
+            "registered(...) has not been entered, so it has registered nothing."
+            f" Use it in {self.ADVICE} instead",
+            depth=2,
+        )
 
     def __call__(self, function: Any) -> Any:
         return self._used()(function)
 
     def _used(self) -> Any:
-        self._warn.detach()
-        self._timer.cancel()
+        self._entered()
         return self._manager
 
 
@@ -83,11 +103,6 @@ def _later(warn: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
     return timer
 
 
-def _warn(place: str, advice: str, pid: int) -> None:
+def _warn(place: str, text: str, pid: int) -> None:
     if pid == os.getpid():
-        _log.warning(
-            "%s: registered(...) has not been entered, so it has registered nothing."
-            " Use it in %s instead",
-            place,
-            advice,
-        )
+        _log.warning("%s: %s", place, text)

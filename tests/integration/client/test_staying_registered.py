@@ -19,6 +19,7 @@ from registry.client import (
 from registry.client.asking.asker import Asker
 from registry.client.asking.caller import Caller
 from registry.client.asking.transport import HttpTransport
+from registry.client.locking.locks import Locks
 from registry.client.presence.registrations import Registrations
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
 from tests.support.fakes.web_server import web_server
@@ -167,7 +168,9 @@ async def test_unresolvable_replica_does_not_prevent_registration() -> None:
             timeout_s=5.0,
             random=lambda: 0.0,
         )
-        registrations = Registrations(asker, Caller(), timeout_s=5.0)
+        registrations = Registrations(
+            asker, Caller(), timeout_s=5.0, locks=Locks(asker)
+        )
         me = await registrations.prepare("web", host="", port=80, drain_s=0, details={})
         await registrations.begin(me)
 

@@ -1,0 +1,59 @@
+"""The locks of one client."""
+
+import asyncio
+import os
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from registry.client.asking.asker import Asker
+from registry.client.errors import ClientClosed
+from registry.client.locking.contender import Contender, Group
+from registry.client.locking.lock import Lock, steady_s
+from registry.client.locking.requests import LockRequests
+
+# Runs a coroutine on the loop of a blocking client, and returns its result.
+Run = Callable[[Coroutine[Any, Any, Any]], Any]
+
+
+class Locks:
+    """Makes contenders, and ends them when the client is closed."""
+
+    def __init__(self, asker: Asker, clock: Callable[[], float] = steady_s) -> None:
+        # The blocking client sets this. Its programs use ``with``, not ``async with``.
+        self.blocking: tuple[asyncio.AbstractEventLoop, Run] | None = None
+        self._requests = LockRequests(asker, clock)
+        self._all = Group()
+        self._pid: int | None = None
+
+    def contender(
+        self,
+        name: str,
+        *,
+        ttl_s: float,
+        holder: str = "",
+        service_id: str = "",
+        on_change: Callable[[Lock], None],
+        group: Group | None = None,
+    ) -> Contender:
+        """Return a contender that also ends with ``group``. Raises InvalidRequest."""
+        self._pid = self._pid or os.getpid()
+        if self._pid != os.getpid():
+            raise ClientClosed("this client belongs to the parent of this process")
+        return Contender(
+            self._requests,
+            name,
+            ttl_s=ttl_s,
+            holder=holder,
+            service_id=service_id,
+            on_change=on_change,
+            groups=[self._all] if group is None else [group, self._all],
+        )
+
+    async def close(self) -> None:
+        """Stop all holders and waiters, and give them STOP_S to release their locks."""
+        try:
+            if stopping := self._all.end("the client was closed"):
+                await asyncio.wait(stopping)
+        finally:
+            for contender in tuple(self._all.members):
+                await contender.close()

@@ -1,0 +1,170 @@
+"""The requests of all locks of one client.
+
+A holder's requests must arrive in time, whatever else the client does. So they use
+connections of their own and no retry budget, and they are hedged: if a replica is slow,
+the next one is asked as well.
+
+Blocking reads take a connection each, so their number is bounded. Waiters for the same
+lock take turns, and only one of them reads.
+"""
+
+import asyncio
+import itertools
+import random
+import weakref
+from collections.abc import Callable
+from typing import NamedTuple
+from urllib.parse import quote
+
+import msgspec
+
+from registry.client.asking.asker import Asker, decoded, now_s
+from registry.client.errors import ClientClosed, Refused, RegistryError
+from registry.client.locking.lock import steady_s
+
+# The blocking reads of one client, for held locks and again for wanted ones.
+MAX_WATCHES = 64
+# The longest wait of one blocking read. A replica that hangs is left 3 s later.
+WATCH_S = 5.0
+# The mean pause after a failure, and while the instance of a candidate is not listed.
+PAUSE_S = 0.5
+# A replica gets this share of the TTL to answer before the next one is asked, too.
+HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
+
+
+class Shown(msgspec.Struct):
+    """The fields of a lock's document that are needed here."""
+
+    state: str
+    fence: int = 0
+    ttl_seconds: float = 0.0
+
+
+class Reply(NamedTuple):
+    """A replica's answer to a write, and when that write was sent."""
+
+    shown: Shown
+    url: str
+    sent_s: float
+
+
+class LockRequests:
+    """It belongs to one event loop."""
+
+    def __init__(self, asker: Asker, clock: Callable[[], float] = steady_s) -> None:
+        self.clock = clock
+        self.watches_of_holders = asyncio.Semaphore(MAX_WATCHES)
+        self._watches_of_waiters = asyncio.Semaphore(MAX_WATCHES)
+        # Only an operator can end that state, so the program is told at once.
+        self._asker = asker.sibling(final_code="upgrade_pending")
+        self._turns = weakref.WeakValueDictionary[str, asyncio.Lock]()
+
+    async def take(self, path: str, terms: object, *, within_s: float) -> Reply:
+        """Ask for a lock, within the client's time limit. Raises RegistryError."""
+        sent_s, within_s = self.clock(), min(within_s, self._asker.timeout_s)
+        try:
+            answer = await self._asker.write("PUT", path, terms, timeout_s=within_s)
+        except Refused as error:
+            if error.code not in ("not_found", "method_not_allowed"):
+                raise
+            raise Refused(
+                "this registry has no locks: upgrade all replicas to a version after"
+                f" 0.3.0, and run `registry upgrade finalize`. It said: {error.detail}",
+                code=error.code,
+                status=error.status,
+            ) from None
+        return Reply(decoded(answer, Shown), answer.url, sent_s)
+
+    async def insist(
+        self,
+        method: str,
+        path: str,
+        *,
+        first_url: str,
+        ttl_s: float,
+        on_failure: Callable[[str], None],
+    ) -> Reply:
+        """Renew or release until a replica answers; the caller sets the deadline.
+
+        Raises Refused if the lock is not held, or ClientClosed.
+        """
+
+        async def ask(url: str) -> Reply | RegistryError:
+            sent_s = self.clock()
+            try:
+                answer = await self._asker.write_at(url, method, path)
+                return Reply(decoded(answer, Shown), url, sent_s)
+            except RegistryError as error:
+                return error
+
+        hedge_s = min(MAX_HEDGE_S, max(MIN_HEDGE_S, ttl_s * HEDGE_SHARE))
+        urls = self._asker.replicas.urls
+        first = urls.index(first_url or self._asker.replicas.choose(now_s())[0])
+        tries: set[asyncio.Task[Reply | RegistryError]] = set()
+        turns = itertools.count()
+        try:
+            while True:
+                turn, began_s = next(turns), now_s()
+                tries.add(asyncio.create_task(ask(urls[(first + turn) % len(urls)])))
+                done, tries = await asyncio.wait(
+                    tries, timeout=hedge_s, return_when=asyncio.FIRST_COMPLETED
+                )
+                failure = "no replica has answered"
+                for result in [one.result() for one in done]:
+                    if isinstance(result, Reply):
+                        return result
+                    if isinstance(result, ClientClosed) or is_not_held(result):
+                        raise result
+                    failure = str(result)
+                on_failure(failure)
+                if turn + 1 >= len(urls):  # All have been tried, so slow down.
+                    await asyncio.sleep(began_s + hedge_s / 2 - now_s())
+        finally:
+            for one in tries:
+                one.cancel()
+
+    async def until(self, name: str, is_wanted: Callable[[Shown], bool]) -> None:
+        """Follow a lock with blocking reads. Raises RegistryError."""
+        index = 0
+        while True:
+            path = f"{path_of(name)}?index={index}&wait={WATCH_S:g}s"
+            answer = await self._asker.read(path, waits_s=WATCH_S if index else 0.0)
+            if is_wanted(decoded(answer, Shown)):
+                return
+            if answer.index in (0, index):  # A proxy may not let the replica wait.
+                await pause(0.01 if index else PAUSE_S)
+            index = answer.index
+
+    async def until_free(self, name: str) -> None:
+        """Return when it is worth asking for a lock again."""
+        async with self._turn(name):
+            if self._watches_of_waiters.locked():
+                return await pause(WATCH_S)
+            try:
+                async with self._watches_of_waiters:
+                    await self.until(name, lambda shown: shown.state == "free")
+            except RegistryError:
+                await pause()
+
+    async def back_off(self, name: str) -> None:
+        """Pause after a failure. All waiters for one lock ask as often as one does."""
+        async with self._turn(name):
+            await pause()
+
+    def _turn(self, name: str) -> asyncio.Lock:
+        return self._turns.setdefault(name, asyncio.Lock())
+
+
+def path_of(name: str) -> str:
+    """Return the path of a lock in the registry's API."""
+    return f"/locks/{quote(name, safe=':')}"
+
+
+def is_not_held(error: RegistryError) -> bool:
+    """Tell if the registry says that the contender does not hold the lock."""
+    return isinstance(error, Refused) and error.code == "lock_not_held"
+
+
+async def pause(mean_s: float = PAUSE_S) -> None:
+    """Sleep for a random time, so that contenders do not ask at the same moment."""
+    await asyncio.sleep(mean_s * (0.5 + random.random()))
