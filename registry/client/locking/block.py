@@ -31,7 +31,7 @@ from registry.client.locking.contender import STOP_S, Contender
 from registry.client.locking.lock import LAST_SHARE, Lock
 from registry.client.locking.locks import Locks, Run
 from registry.client.presence.signals import DEPARTURES
-from registry.client.presence.unentered import warn_unless_entered
+from registry.client.presence.unentered import Reminder
 
 # A block that goes on after its cancellation gets the next one after this share of the
 # TTL, or shortly before the lock can pass on, whichever is later.
@@ -70,8 +70,7 @@ class LockBlock:
         self._wait_s = wait_s
         self._is_election = is_election
         self._block: Any = None
-        self._entered = warn_unless_entered(
-            self,
+        self._reminder = Reminder(
             f"{call} has not been entered, so it holds no lock. Do the work inside"
             " `with` or `async with`",
             depth=2,
@@ -108,7 +107,7 @@ class LockBlock:
         await self._block.__aexit__(*error)
 
     def _begin(self) -> Locks:
-        self._entered()
+        self._reminder.entered()
         if self._block is not None:
             raise TypeError(f"call {self._call} again for each block")
         return self._locks()

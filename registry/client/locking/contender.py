@@ -92,6 +92,7 @@ class Contender:
         _check_name(name, is_election=bool(service_id))
         self._requests = requests
         self._name = name
+        self._service_id = service_id
         self._path = f"{path_of(name)}/{uuid.uuid4()}"
         self._ttl_s = _seconds(ttl_s, "ttl_s", default=TTL_S)
         if math.isinf(self._ttl_s):
@@ -185,39 +186,26 @@ class Contender:
     # -- waiting
 
     async def _wait(self, wait_s: float) -> Lock:
-        requests, clock = self._requests, self._requests.clock
-        began_s, within_s = clock(), math.inf
-        logged: set[str] = set()
-        # The pause grows while a replica shows a free lock that is refused.
-        pause_s, listed_s = 0.0, began_s
-        while True:
-            try:
-                return await self._take(within_s)
-            except RegistryError as error:
-                left_s = began_s + wait_s - clock()
-                if left_s <= 0 or not error.retry_safe:
-                    raise
-                code = error.code if isinstance(error, Refused) else ""
-                is_taken = isinstance(error, LockHeld) and code != "not_listed"
-                is_starting = code == "not_listed" and clock() < listed_s + UNLISTED_S
-                if is_taken:
-                    logged.clear()
-                elif code not in logged and not is_starting:
-                    logged.add(code)
-                    _log.warning("Still waiting for the lock %s: %s", self._name, error)
-            failed_s = clock()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(None if math.isinf(left_s) else left_s):
-                    if is_taken:
-                        await asyncio.sleep(pause_s)
-                        await requests.until_free(self._name)
-                    else:
-                        await (pause() if code else requests.back_off(self._name))
-            if is_taken:
-                listed_s = clock()
-                has_waited = listed_s - failed_s > pause_s + PAUSE_S / 10
-                pause_s = 0.0 if has_waited else min(PAUSE_S, pause_s * 2 + 0.001)
-            within_s = max(TRY_S, began_s + wait_s - clock())
+        clock = self._requests.clock
+        until_s, within_s = clock() + wait_s, math.inf
+        queue, is_first = self._requests.queue(self._name, self._service_id), False
+        waiter = _Waiter(self._requests, self._name)
+        try:
+            while True:
+                try:
+                    return await self._take(within_s)
+                except RegistryError as error:
+                    left_s, refusal = until_s - clock(), error
+                    if left_s <= 0 or not error.retry_safe:
+                        raise
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(None if math.isinf(left_s) else left_s):
+                        is_first = is_first or await queue.acquire()
+                        await waiter.wait_after(refusal)
+                within_s = max(TRY_S, until_s - clock())
+        finally:
+            if is_first:
+                queue.release()
 
     async def _take(self, within_s: float) -> Lock:
         # An answer can be too late to rely on. The same request then renews the lock.
@@ -369,6 +357,36 @@ class Contender:
             for group in self._groups:
                 group.members.discard(self)
             self._set_over()
+
+
+class _Waiter:
+    """Waits between two requests for a lock, and logs each unusual cause once."""
+
+    def __init__(self, requests: LockRequests, name: str) -> None:
+        self._requests = requests
+        self._name = name
+        self._logged: set[str] = set()
+        # When the wait began, or last was an ordinary one for another holder.
+        self._usual_s = requests.clock()
+        # It grows while a replica shows a free lock that is then refused.
+        self._pause_s = 0.0
+
+    async def wait_after(self, error: RegistryError) -> None:
+        code = error.code if isinstance(error, Refused) else ""
+        if isinstance(error, LockHeld) and code != "not_listed":
+            await asyncio.sleep(self._pause_s)
+            has_waited = await self._requests.until_free(self._name)
+            self._pause_s = (
+                0.0 if has_waited else min(PAUSE_S, self._pause_s * 2 + 1e-3)
+            )
+            self._usual_s = self._requests.clock()
+            self._logged.clear()
+            return
+        is_recent = self._requests.clock() < self._usual_s + UNLISTED_S
+        if code not in self._logged and not (code == "not_listed" and is_recent):
+            self._logged.add(code)
+            _log.warning("Still waiting for the lock %s: %s", self._name, error)
+        await pause()
 
 
 def _check_name(name: object, *, is_election: bool) -> None:

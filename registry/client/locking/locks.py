@@ -1,12 +1,10 @@
 """The locks of one client."""
 
 import asyncio
-import os
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from registry.client.asking.asker import Asker
-from registry.client.errors import ClientClosed
 from registry.client.locking.contender import Contender, Group
 from registry.client.locking.lock import Lock, steady_s
 from registry.client.locking.requests import LockRequests
@@ -23,7 +21,6 @@ class Locks:
         self.blocking: tuple[asyncio.AbstractEventLoop, Run] | None = None
         self._requests = LockRequests(asker, clock)
         self._all = Group()
-        self._pid: int | None = None
 
     def contender(
         self,
@@ -36,9 +33,6 @@ class Locks:
         group: Group | None = None,
     ) -> Contender:
         """Return a contender that also ends with ``group``. Raises InvalidRequest."""
-        self._pid = self._pid or os.getpid()
-        if self._pid != os.getpid():
-            raise ClientClosed("this client belongs to the parent of this process")
         return Contender(
             self._requests,
             name,

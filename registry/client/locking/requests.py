@@ -5,7 +5,7 @@ connections of their own and no retry budget, and they are hedged: if a replica 
 the next one is asked as well.
 
 Blocking reads take a connection each, so their number is bounded. Waiters for the same
-lock take turns, and only one of them reads.
+lock form a queue, and only the first of them keeps asking.
 """
 
 import asyncio
@@ -57,7 +57,7 @@ class LockRequests:
         self._watches_of_waiters = asyncio.Semaphore(MAX_WATCHES)
         # Only an operator can end that state, so the program is told at once.
         self._asker = asker.sibling(final_code="upgrade_pending")
-        self._turns = weakref.WeakValueDictionary[str, asyncio.Lock]()
+        self._queues = weakref.WeakValueDictionary[tuple[str, str], asyncio.Lock]()
 
     async def take(self, path: str, terms: object, *, within_s: float) -> Reply:
         """Ask for a lock, within the client's time limit. Raises RegistryError."""
@@ -123,36 +123,36 @@ class LockRequests:
             for one in tries:
                 one.cancel()
 
-    async def until(self, name: str, is_wanted: Callable[[Shown], bool]) -> None:
-        """Follow a lock with blocking reads. Raises RegistryError."""
+    async def until(self, name: str, is_wanted: Callable[[Shown], bool]) -> bool:
+        """Follow a lock with blocking reads; False if it is as wanted at once.
+
+        Raises RegistryError.
+        """
         index = 0
         while True:
             path = f"{path_of(name)}?index={index}&wait={WATCH_S:g}s"
             answer = await self._asker.read(path, waits_s=WATCH_S if index else 0.0)
             if is_wanted(decoded(answer, Shown)):
-                return
+                return bool(index)
             if answer.index in (0, index):  # A proxy may not let the replica wait.
                 await pause(0.01 if index else PAUSE_S)
             index = answer.index
 
-    async def until_free(self, name: str) -> None:
-        """Return when it is worth asking for a lock again."""
-        async with self._turn(name):
-            if self._watches_of_waiters.locked():
-                return await pause(WATCH_S)
-            try:
-                async with self._watches_of_waiters:
-                    await self.until(name, lambda shown: shown.state == "free")
-            except RegistryError:
-                await pause()
-
-    async def back_off(self, name: str) -> None:
-        """Pause after a failure. All waiters for one lock ask as often as one does."""
-        async with self._turn(name):
+    async def until_free(self, name: str) -> bool:
+        """Return when it is worth asking for a lock again; False if that is at once."""
+        if self._watches_of_waiters.locked():
+            await pause(WATCH_S)
+            return True
+        try:
+            async with self._watches_of_waiters:
+                return await self.until(name, lambda shown: shown.state == "free")
+        except RegistryError:
             await pause()
+            return True
 
-    def _turn(self, name: str) -> asyncio.Lock:
-        return self._turns.setdefault(name, asyncio.Lock())
+    def queue(self, name: str, service_id: str) -> asyncio.Lock:
+        """Return the queue of this client's waiters for a lock."""
+        return self._queues.setdefault((name, service_id), asyncio.Lock())
 
 
 def path_of(name: str) -> str:

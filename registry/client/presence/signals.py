@@ -18,6 +18,7 @@ import asyncio
 import os
 import signal
 import threading
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -50,6 +51,7 @@ class Departures:
         self._leaving: set[Leave] | None = None
         # The locks among them that wait until the registrations have left.
         self._later: dict[Leave, _Departure] = {}
+        self._until_s = 0.0
         self._tasks: set[asyncio.Future[None]] = set()
         self._before: object = signal.SIG_DFL
         # Reentrant, as the handler can interrupt the main thread anywhere.
@@ -58,8 +60,9 @@ class Departures:
 
     @property
     def holds_signal(self) -> bool:
-        """True from SIGTERM until it is passed on."""
-        return self._leaving is not None and self._pid == os.getpid()
+        """True from SIGTERM until it is passed on, or should have been."""
+        is_held = self._leaving is not None and self._pid == os.getpid()
+        return is_held and time.monotonic() < self._until_s
 
     @contextmanager
     def first(
@@ -153,6 +156,7 @@ class Departures:
                 max((one.within_s for one in some.values()), default=0.0)
                 for some in (first, last)
             )
+            self._until_s = time.monotonic() + longest_s + 2 * EXTRA_S
             timer = threading.Timer(longest_s + EXTRA_S, self._give_up, [self._leaving])
             timer.daemon = True
             timer.start()

@@ -15,6 +15,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, ParamSpec, TypeVar, cast
 
+from registry.client import uwsgi
+
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -36,21 +38,20 @@ def warns_unless_entered(method: Callable[P, T]) -> Callable[P, T]:
     return watched
 
 
-def warn_unless_entered(block: object, text: str, *, depth: int) -> Callable[[], None]:
-    """Return what ``block`` must call when it is entered, or else ``text`` is logged.
+class Reminder:
+    """Logs ``text`` unless ``entered`` is called. It belongs to one block."""
 
-    ``depth``: how many calls the program's own line is above the caller of this.
-    """
-    user = sys._getframe(depth + 1)
-    place = f"{user.f_code.co_filename}:{user.f_lineno}"
-    warn = weakref.finalize(block, _warn, place, text, os.getpid())
-    timer = _later(warn)
+    def __init__(self, text: str, *, depth: int) -> None:
+        """``depth``: how many calls the program's own line is above the caller."""
+        user = sys._getframe(depth + 1)
+        place = f"{user.f_code.co_filename}:{user.f_lineno}"
+        self._warn = weakref.finalize(self, _warn, place, text, os.getpid())
+        self._timer = _later(self._warn)
 
-    def entered() -> None:
-        warn.detach()
-        timer.cancel()
-
-    return entered
+    def entered(self) -> None:
+        """Cancel the warning."""
+        self._warn.detach()
+        self._timer.cancel()
 
 
 class _Watched:
@@ -58,8 +59,7 @@ class _Watched:
 
     def __init__(self, manager: Any) -> None:
         self._manager = manager
-        self._entered = warn_unless_entered(
-            self,
+        self._reminder = Reminder(
             "registered(...) has not been entered, so it has registered nothing."
             f" Use it in {self.ADVICE} instead",
             depth=2,
@@ -69,7 +69,7 @@ class _Watched:
         return self._used()(function)
 
     def _used(self) -> Any:
-        self._entered()
+        self._reminder.entered()
         return self._manager
 
 
@@ -98,8 +98,9 @@ def _later(warn: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
         return asyncio.get_running_loop().call_later(ENTER_WITHIN_S, warn)
     timer = threading.Timer(ENTER_WITHIN_S, warn)
     timer.daemon = True
-    with suppress(RuntimeError):  # The process may start no more threads.
-        timer.start()
+    if not uwsgi.may_fork():  # A thread could make the new worker hang.
+        with suppress(RuntimeError):  # The process may start no more threads.
+            timer.start()
     return timer
 
 

@@ -360,7 +360,7 @@ AsyncRegistry(sys.argv[1]).registered("dropped", port=80)
 last = Registry(sys.argv[1]).registered("kept until the end", port=80)
 sys.modules["registry.client.presence.unentered"].ENTER_WITHIN_S = 0
 kept = Registry(sys.argv[1]).registered("kept for long", port=80)
-while kept._timer.is_alive(): time.sleep(0.01)
+while kept._reminder._timer.is_alive(): time.sleep(0.01)
 say("end")
 """
     async with service(text) as (_, process):

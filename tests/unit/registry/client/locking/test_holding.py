@@ -1,7 +1,6 @@
 """A holder keeps its lock through troubles, or learns of the loss first (K3)."""
 
 import asyncio
-import gc
 import math
 from contextlib import suppress
 
@@ -299,7 +298,6 @@ async def test_block_that_is_misused_says_so(caplog) -> None:
     await hold(block := site.lock(), 0)
     with pytest.raises(TypeError, match="again for each block"):
         await hold(block)
-    gc.collect(0)
     assert not caplog.text
 
     site.lock()

@@ -55,9 +55,10 @@ async def test_waiters_of_one_client_share_one_read_and_take_turns() -> None:
     assert site.watching == 1
     site.free()
 
-    assert len(set(await waiters)) == 100
+    fences = await waiters
+    assert fences == sorted(set(fences))
     assert now_s() < 1 + 100 * 1.05
-    assert site.count("PUT") < 100 * 4
+    assert site.count("PUT") == 100 * 2
 
 
 @virtually
