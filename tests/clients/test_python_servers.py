@@ -22,18 +22,29 @@ pytestmark = pytest.mark.clients
 
 APP = """
 import asyncio, json, os, sys
-from registry.client import Registry
+from registry.client import Refused, Registry
 
 registry, name = Registry(), os.environ["NAME"]
 me = registry.keep_registered(f"{name}-app", port=80, ttl_s=4, drain_s=0)
 view = registry.watch(name)
+
+def holds(block):
+    try:
+        with block() as lock:
+            return lock.is_held
+    except Refused as error:
+        assert "uWSGI" in str(error)
+        return False
+
+at_import = [holds(me.leading), holds(lambda: registry.lock(name))]
 
 def application(environ, start):
     if status := environ["QUERY_STRING"]:
         me.report(status)
     registry.services()
     ports = [one.port for one in view.instances]
-    body = json.dumps({"pid": os.getpid(), "ports": ports}).encode()
+    locks = [*at_import, holds(lambda: registry.lock(name))]
+    body = json.dumps({"pid": os.getpid(), "ports": ports, "locks": locks}).encode()
     start("200 OK", [("Content-Length", str(len(body)))])
     return [body]
 """
@@ -45,6 +56,15 @@ def work(_):
     return asyncio._get_running_loop()  # Django refuses queries if there is one.
 with registry.registered("patched", port=80, drain_s=0):
     assert list(Pool(4).imap(work, range(8))) == [None] * 8
+
+turns = []
+def take_turn(_):
+    with registry.lock(f"job-{os.getpid()}") as lock:
+        turns.append(lock.fence)
+        assert not lock.lost.wait(0.01)
+        turns.append(lock.fence)
+list(Pool(4).imap(take_turn, range(4)))
+assert (turns, len(set(turns))) == (sorted(turns), 4)
 """
 PATCHES = {
     "gevent": "import gevent.monkey as m; m.patch_all(); from gevent.pool import Pool",
@@ -126,6 +146,8 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
         wait_until(lambda: not registry.discover(f"{name}-clock"), "an expiry")
         assert causes() == ["registered"]
         assert answer()["ports"] == [1]
+        is_lazy = "lazy" in options
+        assert answer()["locks"] == [is_lazy and not part, is_lazy, True]
 
         ask(site, "/?unhealthy")
         wait_until(lambda: not registry.discover(f"{name}-app"), "the report")
@@ -155,6 +177,6 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
 def test_greenlets_can_use_the_library(
     url: str, tmp_path: Path, patcher: str, before: str
 ) -> None:
-    text = f"{before}\n{PATCHES[patcher]}\nimport asyncio{IN_GREENLETS}"
+    text = f"{before}\n{PATCHES[patcher]}\nimport asyncio, os{IN_GREENLETS}"
     with python(["-c", text], url, tmp_path) as program:
         program.assert_succeeds()

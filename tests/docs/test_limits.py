@@ -11,6 +11,7 @@ from registry import errors, pacer
 from registry.catalog import limits
 from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
+from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.copying.sync.docker.sharing import MAX_OWNERS
@@ -239,6 +240,7 @@ BOUNDS = {
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
     "changes that a stream": f"{MAX_REMEMBERED:,}",
+    "locks that one client": f"{LOCK_WATCHES} held and {LOCK_WATCHES} wanted ones",
     "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy",
     "time for a stream's": f"{catch_up.SLOW_S:g} s",
     "services whose versions": f"{comparisons.MAX_SERVICES:,}, or"

@@ -23,9 +23,13 @@ MODULES = (
     f"{INTEGRATIONS}.starlette",
 )
 # Users get these from the client library; its constructors of them may change.
-RECEIVED = {"BlockingView", "Kept", "Registered", "View"}
+RECEIVED = {"BlockingView", "Kept", "Lock", "Registered", "View"}
 # Other modules of the library use these; users are not told of them.
 INTERNAL = {
+    "AsyncRegistry.contender",
+    "Lock.lose",
+    "Lock.not_renewed",
+    "Lock.renewed",
     "Registry.found",
     "View.choose",
     "View.count_left",
