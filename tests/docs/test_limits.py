@@ -12,6 +12,7 @@ from registry.catalog import limits
 from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
 from registry.client.watching.view import HAND_OVER_S
+from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.copying.sync.docker.sharing import MAX_OWNERS
@@ -245,6 +246,7 @@ BOUNDS = {
     "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy"
     " or in tags",
     "wait of the library's calls": f"{HAND_OVER_S:g} s",
+    "locks that one client": f"{LOCK_WATCHES} held and {LOCK_WATCHES} wanted ones",
     "time for a stream's": f"{catch_up.SLOW_S:g} s",
     "services whose versions": f"{comparisons.MAX_SERVICES:,}, or"
     f" {comparisons.MAX_WITH_RELEASES:,} with those that have a running"
