@@ -151,7 +151,7 @@ class OtherInstance(Instance, kw_only=True):
 
 
 class RoutedInstance(OtherInstance, kw_only=True):
-    """An address. `others` has its further instances that a route or a tag may select."""
+    """An address. `others` has its further instances that a route or tag may select."""
 
     service_name: str
     index: int
