@@ -280,16 +280,15 @@ def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
         files = [file for file in texts if name in token_file.names_in(texts[file])]
         if not files:
             raise ValueError(f"there is no token with the name {name!r}")
-        files.sort(key=lambda file: file.name == FILE_IN_FOLDER)  # The newest is there.
-        rests = {
-            file: token_file.without(
-                texts[file], name, keeps_last=keep_newest and file == files[-1]
+        if keep_newest and len(files) > 1:
+            raise ValueError(
+                f"{name} has tokens in {listed([f.name for f in files], MAX_NAMED)}, so"
+                " the newest is not known: remove the old one from its own file"
             )
-            for file in files
-        }
-        if all(rest == texts[file] for file, rest in rests.items()):
-            raise ValueError(f"{name} has no older token, so nothing was removed")
-        for file, rest in rests.items():
+        for file in files:
+            rest = token_file.without(texts[file], name, keeps_last=keep_newest)
+            if rest == texts[file]:
+                raise ValueError(f"{name} has no older token, so nothing was removed")
             _replace(file, rest)
         left = read_tokens(tokens_file)
     except ValueError as error:

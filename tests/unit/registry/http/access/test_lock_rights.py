@@ -3,12 +3,21 @@
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner, Result
 
+from registry.commands.root import root
 from registry.http.access import accounts, token_file
 from registry.http.access.accounts import Account
 from registry.http.access.grants import Right
 from tests.support.api.key_tokens import entry
-from tests.unit.registry.http.access.test_key_patterns import of_accounts, token
+
+
+def token(verb: str, file: Path, *options: str) -> Result:
+    return CliRunner().invoke(root, ["token", verb, str(file), *options])
+
+
+def of_accounts(accounts: str, lock: str) -> str:
+    return f'[[token]]\nname = "a"\nservice_account = "{accounts}"\nlock = "{lock}"'
 
 
 @pytest.mark.parametrize(
@@ -32,9 +41,9 @@ def test_a_pattern_that_permits_nothing_is_refused(
 
 @pytest.mark.parametrize("pattern", ["*", "job", "{name}", "{namespace}-{name}"])
 def test_accounts_of_any_namespace_get_no_common_lock(pattern: str) -> None:
-    token_file.read(of_accounts("shop/*", lock=[pattern]))
+    token_file.read(of_accounts("shop/*", pattern))
     with pytest.raises(ValueError, match="take the locks of another"):
-        token_file.read(of_accounts("*/*", lock=[pattern]))
+        token_file.read(of_accounts("*/*", pattern))
 
 
 def test_an_account_gets_the_locks_of_its_names() -> None:
@@ -60,17 +69,24 @@ def test_the_list_gets_a_column_only_once_a_token_has_locks(tmp_path: Path) -> N
     assert not second.stderr
 
 
-@pytest.mark.parametrize("is_folder", [False, True])
-def test_a_token_is_replaced_under_its_name(tmp_path: Path, is_folder: bool) -> None:
-    file = tmp_path / "z.toml"
-    place = tmp_path if is_folder else file
+def test_a_token_is_replaced_under_its_name(tmp_path: Path) -> None:
+    file = tmp_path / "tokens.toml"
     file.write_text(entry("shop", lock=["job"]) + entry("ops", admin=True))
-    made = [token("create", place, "--name=shop", "--lock=job") for _ in range(2)]
-    removed = token("remove", place, "--name=shop", "--keep-newest")
-    again = token("remove", place, "--name=shop", "--keep-newest")
+    made = [token("create", file, "--name=shop", "--lock=job") for _ in range(2)]
+    removed = token("remove", file, "--name=shop", "--keep-newest")
+    again = token("remove", file, "--name=shop", "--keep-newest")
 
     tokens = ["shop", *(each.stdout.strip() for each in made), "ops"]
-    known = map(token_file.read_tokens(place).of_token, tokens)
+    known = map(token_file.read_tokens(file).of_token, tokens)
     assert [grant and grant.name for grant in known] == [None, None, "shop", "ops"]
     assert (removed.exit_code, again.exit_code) == (0, 1)
     assert "no older token" in again.stderr
+
+
+def test_the_newest_token_is_not_guessed_among_files(tmp_path: Path) -> None:
+    (tmp_path / "z.toml").write_text(entry("shop", lock=["job"]))
+    token("create", tmp_path, "--name=shop", "--lock=job")
+    refused = token("remove", tmp_path, "--name=shop", "--keep-newest")
+
+    assert "the newest is not known" in refused.stderr
+    assert len(token_file.read_tokens(tmp_path)) == 2
