@@ -423,7 +423,7 @@ def _codes(kind: type[RegistryError]) -> tuple[str, ...]:
 # an increase only between two samples: it would miss the first event.
 KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     "registry_requests_shed_total": (
-        "handshake", "batch", "registration", "costly",
+        "handshake", "batch", "registration", "lock", "costly",
     ),
     "registry_refusals_total": _codes(RegistryError),
     "registry_proposals_total": (

@@ -289,6 +289,7 @@ BOUNDS = {
     "locks that are held": f"{lock_limits.MAX_LOCKS:,}",
     "TTL of a lock": f"{lock_limits.MIN_TTL_S:g} to {lock_limits.MAX_TTL_S:g} s",
     "`holder` of a lock": f"{lock_limits.MAX_HOLDER_CHARS} characters",
+    "wait of a request for a lock": WAIT_S[Priority.LOCK],
     "requests for locks that wait": f"{write_queue.MAX_WAITING:,}",
     "rows of `/locks`": f"{options.MAX_PAGE:,}",
     "locks whose last change": f"{lock_watches.MAX_REMEMBERED:,}",

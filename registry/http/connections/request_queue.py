@@ -30,8 +30,9 @@ class Priority(Enum):
     WATCH = "watch"
     # Picks and reports: one request may hold hundreds.
     BATCH = "batch"
-    # Also requests for locks.
     REGISTRATION = "registration"
+    # Requests to take a lock. Its renewals and its release are FIRST.
+    LOCK = "lock"
     # Answers about many services, for people and tools.
     COSTLY = "costly"
 
@@ -42,6 +43,7 @@ SHARES: dict[Priority, Share] = {
     Priority.WATCH: Share(4, 1, inf),
     Priority.BATCH: Share(1, 2, 5.0),
     Priority.REGISTRATION: Share(32, 1, 5.0, small_costs=1 / 4),
+    Priority.LOCK: Share(4, 1, 5.0),
     Priority.COSTLY: Share(1, 8, 2.0),
 }
 

@@ -153,7 +153,7 @@ PRIORITIES: dict[str, Priority] = {
     "POST /route": Priority.BATCH,
     "POST /route/{service_name}/trial": Priority.BATCH,
     "POST /report": Priority.BATCH,
-    "PUT /locks/{lock}/{id}": Priority.REGISTRATION,
+    "PUT /locks/{lock}/{id}": Priority.LOCK,
     "GET /locks/{lock}": Priority.WATCH,
     "GET /events": Priority.WATCH,
     "GET /services": Priority.COSTLY,

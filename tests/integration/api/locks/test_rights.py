@@ -1,9 +1,12 @@
 """Which tokens hold and see which locks, and what the logs tell of them."""
 
+import asyncio
 from pathlib import Path
 
+from click.testing import CliRunner
 from structlog.testing import capture_logs
 
+from registry.commands.root import root
 from registry.http.access import token_file
 from tests.integration.api.locks.asking import (
     delete,
@@ -13,7 +16,6 @@ from tests.integration.api.locks.asking import (
     told,
     waiting,
 )
-from tests.integration.api.test_key_snapshots import run
 from tests.support.api.harness import running
 from tests.support.api.key_tokens import entry, gate_with
 from tests.support.api.tokens import bearer
@@ -161,11 +163,16 @@ async def test_locks_do_not_change_who_takes_snapshots(tmp_path: Path) -> None:
     async with running(gate=gate_with(FILE)) as api:
         await api.add("db", headers=DB)
         await take(api, "job/a", JOBS, holder="report on host-7")
-        saved = await run(api, "fabio", "snapshot", "save", file)
-        checked = await run(api, "fabio", "snapshot", "inspect", file)
+        env = {"SERVICE_REGISTRY_URL": api.url, "SERVICE_REGISTRY_TOKEN": "fabio"}
+        saved, restored = [
+            await asyncio.to_thread(
+                CliRunner().invoke, root, ["snapshot", *words, str(file)], env=env
+            )
+            for words in (["save"], ["restore", f"--data-dir={tmp_path / 'new'}"])
+        ]
         access = (await api.get("/access/snapshot", FABIO)).json
 
-    assert (saved.exit_code, checked.exit_code) == (0, 0), saved.output + checked.output
+    assert (saved.exit_code, restored.exit_code) == (0, 0), restored.output
     assert "key" not in saved.stderr
     assert b"report on host-7" in file.read_bytes()
     assert (access["readers"], access["keys_left_out"]) == ("discover", 0)

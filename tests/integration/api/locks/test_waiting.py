@@ -282,7 +282,7 @@ async def test_a_request_behind_another_one_keeps_its_own_deadline() -> None:
 async def test_an_overloaded_replica_serves_holders_before_contenders() -> None:
     # A second request of these priorities waits for ever.
     shares = SHARES | dict.fromkeys(
-        (Priority.REGISTRATION, Priority.WATCH), Share(1, 10**9, 60.0)
+        (Priority.LOCK, Priority.WATCH), Share(1, 10**9, 60.0)
     )
     async with running(shares=shares, stop_within_s=0.01) as api:
         await take(api, "job/a")
@@ -293,6 +293,7 @@ async def test_an_overloaded_replica_serves_holders_before_contenders() -> None:
 
         assert (await renew(api, "job/a")).status == 200
         assert (await delete(api, "job/a")).status == 200
+        await api.add("db")
         crowd.cancel()
         await asyncio.wait([crowd])
         crowd.exception()
