@@ -20,6 +20,7 @@ from registry.commands.canary.traffic import ServiceTraffic
 from registry.commands.outages import MAX_OUTAGES, Outages
 from registry.commands.replicas import authorization_for, parse_urls, request
 from registry.commands.states import States
+from registry.locks.limits import elected_service
 
 # More than anybody reads.
 MAX_SHOWN = 100
@@ -58,6 +59,14 @@ class _Expectation(msgspec.Struct):
 
 class _Expectations(msgspec.Struct):
     expectations: list[_Expectation] = []
+
+
+class _Lock(msgspec.Struct):
+    name: str
+
+
+class _Locks(msgspec.Struct):
+    locks: list[_Lock]
 
 
 class _Target(msgspec.Struct):
@@ -182,6 +191,23 @@ def machine_names(
     path = path_of("machines", after=_just_before(incomplete.lower()))
     machines = _ask(context, path, _Machines).machines
     return _some((one.name for one in machines), incomplete)
+
+
+def lock_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest locks and elections that are held or delayed."""
+    # The route takes only a name as ``after``. A shorter prefix sorts before them all.
+    path = path_of("locks", after=incomplete[:-1] or None)
+    return _some((one.name for one in _ask(context, path, _Locks).locks), incomplete)
+
+
+def plain_lock_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest ``lock_names`` without the elections."""
+    names = lock_names(context, parameter, incomplete)
+    return [name for name in names if not elected_service(name)]
 
 
 def member_names(

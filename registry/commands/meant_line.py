@@ -21,14 +21,18 @@ OTHER_WORDS = {
     "cordon": "drain --host",
     "describe": "why",
     "discover": "services",
+    "elect": "run --elect",
     "endpoint health": "doctor",
     "endpoint status": "status",
     "explain": "why",
+    "flock": "lock",
     "get": "services",
     "health": "doctor",
     "info": "status",
     "inspect": "why",
     "list": "services",
+    "list locks": "locks",
+    "get locks": "locks",
     "ls": "services",
     "operator raft list-peers": "member list",
     "ps": "services",
@@ -37,6 +41,7 @@ OTHER_WORDS = {
     "rm": "deregister",
     "start": "serve",
     "uncordon": "undrain --host",
+    "unlock": "locks --break",
     "unregister": "deregister",
     "version": "--version",
 }
@@ -79,6 +84,7 @@ OTHER_OPTIONS = {
     "--for": ("--time", "--timeout", "--duration"),
     "--reason": ("-m", "--message", "--comment"),
     "--all": ("-a", "-A"),
+    "--wait 0": ("-n", "--nonblock", "--no-wait"),
 }  # fmt: skip
 
 
@@ -133,6 +139,10 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
         other = OTHER_WORDS.get(verb, verb)
         if other in root.commands:
             return _with_command(root, (other, *rest[1:]))
+    if first == "lock" and verb in SAME[0] and "--" not in rest:
+        return _with_command(root, ("locks", *rest[1:]))
+    if first == "locks" and verb in ("break", *SAME[1]) and len(rest) > 1:
+        rest = [*rest[1:], "--break"]
     if first in ("status", "doctor") and verb and not verb.startswith("-"):
         return _with_command(root, ("why", *rest))  # These are about the cluster.
     if first == "register" and len(rest) > 1 and (at := split_host_port(rest[1])):

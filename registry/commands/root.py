@@ -27,6 +27,8 @@ COMMANDS = {
     "history": "services:history",
     "import": "importing:import_",
     "keygen": "keygen:keygen",
+    "lock": "lock:lock",
+    "locks": "locks:locks",
     "machine": "machine:machine",
     "member": "member:member",
     "policy": "policy:policy",

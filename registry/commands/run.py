@@ -4,6 +4,8 @@
 
 On SIGTERM, ``registry.client`` first takes the instance off the list. Then the signal
 arrives here like any other, and is passed on to the program.
+
+With ``--elect`` the program is guarded, and stands for election while it is registered.
 """
 
 import asyncio
@@ -12,14 +14,15 @@ import math
 import os
 import re
 import signal
-from asyncio.subprocess import Process
 from collections.abc import Sequence
-from types import FrameType
+from contextlib import AsyncExitStack, ExitStack
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack
 
 import click
 
 from registry.addresses import is_wildcard
+from registry.catalog.elections import LEADER
 from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
 from registry.client.presence.switch import is_off, off_notice
@@ -28,23 +31,25 @@ from registry.commands.options import Seconds, instance_fields, instance_options
 from registry.commands.output import say, show_warnings
 from registry.commands.own_replica import named_authorities
 from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.supervising import election
+from registry.commands.supervising.election import Election, Terms
+from registry.commands.supervising.guarded import LOST, GuardedProgram
+from registry.commands.supervising.program import (
+    STOP_SIGNALS,
+    TERMINAL_SIGNALS,
+    Program,
+    exit_code,
+)
+from registry.commands.supervising.role_file import ROLE_FILE_SETTING, role_file
+from registry.locks.limits import DEFAULT_TTL_S, MAX_TTL_S
 
 if TYPE_CHECKING:
     from registry.client.presence.claim import Details
 
-FORWARDED_SIGNALS = (
-    signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2,
-    signal.SIGINT, signal.SIGWINCH,
-)  # fmt: skip
-# A terminal sends these to the program itself, which is in our process group.
-TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
-# After one of these the program ends in order, whatever its exit code.
-STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 LOOK_EVERY_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
-# Exit codes, as shells have them.
-NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
+ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 
 
 @click.command()
@@ -67,6 +72,34 @@ NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
     show_default=True,
     help="Seconds between taking the instance off the list and passing on SIGTERM.",
 )
+@click.option(
+    "--elect",
+    is_flag=True,
+    help="Stand for election: one instance gets the tag leader. The program reads its"
+    f" role from the file that {ROLE_FILE_SETTING} names.",
+)
+@click.option(
+    "--elect-ttl",
+    type=Seconds(election.MIN_TTL_S, MAX_TTL_S),
+    metavar="TIME",
+    help="The lead passes on so long after this machine has failed. Default:"
+    f" {DEFAULT_TTL_S:g} s.",
+)
+@click.option(
+    "--role-file",
+    type=click.Path(dir_okay=False, readable=False, path_type=Path),
+    help="Where to write the role. Default: a private temporary file.",
+)
+@click.option(
+    "--role-signal",
+    type=click.Choice(ROLE_SIGNALS),
+    help="Send the program this signal when its role changes.",
+)
+@click.option(
+    "--stop-at-loss",
+    is_flag=True,
+    help=f"End the program when it loses the lead, and exit with {LOST}.",
+)
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
 @target_options
 def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
@@ -77,6 +110,11 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     registry is told the cause. With SERVICE_REGISTRY_REGISTER=false it only runs.
     """
     urls = parse_urls(url)
+    elects = given.pop("elect")
+    names = ("elect_ttl", "role_file", "role_signal", "stop_at_loss")
+    voting = {name: value for name in names if (value := given.pop(name))}
+    if voting and not elects:
+        raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
     # A bad TTL, token or authority must be noticed before the program is started.
@@ -95,8 +133,24 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     show_warnings()
     if ttl_s is None:
         logging.getLogger("registry.client").addFilter(_is_not_about_the_ttl)
-    code = asyncio.run(_supervise(command, urls, **fields))
-    raise SystemExit(code if code >= 0 else KILLED - code)
+    if elects and LEADER in fields["tags"]:
+        say("registry: --tag leader has no effect: the election gives it", err=True)
+        fields["tags"] = tuple(tag for tag in fields["tags"] if tag != LEADER)
+    with ExitStack() as stack:
+        terms = _terms(voting, stack) if elects else None
+        code = asyncio.run(_supervise(command, urls, terms, fields))
+    raise SystemExit(exit_code(code))
+
+
+def _terms(given: dict[str, Any], stack: ExitStack) -> Terms:
+    """Read the options of ``--elect``, and make the role file. Raises WrongSetting."""
+    name = given.get("role_signal")
+    return Terms(
+        file=stack.enter_context(role_file(given.get("role_file"))),
+        ttl_s=given.get("elect_ttl", DEFAULT_TTL_S),
+        signal=signal.Signals[f"SIG{name}"] if name else None,
+        stops_at_loss="stop_at_loss" in given,
+    )
 
 
 def _is_not_about_the_ttl(record: logging.LogRecord) -> bool:
@@ -108,8 +162,30 @@ def _is_not_about_the_ttl(record: logging.LogRecord) -> bool:
 
 
 async def _supervise(
-    command: Sequence[str],
+    command: Sequence[str], urls: list[str], terms: Terms | None, fields: dict[str, Any]
+) -> int:
+    """Run the program to its end; return its exit code. Raises CommandFailed."""
+    name = fields["name"]
+    environ = os.environ | {CALLER_SETTING: os.environ.get(CALLER_SETTING) or name}
+    if terms is None:
+        return await _serve(Program(command), environ, urls, None, **fields)
+    file = terms.file
+    folders = [str(file.path.parent)] if file.is_temporary else []
+    environ[ROLE_FILE_SETTING] = str(file.path)
+    program = GuardedProgram(command, to_all=TERMINAL_SIGNALS, folders=folders)
+    async with program:
+        candidacy = Election(name, program, terms)
+        code = await _serve(program, environ, urls, candidacy, **fields)
+        await candidacy.end_program()
+    is_lost = candidacy.has_stopped_it and program.received.isdisjoint(STOP_SIGNALS)
+    return LOST if is_lost else code
+
+
+async def _serve(
+    program: Program,
+    environ: dict[str, str],
     urls: list[str],
+    candidacy: Election | None,
     *,
     name: str,
     host: str,
@@ -117,17 +193,13 @@ async def _supervise(
     drain_s: float,
     **details: "Unpack[Details]",
 ) -> int:
-    """Run the program to its end; return its exit code. Raises CommandFailed."""
+    """Start the program, and keep it registered until it ends."""
     # Imported here, as it brings aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry, RegistryError
 
-    environ = os.environ | {CALLER_SETTING: os.environ.get(CALLER_SETTING) or name}
-    try:
-        process = await asyncio.create_subprocess_exec(*command, env=environ)
-    except OSError as error:
-        return _not_started(command[0], error)
-    received = _forward_signals_to(process)
-    ended = asyncio.create_task(process.wait())
+    ended, received = program.ended, program.received
+    if not program.start(environ):
+        return await ended
     if is_off():
         return await ended
     host = "" if is_wildcard(host) else host
@@ -143,16 +215,21 @@ async def _supervise(
     try:
         async with (
             AsyncRegistry(urls, caller=NO_CALLER) as registry,
+            AsyncExitStack() as after_leaving,
             registry.registered(
                 name, port=port, host=host, drain_s=drain_s, **details
             ) as registration,
         ):
+            if candidacy is not None:
+                standing = asyncio.create_task(candidacy.run(registry, registration))
+                after_leaving.push_async_callback(asyncio.wait_for, standing, None)
             code = await ended
-            if _is_crash(code, received):
+            was_stopped = candidacy is not None and candidacy.has_stopped_it
+            if _is_crash(code, received) and not was_stopped:
                 registry.registrations.crashed(_cause(code))
             registration.drain_s = 0.0  # No process is left to answer late calls.
     except RegistryError as error:
-        process.terminate()
+        program.send(signal.SIGTERM)
         await ended
         raise CommandFailed(f"{name} cannot be registered: {error}") from None
     return await ended
@@ -173,31 +250,8 @@ def _cause(code: int) -> str:
         return f"signal {-code}"
 
 
-def _not_started(program: str, error: OSError) -> int:
-    """Say why the program did not start; return the exit code that a shell would."""
-    is_missing = isinstance(error, FileNotFoundError)
-    reason = "not found" if is_missing else f"cannot be run: {error.strerror}"
-    say(f"registry: {program}: {reason}", err=True)
-    return NOT_FOUND if is_missing else NOT_EXECUTABLE
-
-
-def _forward_signals_to(process: Process) -> set[int]:
-    """Return a set to which each signal is added when it arrives."""
-    received: set[int] = set()
-
-    def forward(number: int, frame: FrameType | None) -> None:
-        received.add(number)
-        has_got_it = number in TERMINAL_SIGNALS and os.isatty(0)
-        if process.returncode is None and not has_got_it:
-            process.send_signal(number)
-
-    for number in FORWARDED_SIGNALS:
-        signal.signal(number, forward)
-    return received
-
-
 async def _opens_port(
-    hosts: Sequence[str], port: int, ended: asyncio.Task[int]
+    hosts: Sequence[str], port: int, ended: asyncio.Future[int]
 ) -> bool:
     """Wait until the port takes connections; False if the program ends before."""
     loop = asyncio.get_running_loop()

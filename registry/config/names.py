@@ -27,6 +27,10 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_CA_FILE",
         "SERVICE_REGISTRY_CALLER",
         "SERVICE_REGISTRY_REGISTER",
+        # `registry lock` and `registry run --elect` set these for their programs.
+        "SERVICE_REGISTRY_LOCK_NAME",
+        "SERVICE_REGISTRY_LOCK_FENCE",
+        "SERVICE_REGISTRY_ROLE_FILE",
     }
 )
 KNOWN: frozenset[str] = OTHER_ENV | {s.env for s in SETTINGS if s.env}

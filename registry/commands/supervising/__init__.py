@@ -1,0 +1,1 @@
+"""Runs a program for `registry run` and `registry lock`, and ends it in time."""

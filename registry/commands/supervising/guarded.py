@@ -1,0 +1,299 @@
+"""A program that must not outlive its lock, or this process.
+
+    last renewal            two thirds of the TTL    five sixths    the whole TTL
+    |-----------------------|-- SIGTERM -------------|-- SIGKILL ---|-- it passes on
+
+The program has a process group of its own, so that signals reach its children. Without
+a terminal it has a session of its own, too. A watchdog sends the SIGKILL if this
+process is killed, stopped or hung.
+
+Ctrl-Z is refused, as a stopped supervisor renews nothing. The program gets the terminal
+when it asks for it, which stops it with SIGTTIN or SIGTTOU.
+"""
+
+import asyncio
+import math
+import os
+import select
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from types import FrameType
+from typing import Self
+
+from registry.client.errors import LockLost
+from registry.client.locking.lock import Lock
+from registry.commands.failures import CommandFailed
+from registry.commands.supervising import watchdog
+from registry.commands.supervising.program import STOP_SIGNALS, Program, exit_code, tell
+from registry.commands.supervising.terminal import Terminal
+from registry.commands.supervising.watchdog import groups_of, now_s, signal_all
+
+# The exit code after a loss. It follows the code of a lock that is held.
+LOST = 76
+KILL_SHARE = 5 / 6
+# How long processes may take to end after SIGKILL: the rest of the longest TTL.
+KILLED_WITHIN_S = 10.0
+WATCHDOG_START_S = 30.0
+FIRST_LOOK_S, LOOK_S = 0.005, 0.25
+ENDING_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
+_BY_CTRL_C = exit_code(-signal.SIGINT)
+_PR_SET_PDEATHSIG = 1
+
+
+def why_lost(lock: Lock) -> str:
+    """Return the sentence about a loss; empty while the lock is held."""
+    try:
+        lock.check()
+    except LockLost as error:
+        return str(error)
+    return ""
+
+
+class GuardedProgram(Program):
+    """No process of the program outlives the ``async with`` block.
+
+    - ``interrupted``: a signal has asked this process to end. See ``catch_signals``.
+    - ``has_kept_ctrl_c``: Ctrl-C has ended the program, and has not reached our group.
+    """
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        *,
+        to_all: Collection[int],
+        folders: Sequence[str] = (),
+    ) -> None:
+        """Make a program; ``start`` starts it.
+
+        - ``to_all``: the signals that are passed on to all of its processes.
+        - ``folders``: the watchdog removes them at the end.
+        """
+        super().__init__(command)
+        self.interrupted = asyncio.Event()
+        self.has_kept_ctrl_c = False
+        self._terminal = Terminal.find()
+        self._to_all = to_all
+        self._folders = folders
+        self._ending: list[int] = []
+        # The id of its process group; 0 before the start, and once the group is gone.
+        self._group = 0
+        self._kill_at_s = math.inf
+        self._watchdog: subprocess.Popen[bytes] | None = None
+
+    async def __aenter__(self) -> Self:
+        try:
+            self._start_watchdog()
+        except OSError as error:
+            raise CommandFailed(f"the watchdog cannot be started: {error}") from None
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.end(within_s=0)
+        process, self._watchdog = self._watchdog, None
+        if process is not None:
+            with suppress(subprocess.TimeoutExpired):
+                process.communicate(timeout=KILLED_WITHIN_S)
+
+    def catch_signals(self) -> None:
+        """Set ``interrupted`` at each signal that would end this process."""
+        for number in ENDING_SIGNALS:
+            if signal.getsignal(number) != signal.SIG_IGN:
+                self._ending.append(number)
+                signal.signal(number, self._on_signal)
+
+    def start(self, environ: Mapping[str, str]) -> bool:
+        """See Program."""
+        if not super().start(environ):
+            self._forget_group()
+            return False
+        signal.signal(signal.SIGTTIN, signal.SIG_IGN)
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+        self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
+        return True
+
+    def lend_terminal(self) -> bool:
+        """Put the program into the foreground; False if we are not there ourselves."""
+        if self._group and self._terminal and self._terminal.lend(self._group):
+            self._send_to_all(signal.SIGCONT)
+            return True
+        return False
+
+    def bind_to(self, lock: Lock) -> None:
+        """Have the program killed before the lock passes on; call at each renewal."""
+        self._kill_at_s = now_s() + lock.ttl_s * KILL_SHARE - lock.age_s
+        self._tell_watchdog(f"until {self._kill_at_s}")
+
+    async def gone(self) -> None:
+        """Wait until no process of the program is left."""
+        await asyncio.shield(self.ended)
+        pause_s = FIRST_LOOK_S
+        while self.has_processes():
+            await asyncio.sleep(pause_s)
+            pause_s = min(LOOK_S, pause_s * 2)
+
+    def has_processes(self) -> bool:
+        """Tell if any process of the program is left."""
+        if self._group and self.ended.done() and not groups_of(self._group):
+            # A process that was forked while we looked must not survive.
+            self._send_to_all(signal.SIGKILL)
+            self._forget_group()
+        return bool(self._group)
+
+    def terminate(self) -> None:
+        """Send SIGTERM to all processes of the program."""
+        self._send_to_all(signal.SIGTERM, signal.SIGCONT)
+
+    async def end(self, *, within_s: float = math.inf) -> None:
+        """Wait for the program's end, and kill it after this time or for its lock."""
+        if await self._is_gone_within(min(within_s, self._kill_at_s - now_s())):
+            return
+        self._send_to_all(signal.SIGKILL)
+        if not await self._is_gone_within(KILLED_WITHIN_S):
+            tell(
+                f"the process group {self._group} has survived SIGKILL: it belongs to"
+                " another user, or waits for a device"
+            )
+            self._forget_group()
+
+    async def _is_gone_within(self, wait_s: float) -> bool:
+        if self.has_processes():
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self.gone(), wait_s)
+        return not self._group
+
+    def _spawn(self, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
+        die_with_parent = _parent_death_signal()
+
+        def prepare() -> None:
+            # In the child, so that the watchdog knows it before it can do anything.
+            # Python has restored SIGPIPE here, and a watchdog may just have ended.
+            signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+            self._tell_watchdog(f"program {os.getpid()}")
+            signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+            die_with_parent()
+
+        process = subprocess.Popen(
+            self.command,
+            env=environ,
+            close_fds=False,
+            start_new_session=self._terminal is None,
+            process_group=None if self._terminal is None else 0,
+            preexec_fn=prepare,
+        )
+        self._group = process.pid
+        return process
+
+    def _forget_group(self) -> None:
+        """The system may give the group's id to another process."""
+        self._group = 0
+        self._tell_watchdog("program 0")
+
+    # -- signals
+
+    def _on_signal(self, number: int, frame: FrameType | None) -> None:
+        self.received.add(number)
+        if number in self._ending:
+            self._loop.call_soon_threadsafe(self.interrupted.set)
+        if self._group:
+            self._forward(number)
+        elif not self.ended.done():  # The program may be starting right now.
+            self._loop.call_soon_threadsafe(self._forward, number)
+
+    def _forward(self, number: int) -> None:
+        if number not in self._to_all:
+            self.send(number)
+        elif number in ENDING_SIGNALS:  # A stopped process would not notice them.
+            self._send_to_all(number, signal.SIGCONT)
+        else:
+            self._send_to_all(number)
+
+    def _send_to_all(self, *numbers: int) -> None:
+        for number in numbers if self._group else ():
+            signal_all(self._group, number)
+
+    def _on_child(self, pid: int, status: int) -> None:
+        if os.WIFSTOPPED(status):
+            if pid == self._group:
+                self._loop.call_soon(self._on_stop, os.WSTOPSIG(status))
+        elif self._watchdog is not None and pid == self._watchdog.pid:
+            self._replace_watchdog(self._watchdog)
+        elif pid == self._group:
+            self._loop.call_soon(self._leave_foreground, pid, status)
+            super()._on_child(pid, status)
+
+    # -- the terminal
+
+    def _on_stop(self, number: int) -> None:
+        if number == signal.SIGTSTP:
+            self._refuse_suspension()
+        elif number != signal.SIGSTOP and self._terminal and not self.lend_terminal():
+            tell(f"{self.command[0]} waits for the terminal: type fg")
+            self._lend_terminal_later()
+
+    def _lend_terminal_later(self) -> None:
+        """A shell sends no signal when it puts a running job into the foreground."""
+        if not self.ended.done() and not self.lend_terminal():
+            self._loop.call_later(LOOK_S, self._lend_terminal_later)
+
+    def _leave_foreground(self, group: int, status: int) -> None:
+        if self._terminal is not None and self._terminal.was_lent:
+            self._terminal.take_back(group)
+            # Ctrl-C has reached only the program, which has not crashed.
+            by_ctrl_c = exit_code(os.waitstatus_to_exitcode(status)) == _BY_CTRL_C
+            if by_ctrl_c and signal.SIGINT not in self.received:
+                self.received.add(signal.SIGINT)
+                self.has_kept_ctrl_c = True
+
+    def _refuse_suspension(self) -> None:
+        self._send_to_all(signal.SIGCONT)
+        tell("not suspended, as its lock would be lost")
+
+    # -- the watchdog
+
+    def _start_watchdog(self) -> None:
+        """Raises OSError."""
+        process = subprocess.Popen(
+            [sys.executable, "-I", "-S", watchdog.__file__, *self._folders],
+            bufsize=0,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            start_new_session=True,
+        )
+        assert process.stdin is not None
+        assert process.stdout is not None
+        os.set_blocking(process.stdin.fileno(), False)
+        self._watchdog = process
+        self._tell_watchdog(f"program {self._group}\nuntil {self._kill_at_s}")
+        has_answered = select.select([process.stdout], [], [], WATCHDOG_START_S)[0]
+        if not has_answered or not process.stdout.readline():
+            self._watchdog = None
+            process.kill()
+            raise OSError(f"it has ended with the code {process.wait()}")
+
+    def _replace_watchdog(self, ended: subprocess.Popen[bytes]) -> None:
+        self._watchdog = None
+        ended.communicate()
+        try:
+            self._start_watchdog()
+        except OSError as error:
+            self._send_to_all(signal.SIGKILL)
+            tell(f"{self.command[0]} is killed, as it has no watchdog: {error}")
+
+    def _tell_watchdog(self, line: str) -> None:
+        if self._watchdog is not None and self._watchdog.stdin is not None:
+            with suppress(OSError):
+                os.write(self._watchdog.stdin.fileno(), f"{line}\n".encode())
+
+
+def _parent_death_signal() -> Callable[[], object]:
+    """Return what makes Linux kill a child with us, should the watchdog die, too."""
+    with suppress(ImportError, OSError, AttributeError):
+        import ctypes
+
+        prctl = ctypes.CDLL(None).prctl
+        return partial(prctl, _PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    return lambda: None

@@ -1,0 +1,112 @@
+"""A small process that kills a program when its supervisor cannot.
+
+It reads lines from its supervisor's pipe:
+
+    program PID     the program to watch; 0: it is gone
+    until SECONDS   kill the program at this time of ``now_s``; inf: never
+
+When the pipe closes, the supervisor has ended, perhaps by SIGKILL. The watchdog then
+kills the program, and removes the folders that its arguments name.
+
+It runs as a script, and may import only the standard library.
+"""
+
+import math
+import os
+import select
+import signal
+import sys
+import time
+from contextlib import suppress
+
+# How often it reads its clock. The timer of ``select`` stands still in a suspend.
+LOOK_S = 0.1
+_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+
+
+def now_s() -> float:
+    """Return a time that all processes share, and that passes in a suspend, too."""
+    return time.clock_gettime(_CLOCK)
+
+
+def groups_of(pid: int) -> set[int]:
+    """Return the process groups of a program that still have a living process.
+
+    These are its own group, and on Linux the others in its session: `timeout` and some
+    shells make new ones. Zombies do not count, as not every process 1 collects them.
+    """
+    living, dead = set[int](), set[int]()
+    for name in _processes():
+        with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
+            fields = file.read().rpartition(b")")[2].split()
+            group, session, threads = int(fields[2]), int(fields[3]), int(fields[17])
+            if pid in (group, session):
+                (dead if fields[0] == b"Z" and threads < 2 else living).add(group)
+    if pid not in dead and _has_processes(pid):
+        living.add(pid)
+    return living
+
+
+def signal_all(pid: int, number: int) -> None:
+    """Send a signal to all processes of a program."""
+    _signal_group(pid, number)
+    for group in groups_of(pid) - {pid}:
+        _signal_group(group, number)
+
+
+def _processes() -> list[str]:
+    """Return none if /proc is missing, or is that of another namespace."""
+    with suppress(OSError):
+        if sys.platform == "linux" and os.readlink("/proc/self") == str(os.getpid()):
+            return [name for name in os.listdir("/proc") if name.isdigit()]
+    return []
+
+
+def _has_processes(group: int) -> bool:
+    try:
+        os.killpg(group, 0)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return True
+
+
+def _signal_group(group: int, number: int) -> None:
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(group, number)
+
+
+def _watch() -> None:
+    pid, until_s, rest = 0, math.inf, b""
+    while True:
+        has_deadline = pid and until_s < math.inf
+        wait_s = min(LOOK_S, max(0, until_s - now_s())) if has_deadline else None
+        if select.select([0], [], [], wait_s)[0]:
+            if not (read := os.read(0, 4096)):
+                break
+            *lines, rest = (rest + read).split(b"\n")
+            for word, value in map(bytes.split, lines):
+                if word == b"program":
+                    pid = int(value)
+                else:
+                    until_s = float(value)
+        elif now_s() >= until_s:
+            signal_all(pid, signal.SIGKILL)
+            pid = 0
+    if pid:
+        signal_all(pid, signal.SIGKILL)
+
+
+def _main() -> None:
+    # A service manager may send these to all processes of a service.
+    for name in ("TERM", "INT", "HUP", "QUIT", "USR1", "USR2"):
+        signal.signal(signal.Signals[f"SIG{name}"], signal.SIG_IGN)
+    os.write(1, b"ready\n")
+    _watch()
+    for folder in sys.argv[1:]:
+        import shutil  # Imported here, as the process should stay small.
+
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    _main()
