@@ -21,7 +21,6 @@ from registry.client.locking.lock import Lock
 from registry.client.presence.switch import is_off
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import plain_lock_names
-from registry.commands.lock_refusals import in_words
 from registry.commands.options import Seconds
 from registry.commands.output import show_warnings
 from registry.commands.own_replica import named_authorities
@@ -205,7 +204,7 @@ def _not_granted(error: RegistryError, options: _Options) -> int:
             tell(f"{error.detail}; the command was not run")
         return options.held_code
     kind = Unavailable if isinstance(error, NoReplica) else CommandFailed
-    text = f"the command was not run: {in_words(error, 'locks')}"
+    text = f"the command was not run: {error}"
     raise kind(text, {"detail": text, "code": code} if code else None) from None
 
 
@@ -241,7 +240,8 @@ async def _run(
 async def _until_gone(program: GuardedProgram) -> None:
     await asyncio.shield(program.ended)
     with suppress(TimeoutError):
-        return await asyncio.wait_for(program.gone(), 1.0)
+        async with asyncio.timeout(1.0):
+            return await program.gone()
     if _has_reader():
         tell(f"{program.command[0]} has ended; waiting for the processes it has left")
     return await program.gone()

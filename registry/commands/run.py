@@ -172,7 +172,9 @@ async def _supervise(
     file = terms.file
     folders = [str(file.path.parent)] if file.is_temporary else []
     environ[ROLE_FILE_SETTING] = str(file.path)
-    program = GuardedProgram(command, to_all=TERMINAL_SIGNALS, folders=folders)
+    # As without --elect: only a terminal sends signals to the program's children.
+    to_all = TERMINAL_SIGNALS if any(map(os.isatty, range(3))) else ()
+    program = GuardedProgram(command, to_all=to_all, folders=folders)
     async with program:
         candidacy = Election(name, program, terms)
         code = await _serve(program, environ, urls, candidacy, **fields)

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 
 from registry.client.errors import RegistryError
 from registry.client.locking.lock import Lock
-from registry.commands.lock_refusals import in_words
 from registry.commands.supervising.guarded import GuardedProgram, why_lost
 from registry.commands.supervising.program import tell
 from registry.commands.supervising.role_file import RoleFile
@@ -108,7 +107,7 @@ class Election:
             except OSError as error:
                 self._report(self._unwritable(error))
             except RegistryError as error:
-                self._report(in_words(error, "elections"))
+                self._report(str(error))
             else:
                 self._on_change(lock)
                 if self._is_leader:

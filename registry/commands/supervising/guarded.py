@@ -12,6 +12,7 @@ when it asks for it, which stops it with SIGTTIN or SIGTTOU.
 """
 
 import asyncio
+import logging
 import math
 import os
 import select
@@ -53,6 +54,11 @@ def why_lost(lock: Lock) -> str:
     return ""
 
 
+def _is_not_about_a_loss(record: logging.LogRecord) -> bool:
+    """The commands report a loss themselves, with what they do about it."""
+    return not record.getMessage().startswith("The work must stop")
+
+
 class GuardedProgram(Program):
     """No process of the program outlives the ``async with`` block.
 
@@ -85,6 +91,7 @@ class GuardedProgram(Program):
         self._watchdog: subprocess.Popen[bytes] | None = None
 
     async def __aenter__(self) -> Self:
+        logging.getLogger("registry.client").addFilter(_is_not_about_a_loss)
         try:
             self._start_watchdog()
         except OSError as error:
@@ -162,7 +169,8 @@ class GuardedProgram(Program):
     async def _is_gone_within(self, wait_s: float) -> bool:
         if self.has_processes():
             with suppress(TimeoutError):
-                await asyncio.wait_for(self.gone(), wait_s)
+                async with asyncio.timeout(wait_s):
+                    await self.gone()
         return not self._group
 
     def _spawn(self, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
@@ -256,8 +264,9 @@ class GuardedProgram(Program):
 
     def _start_watchdog(self) -> None:
         """Raises OSError."""
+        arguments = (str(self._group), str(self._kill_at_s), *self._folders)
         process = subprocess.Popen(
-            [sys.executable, "-I", "-S", watchdog.__file__, *self._folders],
+            [sys.executable, "-I", "-S", watchdog.__file__, *arguments],
             bufsize=0,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -267,7 +276,6 @@ class GuardedProgram(Program):
         assert process.stdout is not None
         os.set_blocking(process.stdin.fileno(), False)
         self._watchdog = process
-        self._tell_watchdog(f"program {self._group}\nuntil {self._kill_at_s}")
         has_answered = select.select([process.stdout], [], [], WATCHDOG_START_S)[0]
         if not has_answered or not process.stdout.readline():
             self._watchdog = None

@@ -1,12 +1,14 @@
 """A small process that kills a program when its supervisor cannot.
 
-It reads lines from its supervisor's pipe:
+    watchdog.py PID SECONDS [FOLDER...]
+
+Its supervisor changes the first two arguments by lines on a pipe:
 
     program PID     the program to watch; 0: it is gone
     until SECONDS   kill the program at this time of ``now_s``; inf: never
 
 When the pipe closes, the supervisor has ended, perhaps by SIGKILL. The watchdog then
-kills the program, and removes the folders that its arguments name.
+kills the program, and removes the folders.
 
 It runs as a script, and may import only the standard library.
 """
@@ -75,8 +77,8 @@ def _signal_group(group: int, number: int) -> None:
         os.killpg(group, number)
 
 
-def _watch() -> None:
-    pid, until_s, rest = 0, math.inf, b""
+def _watch(pid: int, until_s: float) -> None:
+    rest = b""
     while True:
         has_deadline = pid and until_s < math.inf
         wait_s = min(LOOK_S, max(0, until_s - now_s())) if has_deadline else None
@@ -100,9 +102,10 @@ def _main() -> None:
     # A service manager may send these to all processes of a service.
     for name in ("TERM", "INT", "HUP", "QUIT", "USR1", "USR2"):
         signal.signal(signal.Signals[f"SIG{name}"], signal.SIG_IGN)
-    os.write(1, b"ready\n")
-    _watch()
-    for folder in sys.argv[1:]:
+    with suppress(OSError):  # The supervisor may have ended already.
+        os.write(1, b"ready\n")
+    _watch(int(sys.argv[1]), float(sys.argv[2]))
+    for folder in sys.argv[3:]:
         import shutil  # Imported here, as the process should stay small.
 
         shutil.rmtree(folder, ignore_errors=True)

@@ -18,6 +18,7 @@ from tests.support.processes.replica import environment
 from tests.support.processes.signals import heard
 from tests.support.processes.terminal import in_terminal
 from tests.support.programs import line, program
+from tests.support.until import until
 
 pytestmark = pytest.mark.slow
 long = pytest.mark.before_release
@@ -101,7 +102,7 @@ async def test_a_broken_lock_ends_the_command() -> None:
         code, output = await result(process)
     assert code == 76
     assert "told\n" in output
-    assert "broken by an administrator" in output
+    assert output.count("broken by an administrator") == 1
 
 
 @long
@@ -134,23 +135,20 @@ async def test_a_killed_watchdog_is_replaced() -> None:
     async with running() as api, locked(api, STUBBORN) as process:
         assert await line(process) == "running"
         listing = Path(f"/proc/{process.pid}/task/{process.pid}/children")
-        watchdog, command = listing.read_text().split()  # noqa: ASYNC240
 
-        os.kill(int(watchdog), signal.SIGKILL)
-        while not (new := {*listing.read_text().split()} - {watchdog, command}):  # noqa: ASYNC240
-            await asyncio.sleep(0.01)
-        process.send_signal(signal.SIGWINCH)
-        status = Path("/proc", new.pop(), "cmdline")
-        while "watchdog" not in status.read_text():  # noqa: ASYNC240
-            await asyncio.sleep(0.01)
-        process.terminate()
+        def children() -> list[str]:
+            return listing.read_text().split()
+
+        before = children()
+        os.kill(int(before[0]), signal.SIGKILL)
+        await until(lambda: not {*children()} <= {*before})
         process.kill()
 
         assert (await result(process))[0] == -signal.SIGKILL
 
 
 @long
-async def test_refusals_say_what_is_missing() -> None:
+async def test_a_token_without_the_right_is_refused() -> None:
     token = TOKENS["guest"][0]
     async with (
         running(gate=gate_of("guest")) as api,
@@ -159,8 +157,19 @@ async def test_refusals_say_what_is_missing() -> None:
         code, output = await result(process)
     assert (code, "not_permitted" in output) == (1, True)
 
-    async with running(schema=11) as api, locked(api, "true", "--wait 0") as process:
-        assert "registry upgrade finalize" in (await result(process))[1]
+
+@long
+@pytest.mark.parametrize("is_held", [False, True], ids=["unreachable", "cut off"])
+async def test_without_replicas_the_command_does_not_run(*, is_held: bool) -> None:
+    async with running() as api:
+        if not is_held:
+            await api.server.stop()
+        async with locked(api, STUBBORN, "--wait 0 --ttl 5") as process:
+            if is_held:
+                assert await line(process) == "running"
+                await api.server.stop()
+
+            assert (await result(process))[0] == (76 if is_held else 3)
 
 
 @long

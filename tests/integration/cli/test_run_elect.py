@@ -7,11 +7,14 @@ from asyncio.subprocess import Process
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from registry.commands.failures import WrongSetting
 from registry.commands.supervising.role_file import role_file
+from registry.errors import UpgradePending
+from registry.services.locks import Locks
 from tests.support.api.harness import Harness, running
 from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.signals import heard
@@ -52,12 +55,15 @@ async def candidate(
         async with program(
             sys.executable, "-m", "registry", "run", "--url", api.url, "--name", "db",
             "--host", "127.0.0.1", "--port", port, "--drain", "0", "--elect",
-            "--role-signal", "USR1", *options, "--", sys.executable, "-c", SERVICE, port,
-            **settings,
+            "--role-signal", "USR1", *options,
+            "--", sys.executable, "-c", SERVICE, port, **settings,
         ) as process:  # fmt: skip
             [path] = await said(process)
             assert await said(process) == ["follower", "0", "0"]
             yield process, Path(path)
+            if process.returncode is None:
+                process.kill()
+            await process.communicate()
 
 
 async def said(process: Process, beginning: str = "> ") -> list[str]:
@@ -153,9 +159,11 @@ async def test_an_unwritable_file_ends_the_lead_at_its_expiry(tmp_path: Path) ->
 @slow
 @long
 async def test_a_refused_election_is_told() -> None:
-    async with running(schema=11) as api, candidate(api) as (process, path):
-        assert "upgrade finalize" in await line(process)
-        assert path.read_text() == "follower 0 0\n"
+    with mock.patch.object(Locks, "take", side_effect=UpgradePending("not yet")):
+        async with running() as api, candidate(api) as (process, path):
+            told = await said(process, "registry: this instance cannot lead db: ")
+            assert "upgrade" in " ".join(told)
+            assert path.read_text() == "follower 0 0\n"
 
 
 @slow
