@@ -4,6 +4,7 @@ from functools import partial
 
 import click
 
+from registry.catalog.elections import LockEnd
 from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.failures import CommandFailed, WrongSetting
@@ -26,9 +27,10 @@ RESTORED = (
     f"the cluster was restored, so it grants no lock for up to {MAX_TTL_S:g} s, until"
     " all former holders have stopped"
 )
-CAUSES = {
-    "broken": "an administrator has broken it",
-    "not_listed": "its instance is no longer listed",
+# Why a lock is delayed, by the code in its field ``cause``.
+DELAYS = {
+    LockEnd.BROKEN.value: "an administrator has broken it",
+    LockEnd.NOT_LISTED.value: "its instance is no longer listed",
 }
 
 _ask = partial(ask_upgraded, timeout_s=ANSWER_TIMEOUT_S, subject="locks")
@@ -104,13 +106,13 @@ def _print(found: list[dict[str, object]]) -> None:
     rows = [one | {"age": _age(one)} for one in found]
     print_objects(COLUMNS, rows, lock="name", token="client")
     for one in found:
-        if one.get("cause") == "restored":
+        end = plain(one.get("cause"))
+        if end == LockEnd.RESTORED:
             note(f"registry: {RESTORED}")
         elif one.get("state") == "delayed":
-            cause = plain(one.get("cause"))
             note(
                 f"registry: {plain(one.get('name'))} is delayed, as"
-                f" {CAUSES.get(cause, cause)}. {_passes_on(one)}"
+                f" {DELAYS.get(end, end)}. {_passes_on(one)}"
             )
 
 

@@ -85,9 +85,8 @@ class Election:
             standing.result()
 
     async def end_program(self) -> None:
-        """End the processes that are left of the program."""
-        if not self.has_stopped_it:
-            self._program.terminate()
+        """End the processes that the program has left."""
+        self._program.terminate()
         await self._program.end(within_s=LEFTOVERS_S)
 
     async def _stand(self, registry: "AsyncRegistry", me: "Registered") -> None:

@@ -87,6 +87,7 @@ class GuardedProgram(Program):
         self._ending: list[int] = []
         # The id of its process group; 0 before the start, and once the group is gone.
         self._group = 0
+        self._is_terminated = False
         self._kill_at_s = math.inf
         self._watchdog: subprocess.Popen[bytes] | None = None
 
@@ -151,8 +152,10 @@ class GuardedProgram(Program):
         return bool(self._group)
 
     def terminate(self) -> None:
-        """Send SIGTERM to all processes of the program."""
-        self._send_to_all(signal.SIGTERM, signal.SIGCONT)
+        """Send SIGTERM to all processes of the program, but only once."""
+        if not self._is_terminated:
+            self._is_terminated = True
+            self._send_to_all(signal.SIGTERM, signal.SIGCONT)
 
     async def end(self, *, within_s: float = math.inf) -> None:
         """Wait for the program's end, and kill it after this time or for its lock."""

@@ -82,11 +82,10 @@ async def break_lead(api: Harness) -> None:
 
 @slow
 async def test_a_leader_is_told_and_hands_over_when_it_crashes() -> None:
-    began_s = time.time()
     async with running() as api, candidate(api) as (process, path):
         role, fence, expiry = await said(process)
         assert (role, int(fence)) == ("leader", (await lead(api))["fence"])
-        assert began_s < int(expiry) <= time.time() + 10
+        assert int(expiry) >= int(path.parent.stat().st_mtime)
 
         process.send_signal(signal.SIGUSR2)
 
@@ -116,6 +115,7 @@ async def test_the_lead_passes_on_in_an_orderly_stop(tmp_path: Path) -> None:
     async with running() as api, candidate(api, *options) as (first, path):
         assert (await said(first))[0] == "leader"
         written = path.read_text()
+        assert int(written.split()[2]) <= path.stat().st_mtime + 3.5  # 2/3 of the TTL.
         await until(lambda: path.read_text() > written)  # A renewal moves the expiry.
         async with candidate(api, "--tag", "leader") as (second, _):
             first.terminate()
