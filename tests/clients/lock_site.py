@@ -41,18 +41,11 @@ class LockSite(Site):
         relays = self._relays = self._stack.enter_context(Relays(listening))
 
         def settings_of(node_id: str) -> dict[str, str]:
-            # Its own address leads nowhere, or the others would go past the relays.
-            ports = {
-                peer: nowhere if peer == node_id else relays.port(node_id, peer)
-                for peer in listening
-            }
-            peers = [f"{peer}={LOOPBACK}:{port}" for peer, port in ports.items()]
-            return settings | {
-                "SERVICE_REGISTRY_PEERS": ",".join(peers),
-                "SERVICE_REGISTRY_RAFT_BIND": f"{LOOPBACK}:{listening[node_id]}",
+            own = {
                 "SERVICE_REGISTRY_DNS_BIND": f"{LOOPBACK}:{self.ports.take_with_udp()}",
                 "SERVICE_REGISTRY_CONNECTION_DRAIN": "5.5",  # The default.
             }
+            return settings | relays.settings(node_id, nowhere) | own
 
         self.cluster = self._stack.enter_context(
             process_cluster(

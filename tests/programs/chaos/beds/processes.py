@@ -249,19 +249,7 @@ def process_bed(
         shims = {node_id: Shim(library, folder / node_id) for node_id in node_ids}
 
     def made(node_id: str) -> dict[str, str]:
-        """Each has a list of its own, which leads to the others by their relays.
-
-        What it tells the others of itself leads nowhere, or they would go past those.
-        """
-        ports = {
-            peer: nowhere if peer == node_id else relays.port(node_id, peer)
-            for peer in listening
-        }
-        peers = ",".join(f"{peer}={LOOPBACK}:{port}" for peer, port in ports.items())
-        own = {
-            "SERVICE_REGISTRY_PEERS": peers,
-            "SERVICE_REGISTRY_RAFT_BIND": f"{LOOPBACK}:{listening[node_id]}",
-        }
+        own = relays.settings(node_id, nowhere)
         if node_id in shims:
             own |= shims[node_id].environment
         return own | dict(settings(node_id))

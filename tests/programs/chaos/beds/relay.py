@@ -99,6 +99,21 @@ class Relays:
         """Return the port at which one finds the other."""
         return self._listening[dialler, peer]
 
+    def settings(self, node_id: str, nowhere: int) -> dict[str, str]:
+        """Return the settings of a replica that reaches the others by their relays.
+
+        Its own address is the closed port ``nowhere``, or they would go past those.
+        """
+        ports = {
+            peer: nowhere if peer == node_id else self.port(node_id, peer)
+            for peer in self._ports
+        }
+        peers = ",".join(f"{peer}={LOOPBACK}:{port}" for peer, port in ports.items())
+        return {
+            "SERVICE_REGISTRY_PEERS": peers,
+            "SERVICE_REGISTRY_RAFT_BIND": f"{LOOPBACK}:{self._ports[node_id]}",
+        }
+
     def cut(self, sender: str, receiver: str) -> None:
         """Lose what one sends to the other."""
         self._set(lambda: self._ways[sender, receiver].whole.clear())
