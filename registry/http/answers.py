@@ -136,6 +136,8 @@ class Held(msgspec.Struct, frozen=True):
     # Returns a future that is done at the change. It is cancelled when none waits.
     change: Callable[[], "asyncio.Future[None]"]
     wait_s: float
+    # True if the clients race each other after the change, and only one can win.
+    is_race: bool = False
 
 
 Answer = web.StreamResponse | Reply | Stream | Held

@@ -98,7 +98,7 @@ class Guard:
             raise
         if isinstance(answer, Held):
             wait_s = gate.longest_wait_s(grant, answer.wait_s)
-            return Held(answer.key, answer.change, wait_s)
+            return Held(answer.key, answer.change, wait_s, answer.is_race)
         if is_logged:
             self._audit.done(request, route_template(request), client, answer.status)
         return answer

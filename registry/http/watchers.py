@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from random import Random
 from typing import NamedTuple, TypeVar, cast
 
 from aiohttp import web
@@ -27,6 +28,8 @@ from registry.services.watch import LATE_WAIT_S
 
 # The share of a replica's connections that watchers may hold.
 WATCHERS_SHARE = 0.75
+# So many clients of a race learn of a change first, and the others so much later.
+FRONT_RUNNERS, HEAD_START_S = 2, 0.025
 
 # Set once a request has begun to wait for a change, and once its time is over.
 WAS_HELD = web.RequestKey("was_held", bool)
@@ -56,6 +59,7 @@ class Watchers:
         # The requests of ``admitted``, by their ``id``.
         self._admitted: dict[int, Request] = {}
         self._is_closed = False
+        self._random = Random(0)  # With a seed, simulations repeat exactly.
         self.count = 0
         # The server sets it, once it knows how many connections it may have.
         self.max_count = 750
@@ -108,7 +112,8 @@ class Watchers:
         key, now_s = held.key, self._loop.time()
         if (parked := self._parked.get(key)) is None:
             parked = self._parked[key] = _Parked(held.change(), {})
-            parked.change.add_done_callback(partial(self._wake_all, key))
+            wake_up = self._start_race if held.is_race else self._wake_all
+            parked.change.add_done_callback(partial(wake_up, key))
         request[WAS_HELD] = True
         until_s = request.get(_UNTIL_S, now_s + held.wait_s)
         if self._is_closed:
@@ -143,6 +148,21 @@ class Watchers:
                 f"{self.max_count} clients watch this replica; watch another one"
             )
         self.count += 1
+
+    def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
+        """Give a few requests a head start, so that the crowd does not slow the winner.
+
+        The others mostly find the race decided, and do not run. The few are chosen at
+        random, so that no client always loses.
+        """
+        parked = self._parked.get(key)
+        if parked is not None and parked.change is change:
+            waiting = list(parked.requests)
+            for wake in self._random.sample(waiting, min(FRONT_RUNNERS, len(waiting))):
+                self._remove(key, wake)
+                wake()
+            if parked.requests:
+                self._loop.call_later(HEAD_START_S, self._wake_all, key, change)
 
     def _wake_all(self, key: Hashable, change: asyncio.Future[None]) -> None:
         parked = self._parked.get(key)

@@ -154,7 +154,8 @@ class LocksApi(Endpoints):
         watches = self._context.lock_watches
         watches.wake_when_cut_off()
         change = partial(watches.change, subject)
-        return Held((watches, subject), change, blocking.wait_s)
+        is_race = subject != ALL_SESSIONS
+        return Held((watches, subject), change, blocking.wait_s, is_race)
 
     def _address(self, request: web.Request, service_id: str) -> str:
         """Return what people are told of a holder that has not described itself."""
