@@ -4,6 +4,7 @@ import os
 import sys
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 IDLE_S = 0.25
@@ -87,6 +88,16 @@ def wanted_s(pids: Iterable[int]) -> float:
                 continue  # a thread that has just ended
             total_ns += int(ran_ns) + int(waited_ns)
     return total_ns / 1e9
+
+
+def is_runnable(pids: Iterable[int]) -> bool:
+    """True if a thread of these processes runs, or waits for a core (Linux)."""
+    for pid in pids:
+        for stat in Path(f"/proc/{pid}/task").glob("*/stat"):
+            with suppress(FileNotFoundError, ProcessLookupError):  # It has just ended.
+                if stat.read_text().rpartition(") ")[2].startswith("R"):
+                    return True
+    return False
 
 
 def cpu_s(pids: Iterable[int]) -> float:

@@ -57,6 +57,7 @@ SCENARIOS = {
     "protocols": Scenario("protocols"),
     "beside-consul": Scenario("beside_consul", peers=("consul",)),
     "keys": Scenario("keys", peers=("consul",)),
+    "locks": Scenario("locks", peers=("consul", "etcd")),
     "large-values": Scenario("large_values"),
     "beside-eureka": Scenario("beside_eureka", peers=("eureka",)),
     "beside-etcd": Scenario("beside_etcd", peers=("etcd",)),
