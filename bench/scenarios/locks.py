@@ -54,6 +54,7 @@ class _Side(NamedTuple):
 
 class _Grant(NamedTuple):
     held_s: float
+    hold: Hold
     # Ends the holder's block.
     release: asyncio.Event
     # Lets it wait again. It must not win its own lock back.
@@ -122,52 +123,53 @@ async def _turn(side: _Side, waiters: int, count: int) -> _Turn:
     async def contend(hold: Hold) -> None:
         nonlocal released_s
         while not is_over:
-            release, again = asyncio.Event(), asyncio.Event()
             async with hold():
-                grants.put_nowait(_Grant(time.perf_counter(), release, again))
-                await release.wait()
+                grant = _Grant(
+                    time.perf_counter(), hold, asyncio.Event(), asyncio.Event()
+                )
+                grants.put_nowait(grant)
+                await grant.release.wait()
                 released_s = time.perf_counter()
-            await again.wait()
+            await grant.again.wait()
+
+    async def hand_over(former: _Grant) -> _Grant:
+        former.release.set()
+        grant = await next_grant()
+        former.again.set()
+        return grant
 
     async def next_grant() -> _Grant:
         try:
             return await asyncio.wait_for(grants.get(), DEADLINE_S)
         except TimeoutError:
-            raise RequestFailed(
-                f"{side.name}: none of {waiters} got the lock"
-            ) from None
+            raise RequestFailed(f"{side.name}: no waiter got the lock") from None
 
     async with AsyncExitStack() as clients, asyncio.TaskGroup() as group:
         holds = [
             await clients.enter_async_context(side.contender(urls[n % len(urls)], name))
             for n in range(1 + waiters)
         ]
-        for hold in holds:
-            group.create_task(contend(hold))
-        _, release, again = await next_grant()
-        times_ms, first_index = [], 0
-        # The first hand-over does not count: it opens connections.
-        for _ in range(1 + count):
-            await _quiet(side.peer)
-            if len(times_ms) == 1:
-                first_index = max(map(side.index, urls))
-                await _quiet(side.peer)
-            release.set()
-            former = again
-            held_s, release, again = await next_grant()
-            times_ms.append((held_s - released_s) * 1e3)
-            former.set()
+        tasks = {hold: group.create_task(contend(hold)) for hold in holds}
+        grant = await next_grant()
         await _quiet(side.peer)
+        grant = await hand_over(grant)  # It does not count, as it opens connections.
+        await _quiet(side.peer)
+        times_ms, first_index = [], max(map(side.index, urls))
+        for _ in range(count):
+            grant = await hand_over(grant)
+            times_ms.append((grant.held_s - released_s) * 1e3)
+            await _quiet(side.peer)
         entries = max(map(side.index, urls)) - first_index
-        # All leave in order: etcd 3.4 stops granting after many cancelled requests.
         is_over = True
-        for _ in range(waiters):
-            release.set()
-            again.set()
-            _, release, again = await next_grant()
-        release.set()
-        again.set()
-    return _Turn(times_ms[1:], entries / count)
+        if side.name == etcd.NAME:  # 3.4 can hang after many cancelled requests.
+            for _ in range(waiters):
+                grant = await hand_over(grant)
+        else:
+            for hold in set(holds) - {grant.hold}:
+                tasks[hold].cancel()
+        grant.release.set()
+        grant.again.set()
+    return _Turn(times_ms, entries / count)
 
 
 async def _quiet(peer: Peer) -> None:
