@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from registry.certificates import authority
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.integration.links.certificates import Authority
 from tests.programs.chaos.beds.relay import Relays
 from tests.programs.locks import worker as program
 from tests.programs.locks.resource import Resource, serving
@@ -68,15 +68,18 @@ def running(folder: Path, kinds: Sequence[str], seed: int) -> Iterator[Site]:
     """Start one worker of each of these kinds. Their logs are in ``folder``."""
     names = {f"{kind}-{number}": kind for number, kind in enumerate(kinds, start=1)}
     tokens = _write_tokens(folder / "tokens.toml")
-    tls = Authority(folder).issue("replica", dns=("localhost",))
+    tls = authority.issue(authority.new_authority("test"), "replica", ["localhost"])
+    for file, content in tls.items():
+        (folder / file).write_bytes(content)
+    ca_file = str(folder / authority.AUTHORITY)
     security = {
         "SERVICE_REGISTRY_TOKENS_FILE": str(folder / "tokens.toml"),
-        "SERVICE_REGISTRY_TLS_CERT_FILE": str(tls.cert_file),
-        "SERVICE_REGISTRY_TLS_KEY_FILE": str(tls.key_file),
+        "SERVICE_REGISTRY_TLS_CERT_FILE": str(folder / authority.CERTIFICATE),
+        "SERVICE_REGISTRY_TLS_KEY_FILE": str(folder / authority.KEY),
     }
     with ExitStack() as stack:
         enter = stack.enter_context
-        enter(pytest.MonkeyPatch.context()).setenv("SSL_CERT_FILE", str(tls.ca_file))
+        enter(pytest.MonkeyPatch.context()).setenv("SSL_CERT_FILE", ca_file)
         ports = ReservedPorts()
         stack.callback(ports.close)
         nowhere = ports.take()
@@ -102,7 +105,7 @@ def running(folder: Path, kinds: Sequence[str], seed: int) -> Iterator[Site]:
             settings = {
                 "SERVICE_REGISTRY_URL": ",".join(urls),
                 "SERVICE_REGISTRY_TOKEN": tokens.get(kind, tokens["lock"]),
-                "SERVICE_REGISTRY_CA_FILE": str(tls.ca_file),
+                "SERVICE_REGISTRY_CA_FILE": ca_file,
             }
             arguments = (kind, name, str(resource.server_address[1]), str(ports.take()))
             workers[name] = Worker(arguments, settings, folder / f"{name}.log")
