@@ -37,7 +37,7 @@ LIMIT_MS = 50.0
 # The release, and one request of each replica. A renewal may come on top.
 LIMIT_ENTRIES = 4.5
 # The hand-overs of one turn, by the number of waiters.
-HAND_OVERS = {1: 40, 100: 20}
+HAND_OVERS = {1: 20, 100: 20}
 QUICK_HAND_OVERS = {1: 2, 10: 2}
 # Quiet means that clients and servers have used so little of a core for so long.
 QUIET_SHARE, QUIET_S = 0.15, 0.025
