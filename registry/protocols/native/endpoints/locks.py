@@ -170,7 +170,8 @@ class LocksApi(Endpoints):
         if not options.consistency(request.rel_url).stale:
             watches.wake_when_cut_off()
         change = partial(watches.change, subject)
-        return Held((watches, subject), change, blocking.wait_s)
+        is_race = subject != ALL_SESSIONS
+        return Held((watches, subject), change, blocking.wait_s, is_race)
 
     async def _full_id(self, sent: str, service: str) -> str:
         """Return the registration of a service that an id or a short id stands for."""
