@@ -38,7 +38,11 @@ def test_turns_do_not_overlap_when_a_holder_is_cut_off_or_paused(
 
 
 @pytest.mark.before_release
-@pytest.mark.parametrize("workers", [["lock"] * 5, ["leading"] * 5], ids=lambda w: w[0])
+@pytest.mark.parametrize(
+    "workers",
+    [["lock", "lock", "blocking", "blocking", "command"], ["leading"] * 5],
+    ids=["locks", "elections"],
+)
 def test_turns_do_not_overlap_through_30_faults(
     tmp_path: Path, workers: list[str], tell: Tell
 ) -> None:

@@ -9,6 +9,7 @@ import signal
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
+from itertools import cycle
 from pathlib import Path
 from random import Random
 
@@ -100,6 +101,8 @@ def run(
 ) -> Evidence:
     """Stop at the first violation. Logs and ``events.txt`` stay in ``folder``."""
     random = Random(seed)
+    # Each kind of fault hits each kind of worker in turn.
+    victims = {kind: cycle(dict.fromkeys(workers)) for kind in HARMS}
     with running(folder, workers, seed) as site:
         evidence = Evidence(site.resource.events)
         try:
@@ -107,7 +110,9 @@ def run(
                 for replica in site.cluster if "leading" in workers else ():
                     readers.enter_context(_TagReader(replica, evidence))
                 for kind in faults:
-                    evidence.faults.append(_happen(site, kind, random))
+                    evidence.faults.append(
+                        _happen(site, kind, next(victims[kind]), random)
+                    )
                     if violations(evidence):
                         return evidence
             _last_turns(site)
@@ -117,14 +122,14 @@ def run(
     return evidence
 
 
-def _happen(site: Site, kind: str, random: Random) -> Fault:
+def _happen(site: Site, kind: str, victim: str, random: Random) -> Fault:
     cluster, resource = site.cluster, site.resource
     leader = cluster.leader()
     others = ProcessCluster({one.node_id: one for one in cluster.others(leader)})
     term = _term(leader)
     # Some holders release during an election, and some renew across it.
     stays_s = math.inf if "holder" in kind else random.uniform(0, 1.5 * TTL_S)
-    with resource.holder(stays_s=stays_s) as hit:
+    with resource.holder(victim, stays_s=stays_s) as hit:
         remedy = HARMS[kind](site, leader, hit.worker)
     terms = _term(others.leader()) - term if "leader" in kind else 0
     _wait(lambda: resource.fence > hit.fence)
@@ -132,7 +137,7 @@ def _happen(site: Site, kind: str, random: Random) -> Fault:
         _wait_for_next_turn(site)
     healed_s = time.monotonic()
     remedy()
-    if "holder" in kind and kind != "kill holder":
+    if "holder" in kind and kind != "kill holder" and victim != "command":
         lost = ("lost", hit.worker, hit.fence)
         _wait(lambda: any(event[1:] == lost for event in resource.events), 5 * TTL_S)
     cluster.wait_ready()

@@ -90,9 +90,11 @@ def _of_fault(fault: Fault, events: Sequence[Event]) -> Iterator[str]:
     own = {event.verb: event.at_s for event in events if event.fence == fault.fence}
     if "leader" in fault.kind and not fault.terms:
         yield "no other replica took the lead"
-    if fault.kind == "kill holder" and "end" in own:
+    if fault.kind == "kill holder" and "end" in own and "lost" not in own:
         yield "the holder has ended its turn in order"
-    if fault.kind == "pause holder" and not {"refused", "lost"} <= own.keys():
+    # A command goes on while `registry lock` is paused, so rule 2 demands its end.
+    is_paused = fault.kind == "pause holder" and not fault.worker.startswith("command")
+    if is_paused and not {"refused", "lost"} <= own.keys():
         yield "the holder was not refused, or got no LockLost"
     if fault.kind.startswith("cut off holder"):
         if "lost" not in own:

@@ -46,22 +46,23 @@ class Resource(socketserver.ThreadingTCPServer):
         self._random = Random(seed)
         self._mutex = threading.Lock()
         self._ends_s: dict[int, float] = {}
+        self._kind = ""
         self._catch: tuple[SimpleQueue[Event], threading.Event] | None = None
 
     @contextmanager
-    def holder(self, *, stays_s: float) -> Iterator[Event]:
-        """Keep the holder between a read and its write, so a fault certainly hits it.
+    def holder(self, kind: str, *, stays_s: float) -> Iterator[Event]:
+        """Keep a holder of this kind between a read and its write, for a fault to hit.
 
         Its turn then lasts for ``stays_s``, unless it loses the lock.
         """
         caught, go_on = SimpleQueue[Event](), threading.Event()
-        self._catch = caught, go_on
+        self._kind, self._catch = kind, (caught, go_on)
         try:
             read = caught.get(timeout=PATIENCE_S)
             self._ends_s[read.fence] = time.monotonic() + stays_s
             yield read
         except Empty:
-            raise AssertionError("no worker holds the lock") from None
+            raise AssertionError(f"no {kind} worker gets the lock") from None
         finally:
             go_on.set()
 
@@ -81,7 +82,7 @@ class Resource(socketserver.ThreadingTCPServer):
         with self._mutex:
             if read.fence not in self._ends_s:
                 self._ends_s[read.fence] = read.at_s + self._random.uniform(0, TURN_S)
-            elif read.fence == self.fence:
+            elif read.fence == self.fence and read.worker.startswith(self._kind):
                 catch, self._catch = self._catch, None
         if catch is not None:
             caught, go_on = catch

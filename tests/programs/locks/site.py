@@ -44,7 +44,8 @@ class Worker:
             )
 
     def send(self, number: signal.Signals) -> None:
-        os.kill(self.process.pid, number)
+        """It reaches `registry lock` but not its command, which has its own group."""
+        os.killpg(self.process.pid, number)
 
     def kill(self) -> None:
         if self.process.poll() is None:

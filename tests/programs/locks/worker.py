@@ -7,41 +7,21 @@ at their lock, so only the library can stop them.
 import asyncio
 import logging
 import os
-import socket
+import signal
+import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
 
-from registry.client import AsyncRegistry, Lock, LockLost
+from registry.client import AsyncRegistry, Lock, LockLost, Registry
+from tests.programs.locks.work import DONE, STEP_S, Work
 
 LOCK, SERVICE = "ledger", "primary"
 TTL_S = 2.0
-STEP_S = 0.02
-
-
-class Work:
-    """The connection to the resource. It blocks, so no write outlives its turn."""
-
-    def __init__(self, name: str, port: int) -> None:
-        self.fence = 0
-        self.is_done = False
-        self._name = name
-        self._socket = socket.create_connection(("127.0.0.1", port))
-        self._answers = self._socket.makefile()
-
-    def step(self) -> bool:
-        """Read and write once. Return True if the turn goes on."""
-        has_more = self.say("read") == "more"
-        self.say("write")
-        return has_more
-
-    def end(self) -> None:
-        self.is_done = self.say("end") == "exit"
-
-    def say(self, verb: str) -> str:
-        self._socket.sendall(f"{verb} {self._name} {self.fence}\n".encode())
-        return self._answers.readline().strip()
+# The exit code of `registry lock` after a loss.
+LOST = 76
 
 
 async def _take_turns(
@@ -82,9 +62,32 @@ async def _lead(work: Work, port: int) -> None:
         await _take_turns(work, lambda: me.leading(ttl_s=TTL_S))
 
 
+def _blocking(work: Work) -> None:
+    with Registry() as registry:
+        while not work.is_done:
+            try:
+                with registry.lock(LOCK, ttl_s=TTL_S) as lock:
+                    work.fence = lock.fence
+                    while work.step() and not lock.lost.wait(STEP_S):
+                        pass
+                    work.end()
+            except LockLost:
+                work.say("lost")
+            time.sleep(STEP_S)
+
+
+def _command(work: Work) -> None:
+    lock = (sys.executable, "-m", "registry", "lock", LOCK, "--ttl", str(TTL_S))
+    job = (sys.executable, "-m", Work.__module__, work.name, str(work.port))
+    while (code := subprocess.call([*lock, "--", *job])) != DONE:
+        assert code in (0, LOST), code
+
+
 KINDS: dict[str, Callable[[Work, int], None]] = {
     "lock": lambda work, _: asyncio.run(_lock(work)),
     "leading": lambda work, port: asyncio.run(_lead(work, port)),
+    "blocking": lambda work, _: _blocking(work),
+    "command": lambda work, _: _command(work),
     # It ignores its loss, which the judge must find.
     "careless": lambda work, _: asyncio.run(_lock(work, asyncio.CancelledError)),
 }
@@ -92,7 +95,7 @@ KINDS: dict[str, Callable[[Work, int], None]] = {
 
 def _exit_with_parent() -> None:
     os.read(0, 1)
-    os._exit(1)
+    os.killpg(os.getpid(), signal.SIGKILL)
 
 
 if __name__ == "__main__":
