@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from registry.errors import NoLeader, Overloaded
+from registry.http import watchers
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
 from registry.locks.machine import EVERY_LOCK
@@ -297,3 +298,18 @@ async def test_an_overloaded_replica_serves_holders_before_contenders() -> None:
         crowd.cancel()
         await asyncio.wait([crowd])
         crowd.exception()
+
+
+async def test_a_release_wakes_only_a_few_waiters_at_first(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(watchers, "HEAD_START_S", 300)
+    async with running() as api:
+        await take(api, "job/a")
+        reads = [await waiting(api, "/locks/job") for _ in range(5)]
+        await delete(api, "job/a")
+        await until(lambda: sum(r.done() for r in reads) >= watchers.FRONT_RUNNERS)
+
+        assert api.context.watchers.count == len(reads) - watchers.FRONT_RUNNERS
+        api.context.watchers.close()
+        assert {(await read).json["state"] for read in reads} == {"free"}
