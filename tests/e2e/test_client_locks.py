@@ -284,4 +284,4 @@ async def test_one_client_keeps_many_locks_through_failures(tmp_path: Path) -> N
             locks = [await one.acquire() for one in contenders]
             await asyncio.to_thread(trouble)
 
-            assert [lock.name for lock in locks if lock.lost] == []
+            assert [lock.name for lock in locks if not lock.is_held] == []

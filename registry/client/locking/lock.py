@@ -38,7 +38,7 @@ class Lock:
 
     - ``fence``: each later grant has a higher one. Send it with each write, and let the
       resource refuse a lower one than it has seen.
-    - ``lost``: this event is set once the work must stop. It is never cleared.
+    - ``lost``: this ``threading.Event`` is set once the work must stop, for good.
     """
 
     def __init__(
@@ -111,18 +111,29 @@ class Lock:
             self._wake.set()
 
 
-class Lost:
-    """The reading half of a ``threading.Event``, set once a lock is lost.
+class Lost(threading.Event):
+    """An event that is set once a lock is lost.
 
     It reads the clock itself, so it is on time even if the client's thread is stuck.
+
+    Like any event, it is always true. Otherwise ``stop or Event()`` would replace it,
+    and the work would never stop.
     """
 
     def __init__(self, lock: Lock, wake: threading.Event) -> None:
+        super().__init__()
         self._lock = lock
         self._wake = wake
 
-    def __bool__(self) -> bool:
-        return self.is_set()
+    def __repr__(self) -> str:
+        return f"<the event lost of {self._lock!r}>"
+
+    def set(self) -> None:
+        """Give the lock up. It is released when its block has ended."""
+        self._lock.lose("the program has set its event lost")
+
+    def clear(self) -> None:
+        """Do nothing, as a lost lock stays lost."""
 
     def is_set(self) -> bool:
         """Return True if the work must stop."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import threading
 from contextlib import suppress
 
 import pytest
@@ -263,8 +264,29 @@ async def test_close_leaves_the_lock_of_running_work_to_its_ttl() -> None:
     lock = await contender.acquire()
     await site.locks.close()
 
-    assert lock.lost
+    assert lock.lost.is_set()
     assert "job" in site.grants
+
+
+@virtually
+async def test_lost_serves_as_the_stop_event_of_other_code() -> None:
+    site = Site()
+
+    async def work() -> None:
+        async with site.lock() as lock:
+            stop = lock.lost or threading.Event()
+            assert stop is lock.lost
+            assert isinstance(stop, threading.Event)
+            assert not stop.wait(0)
+            stop.set()
+            stop.clear()
+            assert stop.wait()
+            assert "job" in site.grants
+            await asyncio.Future()
+
+    with pytest.raises(LockLost, match="the program has set its event"):
+        await work()
+    assert site.grants == {}
 
 
 @virtually
@@ -282,7 +304,7 @@ async def test_nothing_outlives_close_in_an_outage(caplog) -> None:
 def test_event_of_a_loss_needs_no_other_thread() -> None:
     times = [0.0]
     lock = Lock("job", 1, ttl_s=TTL_S, sent_s=0.0, clock=lambda: times[-1])
-    assert (lock.lost.wait(0.001), lock.lost.is_set(), bool(lock.lost)) == (False,) * 3
+    assert (lock.lost.wait(0.001), lock.lost.is_set()) == (False, False)
 
     times.append(TTL_S * 2 / 3)
     assert (lock.lost.wait(), lock.lost.is_set(), bool(lock.lost)) == (True,) * 3
