@@ -177,7 +177,8 @@ async def _with_lock(
             return _not_granted(error, options)
         finally:
             await program.end(within_s=0)
-            await contender.release()
+            if not program.has_survivors:
+                await contender.release()
 
 
 async def _acquire(contender: "Contender", options: _Options) -> Lock:

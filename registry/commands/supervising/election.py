@@ -7,6 +7,7 @@ released only after that time, or when all processes of the program are gone.
 """
 
 import asyncio
+import signal
 import time
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from registry.client.errors import RegistryError
 from registry.client.locking.lock import Lock
+from registry.client.presence.signals import DEPARTURES
 from registry.commands.supervising.guarded import GuardedProgram, why_lost
 from registry.commands.supervising.program import tell
 from registry.commands.supervising.role_file import RoleFile
@@ -79,7 +81,7 @@ class Election:
                 self._contender.lose("the program has ended")
             self._step_down()
             await self.end_program()
-            if self._contender is not None:
+            if self._contender is not None and not self._program.has_survivors:
                 await self._contender.release()
         if not standing.cancelled():
             standing.result()
@@ -111,26 +113,32 @@ class Election:
                 self._on_change(lock)
                 if self._is_leader:
                     pause_s = 0.0
-                    await self._lead(lock, me)
+                    await self._lead(lock)
             await asyncio.sleep(self._expires_s - now_s())
             await contender.release()
             await asyncio.sleep(pause_s)
 
-    async def _lead(self, lock: Lock, me: "Registered") -> None:
+    async def _lead(self, lock: Lock) -> None:
         self._lock, self._last_problem = lock, ""
         tell(f"this instance leads {self._name}, with the fence {lock.fence}")
         await self._lost.wait()
         # An instance that stops in order leaves the list first, and gets SIGTERM later.
-        is_leaving = me.status == "left"
-        if self._terms.stops_at_loss:
+        is_leaving = DEPARTURES.holds_signal or self._has_got_sigterm()
+        if not self._terms.stops_at_loss:
             if not is_leaving:
-                self.has_stopped_it = True
-                self._program.terminate()
-                tell(f"{why_lost(lock)}; ending {self._program.command[0]}")
-            await self._program.end()
-            await asyncio.Future()  # ``run`` hands over.
-        elif not is_leaving:
-            tell(f"{why_lost(lock)}; this instance is a follower")
+                tell(f"{why_lost(lock)}; this instance is a follower")
+            return
+        if is_leaving:  # A long drain must not take the time between the two signals.
+            await asyncio.sleep(self._expires_s - now_s())
+        if not (is_leaving and self._has_got_sigterm()):
+            self.has_stopped_it = True
+            self._program.terminate()
+            tell(f"{why_lost(lock)}; ending {self._program.command[0]}")
+        await self._program.end()
+        await asyncio.Future()  # ``run`` hands over.
+
+    def _has_got_sigterm(self) -> bool:
+        return signal.SIGTERM in self._program.received
 
     def _on_change(self, lock: Lock) -> None:
         # In this order, so that a pause between the lines can only shorten the lead.

@@ -64,6 +64,7 @@ class GuardedProgram(Program):
 
     - ``interrupted``: a signal has asked this process to end. See ``catch_signals``.
     - ``has_kept_ctrl_c``: Ctrl-C has ended the program, and has not reached our group.
+    - ``has_survivors``: SIGKILL has not ended it, so its lock must not be released.
     """
 
     def __init__(
@@ -81,6 +82,7 @@ class GuardedProgram(Program):
         super().__init__(command)
         self.interrupted = asyncio.Event()
         self.has_kept_ctrl_c = False
+        self.has_survivors = False
         self._terminal = Terminal.find()
         self._to_all = to_all
         self._folders = folders
@@ -167,6 +169,7 @@ class GuardedProgram(Program):
                 f"the process group {self._group} has survived SIGKILL: it belongs to"
                 " another user, or waits for a device"
             )
+            self.has_survivors = True
             self._forget_group()
 
     async def _is_gone_within(self, wait_s: float) -> bool:
@@ -206,6 +209,8 @@ class GuardedProgram(Program):
     # -- signals
 
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
+        if self._loop.is_closed():  # This process is about to exit.
+            return
         self.received.add(number)
         if number in self._ending:
             self._loop.call_soon_threadsafe(self.interrupted.set)

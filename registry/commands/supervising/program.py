@@ -49,6 +49,8 @@ class Program:
 
     def start(self, environ: Mapping[str, str]) -> bool:
         """If the program cannot be run, say why, and end like a shell."""
+        # Before the start: while SIGCHLD is ignored, the system discards exit codes.
+        self._loop.add_signal_handler(signal.SIGCHLD, self._collect)
         try:
             self._process = self._spawn(environ)
         except OSError as error:
@@ -60,7 +62,6 @@ class Program:
         # After the start, so that the program inherits what `nohup` ignores.
         for number in FORWARDED_SIGNALS:
             signal.signal(number, self._on_signal)
-        self._loop.add_signal_handler(signal.SIGCHLD, self._collect)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
         self._collect()
         return True
