@@ -98,9 +98,13 @@ class LockWorkload(LeaseWorkload):
                 group.create_task(self._contend(ELECTION, service_id, ends_s))
             left_s = ends_s - self.caller.now_s()
             restores = self._random.choice((0, 1, 1, 2))
-            for _ in range(restores):
+            for number in range(restores):
                 await asyncio.sleep(self._random.uniform(0.2, 0.9) * left_s / restores)
+                # No backup knows this grant, and nearly all of its TTL is left.
+                lock = f"late-{number}"
+                await self._take(self._contender(lock), TTLS_S[-1], "")
                 self._restore()
+                group.create_task(self._contend(lock, "", ends_s))
 
     async def calm(self, nodes: list[SimNode]) -> None:
         """Each lock is granted. The lead ends with a drain, and another one gets it."""

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from registry.addresses import canonical_host
 from registry.catalog.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.elections import claimant
 from registry.catalog.event_log import NEVER_SHIPPED
 from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.lapsing import Lapsing, Term
@@ -269,8 +268,9 @@ def _check_callers(state: State) -> None:
 def _check_claims(state: State) -> None:
     claims = state.claims
     present = [lease.registration for lease in _with_waiting(state)]
-    present += [claimant(name, e.bars) for name, e in state.elections.entries.items()]
     expected = Counter(claim for each in present for claim in claims_of(each))
+    elections = state.elections.entries.items()
+    expected.update((name, "leader") for name, e in elections if not e.bars)
     _demand(expected.keys().isdisjoint(claims.left), "a claim has left, and is there")
     counts = {
         (n, tag): c for n, tags in claims.counts.items() for tag, c in tags.items()
@@ -381,9 +381,10 @@ def _check_services(state: State) -> None:
 
 
 def _speaker(instances: dict[InstanceKey, Instance]) -> InstanceKey:
-    """The newest healthy instance speaks, or else the newest; then the lowest key."""
+    """A healthy instance speaks if any is: the leader, the newest, the lowest key."""
     healthy = [key for key, i in instances.items() if i.status is Status.HEALTHY]
     keys = sorted(healthy or instances)
+    keys = [key for key in keys if instances[key].is_elected] or keys
     return max(keys, key=lambda key: instances[key].registration.generation)
 
 
@@ -462,7 +463,10 @@ def _shown(state: State, slot: Slot) -> Instance:
     if drain is not None:
         cause = f"drained: {drain.reason}" if drain.reason else "drained"
         status, since_ms = Status.DRAINING, drain.at_ms
+    election = state.elections.entries.get(key[0])
+    leader_id = election.service_id if election and not election.end else None
     return Instance(
+        is_elected=leader_id in slot.ids,
         registration=_with_leader_tag(state, leases[-1].registration, slot.ids),
         status=status,
         cause=cause,
