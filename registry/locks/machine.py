@@ -120,7 +120,7 @@ class LocksMachine(KeysMachine):
             self._end(held, LockEnd.RELEASED, when)
             return Code.OK
         delay = self.store.delays.get(command.name)
-        if delay is None or delay.cause != LockEnd.NOT_LISTED:
+        if delay is None or LockEnd(delay.cause) is not LockEnd.NOT_LISTED:
             return Code.NOT_HELD
         if delay.former is None or delay.former.terms.owner != command.owner:
             return Code.NOT_HELD
@@ -137,7 +137,7 @@ class LocksMachine(KeysMachine):
         delay = store.delays.get(name)
         if not (delay and delay.former and delay.former.created_at == command.fence):
             return Code.NOT_HELD
-        if delay.cause == LockEnd.BROKEN:
+        if LockEnd(delay.cause) is LockEnd.BROKEN:
             return Code.UNCHANGED
         store.delays[name] = replace(delay, cause=LockEnd.BROKEN)
         store.sessions_changed_at = when.position
@@ -161,7 +161,7 @@ class LocksMachine(KeysMachine):
 
     def _end(self, held: Session, cause: LockEnd, when: When) -> None:
         name = held.id
-        if cause in (LockEnd.BROKEN, LockEnd.NOT_LISTED):
+        if cause is LockEnd.BROKEN or cause is LockEnd.NOT_LISTED:
             self.store.load_delay(
                 LockDelay(
                     name, held.renewed_at, held.terms.lasts_s, (name,), held, cause

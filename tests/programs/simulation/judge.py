@@ -71,7 +71,7 @@ class Judge:
         self._former: Judge | None = None
         self._position_of: dict[bytes, int] = {}
         self._state_at: dict[int, bytes] = {}
-        self._content_at: dict[int, bytes] = {}
+        self._content_at: dict[tuple[int, bool], bytes] = {}
         self._leaders: dict[int, str] = {}
         # By term: when its leader was seen, and what it had applied.
         self._leader_indexes: dict[int, list[tuple[float, int]]] = {}
@@ -178,10 +178,15 @@ class Judge:
         if known != fingerprint:
             self.violated(f"states differ at {place(position)}, seen on {node_id}")
 
-    def on_content(self, node_id: str, position: int, state: object) -> None:
-        """Compare a whole state (not what the machine says of it) at ``position``."""
+    def on_content(
+        self, node_id: str, position: int, state: object, *, has_locks: bool = False
+    ) -> None:
+        """Compare a whole state (not what the machine says of it) at ``position``.
+
+        The upgrade that brings locks may delay them, though it has no position.
+        """
         content = hashlib.blake2b(repr(state).encode(), digest_size=16).digest()
-        known = self._content_at.setdefault(position, content)
+        known = self._content_at.setdefault((position, has_locks), content)
         if known != content:
             self.violated(f"contents differ at {place(position)}, seen on {node_id}")
 

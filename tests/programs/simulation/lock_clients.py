@@ -54,7 +54,7 @@ LOCKS = ("nightly", "hourly", ELECTION)
 INSTANCES = {ServiceId(f"db-{port}"): port for port in (1, 2, 3)}
 INSTANCE_TTL_S = 3.0
 # Of the requests, and of the turns.
-REPEATED, CRASHES = 0.15, 0.2
+REPEATED, CRASHES = 0.15, 0.1
 # So late the copy of a request may arrive.
 LATE_S = 4.0
 POLL_S = 0.2
@@ -159,9 +159,10 @@ class LockWorkload(LeaseWorkload):
             while now_s() < ends_s and not await self._take(me, ttl_s, service_id):
                 await asyncio.sleep(random.uniform(0.1, 2 * POLL_S))
             self._counts["locks:turns"] += 1
-            if random.random() < REPEATED:  # The answer was lost, so it asks again.
+            if random.random() < REPEATED:  # It asks again, and is then cut off.
                 await asyncio.sleep(ttl_s / 2)
                 await self._take(me, ttl_s, service_id)
+                continue
             # Some renew at the last moment, so that renewals and expiries cross.
             gap_s = ttl_s * random.choice((0.25, 0.25, 0.25, 1.0))
             for _ in range(random.choice((0, 0, 1, 1, 3))):

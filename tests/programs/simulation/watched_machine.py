@@ -13,6 +13,7 @@ import msgspec
 
 from cluster.state_machine import StateMachine
 from registry.catalog.machine import CatalogMachine
+from registry.replication.state_machine import ReplicatedCatalog
 from tests.programs.simulation.judge import Judge, place
 from tests.programs.simulation.versions import FIRST, understood
 from tests.support.one_by_one import OneByOne
@@ -111,7 +112,7 @@ class WatchedMachine(OneByOne):
         head = msgspec.msgpack.encode((self.position, self._fingerprint))
         chunks = self.inner.snapshot()
         self._judge.counts["snapshots"] += 1
-        self._judge.on_content(self._node_id, self.position, self.inner.content())
+        self._compare_content()
 
         def all_chunks() -> Iterator[bytes]:
             yield head
@@ -135,7 +136,14 @@ class WatchedMachine(OneByOne):
         self.position, self._fingerprint = position, fingerprint
         if position:
             self._judge.on_state(self._node_id, position, fingerprint)
-        self._judge.on_content(self._node_id, position, self.inner.content())
+        self._compare_content()
+
+    def _compare_content(self) -> None:
+        inner = self.inner
+        has_locks = isinstance(inner, ReplicatedCatalog) and inner.catalog.rules.keys
+        self._judge.on_content(
+            self._node_id, self.position, inner.content(), has_locks=has_locks
+        )
 
 
 def inner_of(machine: StateMachine | None, kind: type[M]) -> M:

@@ -2,6 +2,7 @@
 
 from msgspec.msgpack import encode
 
+from cluster.offline import first_index_at
 from registry.catalog import outcomes
 from registry.catalog.commands import SCHEMA
 from registry.keys.records import Terms, Tie
@@ -19,6 +20,7 @@ from tests.support.oracles import catalog_invariants, lock_invariants
 from tests.support.registrations import register_command
 
 LEAD = "leader:db"
+NOW_MS = 1_800_000_000_000
 
 
 def take_command(name, owner="anna", ttl_s=15.0, service_id=None):
@@ -74,3 +76,13 @@ class LockDriver:
 
     def restore(self, chunks):
         list(self.machine.restore(iter(chunks)))
+
+
+def restored(chunks, schema=SCHEMA, now_ms=NOW_MS):
+    """Return a replica of a new cluster, after it has read its first snapshot."""
+    offline, replica = LockDriver(schema), LockDriver(schema)
+    offline.restore(chunks)
+    replica.index = first_index_at(now_ms, after=offline.machine.catalog.index)
+    offline.machine.begin_cluster_at(replica.index)
+    replica.restore(offline.chunks())
+    return replica

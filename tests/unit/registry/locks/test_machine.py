@@ -2,15 +2,13 @@
 
 import pytest
 
-from cluster.offline import RESTORED_BEYOND, first_index_at
+from cluster.offline import RESTORED_BEYOND
 from registry.catalog.commands import SCHEMA, Deregister
 from registry.catalog.elections import LockEnd
 from registry.catalog.outcomes import Code
 from registry.keys.commands import DestroySession, RenewSession
 from registry.locks.machine import EVERY_LOCK
-from tests.unit.registry.locks.driver import LEAD, LockDriver
-
-NOW_MS = 1_800_000_000_000
+from tests.unit.registry.locks.driver import LEAD, NOW_MS, LockDriver, restored
 
 
 @pytest.fixture
@@ -118,16 +116,6 @@ def test_the_commands_of_sessions_do_not_reach_locks(log):
     assert log.apply(RenewSession(session_id="job")) is Code.UNKNOWN_SESSION
     assert log.apply(DestroySession(session_id="job")) is Code.UNCHANGED
     assert "job" in log.store.sessions
-
-
-def restored(chunks, schema=SCHEMA, now_ms=NOW_MS):
-    """Return a replica of a new cluster, after it has read its first snapshot."""
-    offline, replica = LockDriver(schema), LockDriver(schema)
-    offline.restore(chunks)
-    replica.index = first_index_at(now_ms, after=offline.machine.catalog.index)
-    offline.machine.begin_cluster_at(replica.index)
-    replica.restore(offline.chunks())
-    return replica
 
 
 @pytest.mark.parametrize("now_ms", [NOW_MS, 60_000], ids=["today", "in 1970"])

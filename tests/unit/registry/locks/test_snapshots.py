@@ -9,8 +9,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.keys import snapshot
 from registry.keys.commands import Operation, Transact, Verb
-from tests.unit.registry.locks.driver import LEAD, LockDriver
-from tests.unit.registry.locks.test_machine import restored
+from tests.unit.registry.locks.driver import LEAD, LockDriver, restored
 
 
 def of_every_kind():

@@ -11,7 +11,7 @@ from registry.health.leases.locks import LockExpiry
 from registry.locks.commands import BreakLock, ReleaseLock, RenewLock
 from registry.locks.limits import MAX_TTL_S
 from tests.support.simulation.virtual import virtually
-from tests.unit.registry.health.leases import test_session_expiry as sessions
+from tests.unit.registry.health.leases import session_world as sessions
 from tests.unit.registry.locks.driver import take_command
 
 LEAD = "leader:web"

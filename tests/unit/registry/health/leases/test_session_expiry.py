@@ -1,96 +1,26 @@
 """The leader ends sessions and lock-delays: never early, and soon after their time."""
 
 import asyncio
-from contextlib import asynccontextmanager
 
-import msgspec
 import pytest
 
-from registry.catalog.commands import Expire, Expiry, ReportCheck
 from registry.errors import NoLeader
-from registry.health.leases.sessions import ENOUGH_KEYS, MAX_ITEMS, SessionExpiry
+from registry.health.leases.sessions import ENOUGH_KEYS, MAX_ITEMS
 from registry.keys.commands import (
     DestroySession,
-    OpenSession,
-    Operation,
     RenewSession,
-    Transact,
-    Verb,
 )
-from registry.keys.records import Terms, Tie
-from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
+from registry.keys.records import Tie
+from registry.model import REPORTED_KIND, CheckState, NamedCheck
 from tests.support.registrations import register_command
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.leases import world as leases
+from tests.unit.registry.health.leases.session_world import SOON_S, World
 
-SOON_S = 0.2
 CHECKS = tuple(
     NamedCheck(REPORTED_KIND, id=check_id, initial_state=CheckState.PASSING)
     for check_id in ("mine", "other")
 )
-
-
-class World(leases.World):
-    """Lease time stands still while ``runs`` is false."""
-
-    def __init__(self):
-        super().__init__()
-        self.store = self.machine.keys.store
-        self.looks = 0
-        self.sessions = SessionExpiry(self.context, self.apply_times, self._now_s)
-
-    def _now_s(self):
-        self.looks += 1
-        return self.lease_clock.sure(self.clock.now_s())
-
-    @asynccontextmanager
-    async def leading(self):
-        tasks = [*map(asyncio.create_task, (self._observe(), self.sessions.run()))]
-        await asyncio.sleep(0.01)
-        try:
-            yield
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-        assert not self.observer.task_failures
-
-    async def open(self, session_id="s", keys=(), **terms):
-        await self.propose(
-            OpenSession(session_id=session_id, terms=Terms(**terms), at_ms=0)
-        )
-        if keys:
-            locks = [Operation(Verb.LOCK, key, session_id=session_id) for key in keys]
-            await self.propose(Transact(operations=tuple(locks)))
-
-    async def report(self, check_id, state):
-        finding = CheckFinding(check_id, state)
-        await self.propose(ReportCheck(service_id="id-80", finding=finding, at_ms=0))
-
-    async def expire(self):
-        lease = self.catalog.lease("id-80")
-        item = Expiry("id-80", lease.registration.generation, lease.renewed_at, 300.0)
-        await self.propose(Expire(items=(item,), at_ms=0))
-
-    async def ends_after(self, seconds, among=None):
-        among = self.store.sessions if among is None else among
-        await asyncio.sleep(seconds - 0.01)
-        assert "s" in among
-        await asyncio.sleep(SOON_S)
-        assert "s" not in among
-
-    def delay_commits(self, seconds):
-        propose = self.consensus.propose
-
-        async def slowly(*arguments, **named):
-            await asyncio.sleep(seconds)
-            return await propose(*arguments, **named)
-
-        self.consensus.propose = slowly
-
-    def expiries(self):
-        commands = map(msgspec.msgpack.decode, self.consensus.proposed)
-        return [command for command in commands if command["type"] == "keys.expire"]
 
 
 @virtually
