@@ -61,8 +61,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_service_state": (GAUGE, "1 for the state of a service",
             "service_name state"),
         "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"
-            " lost, unhealthy, missed, unrouted, cut_off, too_few, calls_fail or"
-            " worse_version",
+            " lost, unhealthy, missed, unrouted, cut_off, too_few, no_leader,"
+            " calls_fail or worse_version",
             "service_name state problem"),
         "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
             " cut_off, starting, drained or lost", "service_name kind"),
@@ -127,6 +127,20 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_sessions_ended_total": (COUNTER, "Sessions that this replica has"
             " ended: destroyed for a client, or as the leader not_renewed or"
             " check_failed", "cause"),
+    },
+    "Locks and elections": {
+        "registry_locks_held": (GAUGE, "Locks that are held, with those of elections"),
+        "registry_locks_delayed": (GAUGE, "Locks that have ended, and are not granted"
+            " until the TTL of their last holder has passed"),
+        "registry_locks_limit": (GAUGE, "With so many that are held or delayed, only"
+            " elections get a new lock"),
+        "registry_locks_all_delayed": (GAUGE, "1 during the first 60 s of a restored"
+            " cluster, in which it grants no lock"),
+        "registry_locks_granted_total": (COUNTER, "Locks that were granted while this"
+            " replica was the leader"),
+        "registry_locks_ended_total": (COUNTER, "Locks that have ended while this"
+            " replica was the leader: released, not_renewed, not_listed or broken",
+            "cause"),
     },
     "Requests": {
         "registry_requests_total": (COUNTER, "Total API requests",
@@ -433,7 +447,7 @@ KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     "registry_evictions_total": ("lease_expired", "deregister_after"),
     "registry_task_failures_total": (
         "activity", "health monitor", "lease expiry", "opinions", "outlier detection",
-        "sessions",
+        "sessions", "locks",
     ),
 }  # fmt: skip
 

@@ -11,6 +11,8 @@ from registry import errors, pacer
 from registry.catalog import limits
 from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
+from registry.client.watching.view import HAND_OVER_S
+from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.copying.sync.docker.sharing import MAX_OWNERS
@@ -41,6 +43,7 @@ from registry.keys.limits import (
     MAX_OPERATIONS,
     MAX_VALUE_BYTES,
 )
+from registry.locks import limits as lock_limits
 from registry.node import issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
@@ -111,6 +114,7 @@ from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
 from registry.services import (
     client_troubles,
+    lock_watches,
     machine_list,
     refusals,
     write_queue,
@@ -239,7 +243,10 @@ BOUNDS = {
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
     "changes that a stream": f"{MAX_REMEMBERED:,}",
-    "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy",
+    "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy"
+    " or in tags",
+    "wait of the library's calls": f"{HAND_OVER_S:g} s",
+    "locks that one client": f"{LOCK_WATCHES} held and {LOCK_WATCHES} wanted ones",
     "time for a stream's": f"{catch_up.SLOW_S:g} s",
     "services whose versions": f"{comparisons.MAX_SERVICES:,}, or"
     f" {comparisons.MAX_WITH_RELEASES:,} with those that have a running"
@@ -283,6 +290,13 @@ BOUNDS = {
     "written-out length of a filter's": f"{patterns.MAX_WRITTEN_OUT} characters",
     "memory of a compiled pattern": _size(patterns.MAX_BYTES),
     "compiled patterns in the cache": f"{patterns.MAX_CACHED}",
+    # Locks
+    "locks that are held": f"{lock_limits.MAX_LOCKS:,}",
+    "TTL of a lock": f"{lock_limits.MIN_TTL_S:g} to {lock_limits.MAX_TTL_S:g} s",
+    "`holder` of a lock": f"{lock_limits.MAX_HOLDER_CHARS} characters",
+    "requests for locks that wait": f"{write_queue.MAX_WAITING:,}",
+    "rows of `/locks`": f"{options.MAX_PAGE:,}",
+    "locks whose last change": f"{lock_watches.MAX_REMEMBERED:,}",
     # Keys and sessions
     "keys in the store": f"{KEY_LIMITS.keys:,}",
     "size of all keys": _size(KEY_LIMITS.size_bytes),

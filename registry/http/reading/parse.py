@@ -20,6 +20,7 @@ from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
 from registry.http.request import Request
 from registry.http.warnings import ignore
+from registry.locks.limits import elected_service
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)
@@ -70,7 +71,12 @@ def subject_of(request: Request) -> dict[str, str]:
     known = request.get(SUBJECT, {})
     is_whole = "name" in known and "host" in known
     body = b"" if is_whole else request.get(BODY, b"")
-    return {**claimed(body), **request.match_info, **known}
+    subject = {**claimed(body), **request.match_info, **known}
+    if "lock" in request.match_info:
+        subject.pop("id", None)  # The id of a contender is never shown.
+        if service := elected_service(subject["lock"]):
+            subject["name"] = service
+    return subject
 
 
 def claimed(body: bytes) -> dict[str, str]:

@@ -20,6 +20,7 @@ from registry.ports import PartlyReachable
 from registry.services.advice import Finding
 from registry.services.cluster_findings import ClusterFinding
 from registry.services.keys.usage import KeyUsage
+from registry.services.lock_usage import LockUsage
 from registry.services.machine_list import Usage
 from registry.services.states.answers import ServiceHealth
 from registry.services.states.verdict import HealthState
@@ -150,7 +151,7 @@ class OtherInstance(Instance, kw_only=True):
 
 
 class RoutedInstance(OtherInstance, kw_only=True):
-    """An address. `others` has its further instances that a route may select."""
+    """An address. `others` has its further instances that a route or a tag may select."""
 
     service_name: str
     index: int
@@ -655,6 +656,7 @@ class Cluster(Struct):
     consul_agent_per_machine: bool
     tokens: bool
     key_store: KeyUsage | None
+    locks: LockUsage | None
 
 
 class KeyFolder(Struct):
@@ -736,8 +738,9 @@ class Activity(Struct):
 class Access(Struct):
     """What the client may do: for all services (`*`), for some, or everything.
 
-    `read_keys` and `write_keys` have keys, and prefixes that end in `*`. `page_writes`
-    says why the page may not write at this address, or is empty.
+    `lock` has names of locks, `read_keys` and `write_keys` have keys, and all have
+    prefixes that end in `*`. `page_writes` says why the page may not write at this
+    address, or is empty.
     """
 
     tokens: bool
@@ -747,6 +750,7 @@ class Access(Struct):
     discover: list[str]
     report: list[str]
     policy: list[str]
+    lock: list[str]
     read_keys: list[str]
     write_keys: list[str]
     backup: bool
@@ -799,7 +803,8 @@ class Upgrade(Struct):
 class Dismissed(Struct):
     """Its outage, losses and crashes are dismissed. `health` is its state afterwards.
 
-    A service that lists instances may still have other problems.
+    If it had no leader, it holds no more elections until an instance leads again. A
+    service that lists instances may still have other problems.
     """
 
     service_name: str

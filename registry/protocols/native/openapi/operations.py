@@ -13,6 +13,7 @@ from registry.errors import (
     BreakerChanged,
     CanaryRefused,
     ChangeRefused,
+    ClientGone,
     DiskFailed,
     InvalidField,
     InvalidPolicy,
@@ -357,6 +358,8 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (
                 *problems.WRITE,
                 *problems.BODY,
+                ClientGone,
+                AmbiguousId,
                 LockHeld,
                 LockDelayed,
                 NotListed,
@@ -366,7 +369,9 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             is_body_needed=False,
             example={"ttl_seconds": 15, "holder": "report on host-7"},
         ),
-        "POST /locks/{lock}/{id}": Operation("Renew a lock", Lock, _OF_HOLDER),
+        "POST /locks/{lock}/{id}": Operation(
+            "Renew a lock", Lock, (*problems.WRITE, *problems.BODY, LockNotHeld)
+        ),
         "DELETE /locks/{lock}/{id}": Operation(
             "Release a lock, after the work has stopped", Lock, _OF_HOLDER
         ),
@@ -374,7 +379,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "The locks that are held or delayed, by name",
             LockList,
             problems.WATCH,
-            (locks.AFTER, options.LIMIT, *options.BLOCKING, *_READ),
+            (locks.SEARCH, locks.AFTER, options.LIMIT, *options.BLOCKING, *_READ),
         ),
         "GET /locks/{lock}": Operation(
             "One lock. A contender waits here with `index` until it is free",
@@ -479,7 +484,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (options.OUTAGES_LIMIT, *_READ),
         ),
         "POST /services/{service_name}/dismiss": Operation(
-            "Accept that a service is down, or that it has lost instances",
+            "Accept that a service is down, has lost instances, or has no leader",
             answers.Dismissed,
             (*problems.WRITE, InvalidField, NotDown),
         ),
