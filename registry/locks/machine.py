@@ -162,18 +162,16 @@ class LocksMachine(KeysMachine):
                 self._end_delay(name, when)
         return Code.OK
 
-    def _end(self, held: Session, cause: LockEnd, when: When) -> None:
+    def _end(self, held: Session, end: LockEnd, when: When) -> None:
         name = held.id
-        if cause is LockEnd.BROKEN or cause is LockEnd.NOT_LISTED:
+        if end in (LockEnd.BROKEN, LockEnd.NOT_LISTED):
             self.store.load_delay(
-                LockDelay(
-                    name, held.renewed_at, held.terms.lasts_s, (name,), held, cause
-                )
+                LockDelay(name, held.renewed_at, held.terms.lasts_s, (name,), held, end)
             )
         self.store.close(name, when.position)
-        self.observe(held, cause, when)
+        self.observe(held, end, when)
         if service := elected_service(name):
-            self._state().end_lead(service, cause, when)
+            self._state().end_lead(service, end, when)
 
     def _end_delay(self, name: str, when: When) -> None:
         self.store.end_delay(name)
