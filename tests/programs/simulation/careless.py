@@ -506,13 +506,19 @@ def _passes_the_lead_at_once() -> None:
 
 
 def _end_without_delay(skipped: LockEnd) -> None:
-    load = Store.load_delay
-    _replace(Store, "load_delay", lambda own, d: d.cause == skipped or load(own, d))
+    def end(own: LocksMachine, held: Session, why: LockEnd, when: records.When) -> None:
+        right(own, held, why, when)
+        if why is skipped:
+            own.store.end_delay(held.id)
+
+    right = LocksMachine._end
+    _replace(LocksMachine, "_end", end)
 
 
 def _restores_without_delay() -> None:
     """A restored cluster grants locks at once."""
-    _end_without_delay(LockEnd.RESTORED)
+    load = Store.load_delay
+    _replace(Store, "load_delay", lambda own, delay: delay.former and load(own, delay))
 
 
 def _trusts_old_backups() -> None:

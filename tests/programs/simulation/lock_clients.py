@@ -172,6 +172,8 @@ class LockWorkload(LeaseWorkload):
             if random.random() > CRASHES:
                 await self._release(me)
             await asyncio.sleep(random.uniform(0.0, 1.0))
+            if random.random() < 0.5:  # By now, the next holder may have the lock.
+                await self._release(me)
 
     async def _wait_for(self, lock: str, service_id: str) -> Contender:
         me = self._contender(lock)
