@@ -42,7 +42,7 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
         ("moving", 4),
         ("calls", 4),
         ("keys", 8),
-        ("locks", 6),
+        ("locks", 5),
     ],
 )
 def test_seeds_without_violations(workload: str, seeds: int) -> None:

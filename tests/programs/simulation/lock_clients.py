@@ -80,7 +80,7 @@ class LockWorkload(LeaseWorkload):
     def kinds(self) -> Mapping[Ask, float]:
         """See Workload."""
         return {
-            self._break: 0.8,
+            self._break: 1.2,
             self._trouble: 2.0,
             self._repeat_expiry: 4.0,
             self._back_up: 1.0,
@@ -298,6 +298,9 @@ class LockWorkload(LeaseWorkload):
         if await self._ask_locks(node, ask):
             self._judge.broken(lock, fence)
             self._counts["locks:breaks"] += 1
+            # This is the worst moment for the end of an earlier delay to arrive.
+            if late := [c for c in self._expiries.values() if lock in c.delays]:
+                await self._ask(node, partial(_propose, late[-1]))
 
     async def _repeat_expiry(self, node: SimNode) -> None:
         """A leader's command may reach the log long after its deadline."""
