@@ -318,12 +318,12 @@ class LockWorkload(LeaseWorkload):
         if chunks := await self._ask(node, save):
             without = list(without_keys(chunks))
             self._backups += [Backup("whole", chunks), Backup("no keys", without)]
-            del self._backups[1:-4]
+            del self._backups[1:-2]
 
     def _restore(self) -> None:
         """The clock of the restoring machine is right."""
         caller, judge = self.caller, self.caller.judge
-        backup = self._random.choice(self._backups[:1] + self._backups)
+        backup = caller.random.choice(self._backups)
         self._counts[f"locks:restores:{backup.kind}"] += 1
         wall_ms = T0_MS + int(caller.now_s() * 1000)
         machine = SimLocksCatalog(self.lease_judge)
