@@ -123,7 +123,7 @@ class LocksMachine(KeysMachine):
             self._end(held, LockEnd.RELEASED, when)
             return Code.OK
         delay = self.store.delays.get(command.name)
-        if delay is None or delay.cause != LockEnd.NOT_LISTED:
+        if delay is None or LockEnd(delay.cause) is not LockEnd.NOT_LISTED:
             return Code.NOT_HELD
         if delay.former is None or delay.former.terms.owner != command.owner:
             return Code.NOT_HELD
@@ -140,7 +140,7 @@ class LocksMachine(KeysMachine):
         delay = store.delays.get(name)
         if not (delay and delay.former and delay.former.created_at == command.fence):
             return Code.NOT_HELD
-        if delay.cause == LockEnd.BROKEN:
+        if LockEnd(delay.cause) is LockEnd.BROKEN:
             return Code.UNCHANGED
         store.delays[name] = replace(delay, cause=LockEnd.BROKEN)
         store.sessions_changed_at = when.position
@@ -162,18 +162,16 @@ class LocksMachine(KeysMachine):
                 self._end_delay(name, when)
         return Code.OK
 
-    def _end(self, held: Session, cause: LockEnd, when: When) -> None:
+    def _end(self, held: Session, end: LockEnd, when: When) -> None:
         name = held.id
-        if cause in (LockEnd.BROKEN, LockEnd.NOT_LISTED):
+        if end in (LockEnd.BROKEN, LockEnd.NOT_LISTED):
             self.store.load_delay(
-                LockDelay(
-                    name, held.renewed_at, held.terms.lasts_s, (name,), held, cause
-                )
+                LockDelay(name, held.renewed_at, held.terms.lasts_s, (name,), held, end)
             )
         self.store.close(name, when.position)
-        self.observe(held, cause, when)
+        self.observe(held, end, when)
         if service := elected_service(name):
-            self._state().end_lead(service, cause, when)
+            self._state().end_lead(service, end, when)
 
     def _end_delay(self, name: str, when: When) -> None:
         self.store.end_delay(name)

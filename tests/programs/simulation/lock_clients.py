@@ -54,7 +54,7 @@ LOCKS = ("nightly", "hourly", ELECTION)
 INSTANCES = {ServiceId(f"db-{port}"): port for port in (1, 2, 3)}
 INSTANCE_TTL_S = 3.0
 # Of the requests, and of the turns.
-REPEATED, CRASHES = 0.15, 0.2
+REPEATED, CRASHES = 0.15, 0.1
 # So late the copy of a request may arrive.
 LATE_S = 4.0
 POLL_S = 0.2
@@ -80,7 +80,7 @@ class LockWorkload(LeaseWorkload):
     def kinds(self) -> Mapping[Ask, float]:
         """See Workload."""
         return {
-            self._break: 0.8,
+            self._break: 1.2,
             self._trouble: 2.0,
             self._repeat_expiry: 4.0,
             self._back_up: 1.0,
@@ -98,9 +98,13 @@ class LockWorkload(LeaseWorkload):
                 group.create_task(self._contend(ELECTION, service_id, ends_s))
             left_s = ends_s - self.caller.now_s()
             restores = self._random.choice((0, 1, 1, 2))
-            for _ in range(restores):
+            for number in range(restores):
                 await asyncio.sleep(self._random.uniform(0.2, 0.9) * left_s / restores)
+                # No backup knows this grant, and nearly all of its TTL is left.
+                lock = f"late-{number}"
+                await self._take(self._contender(lock), TTLS_S[-1], "")
                 self._restore()
+                group.create_task(self._contend(lock, "", ends_s))
 
     async def calm(self, nodes: list[SimNode]) -> None:
         """Each lock is granted. The lead ends with a drain, and another one gets it."""
@@ -155,9 +159,10 @@ class LockWorkload(LeaseWorkload):
             while now_s() < ends_s and not await self._take(me, ttl_s, service_id):
                 await asyncio.sleep(random.uniform(0.1, 2 * POLL_S))
             self._counts["locks:turns"] += 1
-            if random.random() < REPEATED:  # The answer was lost, so it asks again.
+            if random.random() < REPEATED:  # It asks again, and is then cut off.
                 await asyncio.sleep(ttl_s / 2)
                 await self._take(me, ttl_s, service_id)
+                continue
             # Some renew at the last moment, so that renewals and expiries cross.
             gap_s = ttl_s * random.choice((0.25, 0.25, 0.25, 1.0))
             for _ in range(random.choice((0, 0, 1, 1, 3))):
@@ -167,6 +172,8 @@ class LockWorkload(LeaseWorkload):
             if random.random() > CRASHES:
                 await self._release(me)
             await asyncio.sleep(random.uniform(0.0, 1.0))
+            if random.random() < 0.5:  # By now, the next holder may have the lock.
+                await self._release(me)
 
     async def _wait_for(self, lock: str, service_id: str) -> Contender:
         me = self._contender(lock)
@@ -291,6 +298,9 @@ class LockWorkload(LeaseWorkload):
         if await self._ask_locks(node, ask):
             self._judge.broken(lock, fence)
             self._counts["locks:breaks"] += 1
+            # This is the worst moment for the end of an earlier delay to arrive.
+            if late := [c for c in self._expiries.values() if lock in c.delays]:
+                await self._ask(node, partial(_propose, late[-1]))
 
     async def _repeat_expiry(self, node: SimNode) -> None:
         """A leader's command may reach the log long after its deadline."""
@@ -308,12 +318,12 @@ class LockWorkload(LeaseWorkload):
         if chunks := await self._ask(node, save):
             without = list(without_keys(chunks))
             self._backups += [Backup("whole", chunks), Backup("no keys", without)]
-            del self._backups[1:-4]
+            del self._backups[1:-2]
 
     def _restore(self) -> None:
         """The clock of the restoring machine is right."""
         caller, judge = self.caller, self.caller.judge
-        backup = self._random.choice(self._backups[:1] + self._backups)
+        backup = caller.random.choice(self._backups)
         self._counts[f"locks:restores:{backup.kind}"] += 1
         wall_ms = T0_MS + int(caller.now_s() * 1000)
         machine = SimLocksCatalog(self.lease_judge)
