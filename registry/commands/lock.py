@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from registry.catalog.limits import NAME_PATTERN, NAME_RULE
+from registry.client.credentials import FILE_SETTING
 from registry.client.errors import LockHeld, RegistryError
 from registry.client.errors import Unavailable as NoReplica
 from registry.client.locking.lock import Lock
 from registry.client.presence.switch import is_off
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import plain_lock_names
-from registry.commands.options import Seconds
+from registry.commands.options import LockTtl, Seconds
 from registry.commands.output import show_warnings
 from registry.commands.own_replica import named_authorities
 from registry.commands.replicas import authorization_for, parse_urls, target_options
@@ -63,11 +64,22 @@ class _Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Without ``--``, `registry lock break nightly` would run `nightly`."""
         behind = tuple(args[args.index("--") + 1 :]) if "--" in args else ()
-        rest = super().parse_args(ctx, args)
+        # The options of such a command must not be reported as ours.
+        has_command = len(args) > 1 and not any(a.startswith("-") for a in args[:2])
+        try:
+            rest = super().parse_args(ctx, args)
+        except click.NoSuchOption:
+            if behind or not has_command:
+                raise
+            raise _without_dashes() from None
         if not ctx.resilient_parsing and ctx.params["command"] != behind:
-            error = WrongSetting("write `registry lock NAME -- COMMAND`, with the --")
-            raise error.with_hint("`registry locks` shows and breaks locks")
+            raise _without_dashes()
         return rest
+
+
+def _without_dashes() -> WrongSetting:
+    error = WrongSetting("write `registry lock NAME -- COMMAND`, with the --")
+    return error.with_hint("`registry locks` shows and breaks locks")
 
 
 @click.command(cls=_Command)
@@ -82,7 +94,7 @@ class _Command(click.Command):
 @click.option(
     "--ttl",
     "ttl_s",
-    type=Seconds(MIN_TTL_S, MAX_TTL_S),
+    type=LockTtl(MIN_TTL_S, MAX_TTL_S),
     default=DEFAULT_TTL_S,
     show_default=True,
     metavar="TIME",
@@ -94,8 +106,8 @@ class _Command(click.Command):
     type=Seconds(0, MAX_TIME_S),
     default=0.0,
     metavar="TIME",
-    help="Keep the lock at least so long, so that a short job does not run again on a"
-    " machine whose clock is late.",
+    help="Keep the lock, and go on running, at least so long. Then a short job does not"
+    " run again on a machine whose clock is late.",
 )
 @click.option(
     "-E",
@@ -118,7 +130,7 @@ def lock(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
 
     \b
     registry lock migration -- ./migrate.sh
-    registry lock nightly --wait 0 --hold 1m -- ./report.sh    in each crontab
+    registry lock nightly --wait 0 --hold 5m -E 0 -- ./report.sh    in each crontab
 
     Exit codes: 75 the lock is held, 76 it was lost, 1 refused, 3 no replica could
     answer.
@@ -206,6 +218,8 @@ def _not_granted(error: RegistryError, options: _Options) -> int:
         return options.held_code
     kind = Unavailable if isinstance(error, NoReplica) else CommandFailed
     text = f"the command was not run: {error}"
+    if code == "token_required":
+        text += f"; set {FILE_SETTING} to a token file"
     raise kind(text, {"detail": text, "code": code} if code else None) from None
 
 

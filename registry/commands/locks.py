@@ -1,5 +1,6 @@
 """`registry locks`: shows who holds the locks, and breaks one."""
 
+from contextlib import suppress
 from functools import partial
 
 import click
@@ -19,7 +20,7 @@ from registry.commands.output import (
     say,
 )
 from registry.commands.replicas import MAX_PAGES, PAGE, ask, parse_urls, target_options
-from registry.locks.limits import MAX_TTL_S
+from registry.locks.limits import ELECTION_PREFIX, MAX_TTL_S, elected_service
 from registry.texts.wording import age
 
 COLUMNS = ("lock", "state", "fence", "age", "token", "holder")
@@ -79,6 +80,17 @@ def locks(
             print_json(found)
         else:
             _print([found])
+            _hint_at_election(urls, name, found)
+
+
+def _hint_at_election(urls: list[str], name: str, found: dict[str, object]) -> None:
+    """The name of a service looks like that of a free lock."""
+    election = ELECTION_PREFIX + name
+    if found["state"] == "free" and not elected_service(name):
+        with suppress(CommandFailed):
+            answer = ask(urls, "GET", path_of("locks", election), has="state")
+            if answer.field("state") != "free":
+                note(f"registry: for the leader of this service, ask for {election}")
 
 
 def _list(urls: list[str], output: str) -> None:
@@ -97,7 +109,7 @@ def _list(urls: list[str], output: str) -> None:
     if listed:
         _print(listed)
     else:
-        say("no lock is held")
+        say("no lock that you may see is held")
     if all_delayed:
         note(f"registry: {RESTORED}")
 

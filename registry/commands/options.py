@@ -46,6 +46,22 @@ class Seconds(_InSeconds, click.FloatRange):
             raise
 
 
+class LockTtl(Seconds):
+    """The TTL of a lock. People often think that it must cover the work."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> Any:
+        if self.max and (scalars.seconds(str(value)) or 0) > self.max:
+            self.fail(
+                f"it may be {self.max:g} s at most. It need not cover the work, as the"
+                " lock is renewed while the program runs",
+                param,
+                ctx,
+            )
+        return super().convert(value, param, ctx)
+
+
 class WholeSeconds(_InSeconds, click.IntRange):
     """A range of whole seconds."""
 

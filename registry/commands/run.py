@@ -27,7 +27,12 @@ from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
 from registry.client.presence.switch import is_off, off_notice
 from registry.commands.failures import CommandFailed, WrongSetting
-from registry.commands.options import Seconds, instance_fields, instance_options
+from registry.commands.options import (
+    LockTtl,
+    Seconds,
+    instance_fields,
+    instance_options,
+)
 from registry.commands.output import say, show_warnings
 from registry.commands.own_replica import named_authorities
 from registry.commands.replicas import authorization_for, parse_urls, target_options
@@ -39,6 +44,7 @@ from registry.commands.supervising.program import (
     TERMINAL_SIGNALS,
     Program,
     exit_code,
+    tell,
 )
 from registry.commands.supervising.role_file import ROLE_FILE_SETTING, role_file
 from registry.locks.limits import DEFAULT_TTL_S, MAX_TTL_S
@@ -76,11 +82,12 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
     "--elect",
     is_flag=True,
     help="Stand for election: one instance gets the tag leader. The program reads its"
-    f" role from the file that {ROLE_FILE_SETTING} names.",
+    f" role from the file that {ROLE_FILE_SETTING} names: `leader FENCE EXPIRY`, with a"
+    " Unix time, or `follower 0 0`.",
 )
 @click.option(
     "--elect-ttl",
-    type=Seconds(election.MIN_TTL_S, MAX_TTL_S),
+    type=LockTtl(election.MIN_TTL_S, MAX_TTL_S),
     metavar="TIME",
     help="The lead passes on so long after this machine has failed. Default:"
     f" {DEFAULT_TTL_S:g} s.",
@@ -93,7 +100,7 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 @click.option(
     "--role-signal",
     type=click.Choice(ROLE_SIGNALS),
-    help="Send the program this signal when its role changes.",
+    help="Send the program this signal when its role changes. It must handle it.",
 )
 @click.option(
     "--stop-at-loss",
@@ -179,6 +186,10 @@ async def _supervise(
         candidacy = Election(name, program, terms)
         code = await _serve(program, environ, urls, candidacy, **fields)
         await candidacy.end_program()
+    if terms.signal and code == -terms.signal and terms.signal not in program.received:
+        tell(
+            f"{command[0]} must handle the signal of --role-signal, which has ended it"
+        )
     is_lost = candidacy.has_stopped_it and program.received.isdisjoint(STOP_SIGNALS)
     return LOST if is_lost else code
 

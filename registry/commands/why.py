@@ -386,4 +386,6 @@ def _healthy_line(one: dict[str, object], where: str) -> str:
     details = f"{plain(one.get('cause'))} ({ids}{breaker})"
     if origin := one.get("origin"):
         details += f"; it comes from {plain(origin)}, by the sync {plain(one['sync'])}"
+    if one.get("elected") is True:
+        details += "; it is the elected leader"
     return f"{where} is healthy{since}: {details}"

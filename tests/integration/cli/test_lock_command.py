@@ -159,6 +159,13 @@ async def test_a_token_without_the_right_is_refused() -> None:
 
 
 @long
+async def test_without_a_token_the_setting_is_named() -> None:
+    async with running(gate=gate_of("guest")) as api, locked(api, "true") as process:
+        _, output = await result(process)
+    assert "set SERVICE_REGISTRY_TOKEN_FILE" in output
+
+
+@long
 @pytest.mark.parametrize("is_held", [False, True], ids=["unreachable", "cut off"])
 async def test_without_replicas_the_command_does_not_run(*, is_held: bool) -> None:
     async with running() as api:

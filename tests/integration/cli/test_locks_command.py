@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 
 from registry.commands import known_names, locks
 from registry.commands.root import root
+from registry.commands.why import answer_lines
 from registry.config.names import unknown_names
 from tests.support.api.harness import Harness, running
 
@@ -37,7 +38,9 @@ async def take(api: Harness, name: str, holder: str = "host7") -> object:
 async def test_all_pages_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks, "PAGE", 1)
     async with running() as api:
-        assert (await typed(api, "locks")).stdout == "no lock is held\n"
+        assert (
+            await typed(api, "locks")
+        ).stdout == "no lock that you may see is held\n"
         fence = await take(api, "a", "[red]host")
         await take(api, "b")
 
@@ -48,6 +51,19 @@ async def test_all_pages_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     assert first.split()[:3] == ["a", "held", str(fence)]
     assert (first.split()[-1], second.split()[0]) == ("[red]host", "b")
     assert [one["name"] for one in listed["locks"]] == ["a", "b"]
+
+
+async def test_a_person_is_told_which_instance_leads() -> None:
+    async with running() as api:
+        body = {"name": "db", "host": "10.0.0.7", "port": 5432, "service_id": "db-7"}
+        await api.request("POST", "/register", body=body)
+        await api.request("PUT", "/locks/leader:db/id", body={"service_id": "db-7"})
+
+        assert "leader:db" in (await typed(api, "locks db")).stderr
+        assert "leader" not in (await typed(api, "locks other")).stderr
+        why = (await api.request("GET", "/why?q=db")).json
+        assert "it is the elected leader" in "".join(answer_lines(why))
+        assert "was the leader" in (await typed(api, "drain db-7")).stderr
 
 
 async def test_a_break_names_the_holder_and_the_delay() -> None:
@@ -93,6 +109,9 @@ async def test_names_of_locks_are_completed() -> None:
     [
         ("lock break nightly", "with the --"),
         ("lock -- backup now", "with the --"),
+        ("lock nightly ls -d .", "with the --"),
+        ("lock job --ttl 5m -- true", "need not cover the work"),
+        ("run --name a --port 1 --elect --elect-ttl 300 -- true", "60 s at most"),
         ("lock list", "\n  registry locks\n"),
         ("lock job -n -- true", "registry lock job --wait 0 -- true"),
         ("lock leader:db -- true", "registry run --elect"),

@@ -196,3 +196,11 @@ def test_an_unfit_role_file_is_refused_at_the_start(tmp_path: Path, name: str) -
 
     with pytest.raises(WrongSetting, match="role-file"), role_file(tmp_path / name):
         pass
+
+
+@long
+async def test_a_program_that_dies_of_its_role_signal_is_explained() -> None:
+    async with running() as api, candidate(api, "--role-signal", "HUP") as (process, _):
+        output, _ = await process.communicate()
+
+    assert b"must handle the signal of --role-signal" in output

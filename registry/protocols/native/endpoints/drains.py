@@ -14,10 +14,12 @@ from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
 from registry.http.answers import INDEX_HEADER, Reply, json_response
 from registry.http.guard import judged_service
 from registry.http.warnings import warn
+from registry.locks.limits import ELECTION_PREFIX
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import orders, parameters, render
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.drains import Drained, DrainRequest
+from registry.services.locks import Lock
 
 # How many services the answer for a host names.
 MAX_NAMED = 100
@@ -32,9 +34,16 @@ class DrainingApi(Endpoints):
         service_id = await self._service_id(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
+        lead = self._lead_of(service_id)
         index = await self._context.drains.drain(
             service_id, wanted, deadline_s=deadline_s, name=judged_service(request)
         )
+        if lead is not None:
+            warn(
+                request,
+                "this instance was the leader. The service has none until it has"
+                f" certainly stopped leading, which takes up to {lead.ttl_seconds:g} s",
+            )
         if others := self._context.drains.others_at(service_id):
             text = "a drain belongs to the address, so it drains all instances of this"
             warn(request, f"{text} service there: {others + 1}")
@@ -72,6 +81,13 @@ class DrainingApi(Endpoints):
         for text in await self._context.drains.still_held_at(host):
             warn(request, text)
         return await self._done(host, "undrained", done, deadline_s)
+
+    def _lead_of(self, service_id: str) -> Lock | None:
+        instance = self._context.catalog.instance(service_id)
+        if instance is None or not instance.is_elected:
+            return None
+        name = ELECTION_PREFIX + instance.registration.name
+        return self._context.lock_service.describe(name)
 
     async def _request(self, request: web.Request) -> DrainRequest:
         body = await self._context.read_explained_body(request)
