@@ -45,15 +45,16 @@ def miss(state: State, name: ServiceName, outage: Outage, when: When) -> None:
 def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
     """Stop showing an outage, or an unknown name, until an instance is listed.
 
-    It also ends the losses and relapses of the service, which may list instances, and
-    its elections if it has no leader.
+    It also ends the losses and relapses of the service, which may list instances. A
+    dismissal that names neither an outage nor a failure is about a missing leader.
     """
-    name, when = command.name, When(position, command.at_ms)
-    outage, failed_at = state.outages.get(name), state.setbacks.last_failure(name)
-    has_problem = failed_at or state.elections.is_vacant(name)
-    if outage is None and has_problem and failed_at <= command.expected:
+    name = command.name
+    outage = state.outages.get(name)
+    if outage is None and 0 < state.setbacks.last_failure(name) <= command.expected:
         state.setbacks.dismiss(name)
-        state.end_election(name, when)
+        return Outcome(Code.OK)
+    if outage is None and not command.expected and state.elections.is_vacant(name):
+        state.end_election(name, When(position, command.at_ms))
         return Outcome(Code.OK)
     if outage is None and name not in state.services:
         outage = Outage(ServiceState.DISMISSED, 0, command.at_ms, "", "")
@@ -61,7 +62,6 @@ def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
         return Outcome(Code.STALE_GENERATION)
     state.outages.put(name, replace(outage, state=ServiceState.DISMISSED))
     state.setbacks.dismiss(name)
-    state.end_election(name, when)
     return Outcome(Code.OK)
 
 

@@ -595,7 +595,8 @@ class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
     schema: int = OUTAGES
     name: ServiceName
     # The position at which the outage began; 0 for an unknown name. Since schema 12,
-    # for a service that lists an instance: that of its last failure.
+    # for a service that lists an instance: that of its last failure, or 0 to end its
+    # elections.
     expected: int
     at_ms: int
 

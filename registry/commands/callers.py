@@ -165,8 +165,8 @@ def dismiss(names: tuple[str, ...], url: str, output: str) -> None:
     ask for. It holds until an instance is listed again. For a service that lists
     instances, it ends the report of lost instances and of crashes so far.
 
-    If the service has no leader, this also ends its elections, until an instance takes
-    the lead again. It never takes the lead from an instance.
+    If a missing leader is all that is left to dismiss, it ends the elections of the
+    service, until an instance takes the lead again.
 
     A service that is often empty needs `registry expect NAME 0` instead.
 

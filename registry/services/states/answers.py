@@ -194,8 +194,22 @@ def can_dismiss(verdict: Verdict) -> bool:
     """True if a dismissal would end a problem of the service."""
     if not verdict.tally.listed:
         return bool(verdict.problems)
-    ended = (ProblemCode.LOST, ProblemCode.CRASHING, ProblemCode.NO_LEADER)
-    return any(problem.code in ended for problem in verdict.problems)
+    return verdict.lacks_leader or _has_setbacks(verdict)
+
+
+def ends_elections(verdict: Verdict) -> bool:
+    """True if a missing leader is all that a dismissal could end.
+
+    A lost leader is both a loss and a missing leader. An operator who accepts the loss
+    must still be paged if no other instance takes the lead.
+    """
+    is_listed = bool(verdict.tally.listed)
+    return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)
+
+
+def _has_setbacks(verdict: Verdict) -> bool:
+    setbacks = (ProblemCode.LOST, ProblemCode.CRASHING)
+    return any(problem.code in setbacks for problem in verdict.problems)
 
 
 def link_in(runbook: str) -> str | None:

@@ -186,7 +186,7 @@ class _Judge:
 
     def verdict(self) -> Verdict:
         health, problems = self._health()
-        if health is HealthState.DOWN:  # A dismissal would end its elections, too.
+        if health is HealthState.DOWN:  # So that a page for the missing leader stays.
             problems += tuple(self._of_election())
         known = (self._tally, self._expectation, self._outage, self._calls)
         return Verdict(self._name, health, problems, *known)

@@ -44,6 +44,31 @@ async def test_commands_explain_a_missing_leader_and_dismiss_only_that() -> None
         assert "ended: it holds elections, but has no leader" in dismissed.stderr
 
 
+async def test_dismissing_a_lost_leader_still_reports_that_none_has_followed() -> None:
+    async with serving() as api:
+        for number in (1, 2):
+            await api.add("shop", number)
+        await take(api, f"{LEAD}/me", service_id="shop-1")
+        await api.request("DELETE", "/deregister/shop-1?crashed=true")
+        await api.request("DELETE", f"{LEAD}/me")
+
+        dismissed = await run(api, "dismiss", "shop")
+        assert "remains: it holds elections, but has no leader" in dismissed.stderr
+        assert "it is healthy" in (await run(api, "dismiss", "shop")).stdout
+
+
+async def test_one_dismissal_ends_elections_after_a_failure_that_has_healed() -> None:
+    async with serving() as api:
+        await api.add("shop")
+        await take(api, f"{LEAD}/me", service_id="shop-1")
+        for status in ("unhealthy", "healthy"):
+            await api.request("POST", "/heartbeat/shop-1", body={"status": status})
+        await api.request("DELETE", f"{LEAD}/me")
+        assert api.context.catalog.setbacks.last_failure("shop")
+
+        assert "it is healthy" in (await run(api, "dismiss", "shop")).stdout
+
+
 async def test_routine_refusals_are_only_counted_and_mistakes_are_shown() -> None:
     async with serving(gate=gate_of("ops", "guest")) as api:
         fence = (await take(api, "/locks/job/secret-id"))["fence"]

@@ -44,7 +44,7 @@ async def test_an_administrator_breaks_only_the_grant_that_was_shown() -> None:
         await page.click("dialog button", "Break the lock")
         await page.until(_shows("1 listed, no leader", "An administrator broke it"))
         await page.click("#state button", "Dismiss")
-        await page.until(_shows("This also ends its elections"))
+        await page.until(_shows("This ends the elections of shop"))
 
 
 async def test_a_narrow_token_browses_its_own_locks_and_cannot_break_them() -> None:

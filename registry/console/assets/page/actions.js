@@ -397,15 +397,17 @@ export function MaintenanceButtons({ name, shown, done }) {
 // name: a service with a problem, or an unknown name that callers ask for, which has no state.
 export function DismissButton({ name, state }) {
   const why = OBSTACLES.drain(name);
-  const elections = state?.problems.some((one) => one.code === "no_leader") && html`${" "}
-    <b>This also ends its elections: the missing leader is not reported until an instance has led again.</b>`;
+  const has = (...codes) => state?.problems.some((one) => codes.includes(one.code));
+  const endsElections = state?.listed > 0 && has("no_leader") && !has("lost", "crashing");
   const dismiss = () => openDialog({
     title: `Dismiss ${name}?`,
-    body: state?.listed ? html`
+    body: endsElections ? html`
+      <p id="dialog-facts">This ends the elections of ${name}: the missing leader is not reported until an instance has led again.
+        Its other problems stay.</p>` : state?.listed ? html`
       <p id="dialog-facts">The registry forgets the lost instances and the crashes of ${name} so far.
-        Its other problems stay, and a new loss is reported again.${elections}</p>` : html`
+        Its other problems stay, and a new loss is reported again.</p>` : html`
       <p id="dialog-facts">The console, the doctor and alerts stop reporting ${name} until it has listed an instance again.
-        Callers that ask for it still get no instance.${elections}</p>`,
+        Callers that ask for it still get no instance.</p>`,
     label: "Dismiss",
     run: async () => {
       catalog.wrote(await ask(path("services", name, "dismiss"), { method: "POST" }));

@@ -22,7 +22,7 @@ from registry.services.callers.suggestions import Suggestions
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.failures import failures_of
 from registry.services.machines import Sees
-from registry.services.states.answers import can_dismiss
+from registry.services.states.answers import can_dismiss, ends_elections
 from registry.services.states.verdict import HealthState, verdict_of
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
@@ -107,6 +107,8 @@ class OutagesApi(Endpoints):
             raise NotDown(f"{name} {_NOTHING_TO_DISMISS[verdict.health]}")
         outage, at_ms = catalog.outages.get(name), context.clock.wall_ms()
         expected = outage.position if outage else catalog.setbacks.last_failure(name)
+        if ends_elections(verdict):
+            expected = 0
         command = Dismiss(name=name, expected=expected, at_ms=at_ms)
         applied = await context.proposals.propose(command, deadline_s=deadline_s)
         if applied.outcome.code is not Code.OK:

@@ -56,7 +56,7 @@ def test_own_tags_are_hidden_from_the_first_leader_until_a_dismissal():
     d.resign()
     assert d.leaders() == []
     d = d.restored()
-    d.apply(Dismiss(name="db", expected=d.position, at_ms=T0_MS))
+    d.apply(Dismiss(name="db", expected=0, at_ms=T0_MS))
 
     assert d.leaders() == ["b", "d"]
     assert d.instance("b").registration.tags == ("Leader", "blue")
@@ -121,7 +121,7 @@ def test_election_looks_at_no_other_instance(monkeypatch):
     for leader in ("id-1", "id-2"):
         d.elect(leader)
         d.resign()
-    d.apply(Dismiss(name="db", expected=d.position, at_ms=T0_MS))
+    d.apply(Dismiss(name="db", expected=0, at_ms=T0_MS))
 
     assert d.catalog.election("db") is None
 

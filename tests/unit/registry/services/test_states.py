@@ -153,6 +153,9 @@ STORIES = {
     "up lead drain resign:not_listed undrain": "degraded no_leader",
     "up lead resign leave": "idle",
     "up lead resign dismiss": "healthy",
+    "up up:b lead expire resign:not_listed dismiss": "degraded no_leader",
+    "up up:b lead expire resign:not_listed dismiss dismiss": "healthy",
+    "up lead fail resign:not_listed dismiss up:b": "degraded no_leader unhealthy",
     "up lead resign dismiss lead resign": "degraded no_leader",
     "up up:b lead expire:b dismiss resign": "degraded no_leader",
     # The rules of the last release hold until the upgrade is finalized.
