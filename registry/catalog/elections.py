@@ -4,7 +4,8 @@ The lock ``leader:SERVICE`` decides that (see ``registry.locks``). The catalog o
 shows its holder, with the tag ``leader``.
 
 1. A service holds elections from its first leader on. That ends when it has neither a
-   leader nor an instance, or when an operator dismisses the missing leader.
+   leader nor an instance, or when an operator dismisses the missing leader. If the
+   service is down then, the record of its outage keeps the election for its return.
 2. Meanwhile only the leader has the tag. Instances that registered with it lose it.
 3. An election claims the DNS name of the tag, and no other name. The token of its
    leader may be barred from that name, as if it had registered the tag.

@@ -31,6 +31,7 @@ from registry.catalog.cause_kinds import (
     kind_of,
 )
 from registry.catalog.declarations import NO_CONTACT, Contact
+from registry.catalog.elections import Election
 from registry.catalog.records import Service, When
 from registry.model import Instance, ServiceName, Status, Transition
 
@@ -95,6 +96,9 @@ class Outages:
         self._by_lower: dict[str, set[ServiceName]] = {}
         # Schema 12: from the last instance of a service. It ends with the record.
         self.contacts: dict[ServiceName, Contact] = {}
+        # Schema 12: the elections of services that are down and have no instance. Each
+        # resumes with the next instance, or ends when its service is no longer down.
+        self.elections: dict[ServiceName, Election] = {}
 
     def items(self) -> Iterator[tuple[ServiceName, Outage]]:
         """Yield all records, in the order in which ``put`` restores them."""
@@ -109,6 +113,8 @@ class Outages:
         """Store a record as the newest of its state."""
         if (former := self._all.get(name)) is not None:
             del self._by_state[former.state][name]
+        if outage.state is not ServiceState.DOWN:
+            self.elections.pop(name, None)
         records = self._by_state[outage.state]
         records[name] = self._all[name] = outage
         self._by_lower.setdefault(name.lower(), set()).add(name)
@@ -120,6 +126,7 @@ class Outages:
         if (former := self._all.pop(name, None)) is not None:
             del self._by_state[former.state][name]
             self.contacts.pop(name, None)
+            self.elections.pop(name, None)
             spellings = self._by_lower[name.lower()]
             spellings.remove(name)
             if not spellings:

@@ -203,6 +203,14 @@ def _load_tombstone(tombstones: GoneList, gone: Gone) -> None:
     tombstones.add(gone)
 
 
+def _load_election(state: State, item: tuple[ServiceName, Election]) -> None:
+    name, election = item
+    if election.end is None or name in state.services:
+        state.elections.put(name, election, 0)
+    else:
+        state.outages.elections[name] = election
+
+
 def _load_transition(state: State, item: tuple[ServiceName, Transition]) -> None:
     name, transition = item
     shared = share_transition(transition, state.leases.get(transition.service_id))
@@ -252,8 +260,8 @@ SECTIONS: tuple[Section[Any], ...] = (
         "elections",
         tuple[ServiceName, Election],
         ELECTIONS,
-        items=lambda state: state.elections.entries.items(),
-        load=_each(lambda state, item: state.elections.put(item[0], item[1], 0)),
+        items=lambda state: (state.elections.entries | state.outages.elections).items(),
+        load=_each(_load_election),
     ),
     # ``connect_sections`` gives the tombstones their maintenances back.
     Section(

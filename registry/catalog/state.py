@@ -658,7 +658,13 @@ class State:
                 (name, "", 0), ServiceId(""), when, ELECTED, VACANT, cause
             )
         if name not in self.services:
-            self.end_election(name, when)
+            self._suspend_election(name, when)
+
+    def _suspend_election(self, name: ServiceName, when: When) -> None:
+        """End the elections of an empty service. If it is down, they resume with it."""
+        if self.elections.is_vacant(name) and name in self.outages.down:
+            self.outages.elections[name] = self.elections.entries[name]
+        self.end_election(name, when)
 
     def end_election(self, name: ServiceName, when: When) -> None:
         """Let a service without a leader hold no more elections."""
@@ -769,6 +775,8 @@ class State:
         if service is None:
             service = self.open_service(key[0], index)
             self.expectations.left.drop(key[0])
+            if election := self.outages.elections.pop(key[0], None):
+                self.elections.put(key[0], election, when.position)
         service.index = index
         before, after = self.put_slot(slot)
         was_off = before is not None and before.status is not Status.HEALTHY
@@ -923,7 +931,7 @@ class State:
             self.outages.keep_contact(service.name, contact_in((shown,)))
         if not service.shown:
             self._close_service(service, when.index)
-            self.end_election(service.name, when)
+            self._suspend_election(service.name, when)
         self.announce(slot)
 
     def _vacate(self, service: Service, key: Key, when: When) -> Instance:

@@ -62,6 +62,21 @@ def test_own_tags_are_hidden_from_the_first_leader_until_a_dismissal():
     assert d.instance("b").registration.tags == ("Leader", "blue")
 
 
+def test_own_tags_stay_hidden_when_all_instances_expire_and_are_revived():
+    d = Driver()
+    d.add("a", 1, "leader")
+    d.add("b", 2, "leader")
+    d.elect("a")
+    d.resign()
+    for each in "ab":
+        d.expire(each)
+    d = d.restored()
+    for each in "ab":
+        d.renew(each, at_ms=T0_MS + 1)
+
+    assert (len(d.instances("db")), d.leaders()) == (2, [])
+
+
 def test_tag_follows_a_leader_that_registers_again_moves_or_is_renewed():
     d = Driver()
     d.add("a", 1)
