@@ -386,6 +386,9 @@ class _Waiter:
         if code not in self._logged and not (code == "not_listed" and is_recent):
             self._logged.add(code)
             _log.warning("Still waiting for the lock %s: %s", self._name, error)
+        if code == "not_listed" and not is_recent:
+            # A drain can last for days, and keep thousands of candidates off the list.
+            await self._requests.until_free(self._name)
         await pause()
 
 

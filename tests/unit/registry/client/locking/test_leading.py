@@ -71,6 +71,19 @@ async def test_candidate_that_stays_unlisted_says_so_once(
 
 
 @virtually
+async def test_candidate_that_stays_unlisted_stops_asking_while_another_leads() -> None:
+    site = Site()
+    site.is_listed = False
+    site.give_away("leader:db")
+    later(100, setattr, site, "is_listed", True)
+    later(200, site.free, "leader:db")
+    await hold((await site.instance()).leading(), 0)
+
+    assert now_s() < 201
+    assert site.count("PUT") < 30
+
+
+@virtually
 async def test_instance_never_leads_while_registration_is_off(monkeypatch) -> None:
     monkeypatch.setenv(REGISTER_SETTING, "false")
     site = Site()
