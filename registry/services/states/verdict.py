@@ -137,7 +137,7 @@ _CODES = {
 _LAST_LEADER = {
     LockEnd.RELEASED: "this instance released it",
     LockEnd.NOT_RENEWED: "this instance did not renew it in time",
-    LockEnd.NOT_LISTED: "this instance failed, left, or was drained",
+    LockEnd.NOT_LISTED: "this instance failed, left, or was drained or cut off",
     LockEnd.BROKEN: "an administrator broke the lock",
     LockEnd.RESTORED: "the cluster was restored",
 }

@@ -184,6 +184,12 @@ def test_the_end_of_an_instance_in_maintenance_names_the_maintenance(end):
     assert verdict.outage.cause == "drained: maintenance: disk"
 
 
+def test_a_leader_that_was_cut_off_finds_that_among_the_causes():
+    verdict = Story().tell("up up:b lead open resign:not_listed").verdict()
+
+    assert "cut off" in verdict.problems[0].cause
+
+
 def test_an_outage_does_not_date_from_the_end_of_the_last_lead():
     story = Story().tell("up lead resign after:hour fail")
 
