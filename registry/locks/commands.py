@@ -15,7 +15,7 @@ TYPE_PREFIX = b"locks."
 class TakeLock(OpenSession, frozen=True, gc=False, tag="locks.take", kw_only=True):
     """Take a free lock for ``terms.owner``. If that owner holds it, renew it."""
 
-    # For an election, as in ``Register``.
+    # For an election: the services that the token may register, as in ``Register``.
     rights: tuple[str, ...] | None = None
 
 

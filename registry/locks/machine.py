@@ -50,7 +50,7 @@ class LocksMachine(KeysMachine):
         self.max_ttl_s = MAX_TTL_S
         self._catalog = catalog
         self._state = state
-        # It is called within an entry for each grant, with None, and for each end.
+        # Called while an entry is applied: with None for a grant, or with why it ends.
         self.observe: Callable[[Session, LockEnd | None, When], None] = lambda *_: None
 
     def delay_of(self, name: str) -> LockDelay | None:
@@ -109,10 +109,10 @@ class LocksMachine(KeysMachine):
         if name in store.sessions:
             renewal = RenewLock(session_id=name, client=terms.owner)
             return sessions.renew(store, position, renewal)
+        when = When(position, command.at_ms)
         store.open(Session(name, terms, position, position, command.at_ms))
-        self.observe(store.sessions[name], None, When(position, command.at_ms))
+        self.observe(store.sessions[name], None, when)
         for tie in terms.ties:
-            when = When(position, command.at_ms)
             self._state().elect(tie.service_id, command.rights, when)
         return Code.OK
 

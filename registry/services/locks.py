@@ -77,13 +77,14 @@ class Contender:
     """A client that wants or holds a lock, under an id of its own choice."""
 
     lock: str
+    # It has no slash.
     id: str
     # The name of its token; empty without tokens.
     client: str = ""
 
     @property
     def owner(self) -> str:
-        """Both together: another token cannot use the id. An id has no slash."""
+        """The token's name and the id, so that no other token can use that id."""
         return f"{self.client}/{self.id}"
 
 
@@ -102,7 +103,7 @@ class Locks:
         has_leader = context.proposals.has_leader
         queue = WriteQueue(context.clock, has_leader, unit="requests for locks")
         self._queued = CommandGroups(context.proposals, queue)
-        # By lock, while this replica has proposed to take it.
+        # The locks that this replica is taking now. Other requests wait for the event.
         self._taking: dict[str, asyncio.Event] = {}
 
     def describe(self, name: str) -> Lock:

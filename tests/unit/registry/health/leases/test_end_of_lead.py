@@ -4,7 +4,13 @@ import asyncio
 
 import pytest
 
-from registry.catalog.commands import ReportCheck, Respell, SetMaintenance
+from registry.catalog.commands import (
+    ReportCheck,
+    ReportSync,
+    Respell,
+    SetMaintenance,
+    SyncReport,
+)
 from registry.catalog.elections import LockEnd
 from registry.catalog.limits import LIMITS
 from registry.catalog.policy import Policy
@@ -17,6 +23,7 @@ from registry.model import (
     BreakerState,
     CheckFinding,
     CheckState,
+    Copy,
     NamedCheck,
     Status,
 )
@@ -65,6 +72,14 @@ def move_to_old_spelling(d):
     d.register("a", "db", "FD00::A", 1)
     d.register("twin", "db", "fd00::a", 1)
     d.machine.agreed(schema)
+
+
+def become_copy(d):
+    report = SyncReport(kind="files", holder="host", ttl_seconds=60.0)
+    d.deregister("a")
+    d.apply(ReportSync(name="files", report=report, expected=0, at_ms=0))
+    copy = Copy("files", "file db.yaml", "digest", "")
+    d.register("a", *OWN, is_separate=True, copy=copy, fence=(d.position, 1))
 
 
 # The steps after the election of `a`. Only the last one may end its lead.
@@ -135,6 +150,10 @@ ENDS = {
         lambda d: d.register("a", *OWN, is_separate=True),
         lambda d: (eject(d, OWN), d.drain(OTHER)),
         lambda d: d.register("c", "db", HOST, 3),
+    ],
+    "copy that gives way to a registration": [
+        become_copy,
+        lambda d: d.register("itself", *OWN),
     ],
     "displacement": [
         lambda d: add_neighbours(d, LIMITS.registrations_per_instance - 1),
