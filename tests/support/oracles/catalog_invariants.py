@@ -289,6 +289,11 @@ def _check_elections(state: State) -> None:
     for name, election in state.elections.entries.items():
         is_needed = election.end is None or name in state.services
         _demand(is_needed, "an election without leader and instances", name)
+    for name, election in state.outages.elections.items():
+        is_away = name in state.outages.down and name not in state.services
+        _demand(is_away, "a kept election of a service that is not down", name)
+        is_over = election.end is not None and name not in state.elections.entries
+        _demand(is_over, "a kept election that goes on", name)
 
 
 def _with_leader_tag(

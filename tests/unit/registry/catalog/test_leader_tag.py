@@ -56,10 +56,25 @@ def test_own_tags_are_hidden_from_the_first_leader_until_a_dismissal():
     d.resign()
     assert d.leaders() == []
     d = d.restored()
-    d.apply(Dismiss(name="db", expected=d.position, at_ms=T0_MS))
+    d.apply(Dismiss(name="db", expected=0, at_ms=T0_MS))
 
     assert d.leaders() == ["b", "d"]
     assert d.instance("b").registration.tags == ("Leader", "blue")
+
+
+def test_own_tags_stay_hidden_when_all_instances_expire_and_are_revived():
+    d = Driver()
+    d.add("a", 1, "leader")
+    d.add("b", 2, "leader")
+    d.elect("a")
+    d.resign()
+    for each in "ab":
+        d.expire(each)
+    d = d.restored()
+    for each in "ab":
+        d.renew(each, at_ms=T0_MS + 1)
+
+    assert (len(d.instances("db")), d.leaders()) == (2, [])
 
 
 def test_tag_follows_a_leader_that_registers_again_moves_or_is_renewed():
@@ -121,7 +136,7 @@ def test_election_looks_at_no_other_instance(monkeypatch):
     for leader in ("id-1", "id-2"):
         d.elect(leader)
         d.resign()
-    d.apply(Dismiss(name="db", expected=d.position, at_ms=T0_MS))
+    d.apply(Dismiss(name="db", expected=0, at_ms=T0_MS))
 
     assert d.catalog.election("db") is None
 

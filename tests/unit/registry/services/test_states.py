@@ -152,7 +152,15 @@ STORIES = {
     "up lead drain resign:not_listed": "idle",
     "up lead drain resign:not_listed undrain": "degraded no_leader",
     "up lead resign leave": "idle",
+    "up lead resign leave up": "healthy",
+    "up lead resign expire restore up": "degraded no_leader",
+    "up lead expire resign:not_listed up": "degraded no_leader",
+    "up lead resign expire dismiss up": "healthy",
+    "up lead resign expire expect:0 up": "healthy",
     "up lead resign dismiss": "healthy",
+    "up up:b lead expire resign:not_listed dismiss": "degraded no_leader",
+    "up up:b lead expire resign:not_listed dismiss dismiss": "healthy",
+    "up lead fail resign:not_listed dismiss up:b": "degraded no_leader unhealthy",
     "up lead resign dismiss lead resign": "degraded no_leader",
     "up up:b lead expire:b dismiss resign": "degraded no_leader",
     # The rules of the last release hold until the upgrade is finalized.
@@ -174,6 +182,12 @@ def test_the_end_of_an_instance_in_maintenance_names_the_maintenance(end):
     verdict = Story().tell(f"up maintain {end}").verdict()
 
     assert verdict.outage.cause == "drained: maintenance: disk"
+
+
+def test_a_leader_that_was_cut_off_finds_that_among_the_causes():
+    verdict = Story().tell("up up:b lead open resign:not_listed").verdict()
+
+    assert "cut off" in verdict.problems[0].cause
 
 
 def test_an_outage_does_not_date_from_the_end_of_the_last_lead():
