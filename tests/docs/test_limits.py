@@ -11,8 +11,8 @@ from registry import errors, pacer
 from registry.catalog import limits
 from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
-from registry.client.watching.view import HAND_OVER_S
 from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
+from registry.client.watching.view import HAND_OVER_S
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.copying.sync.docker.sharing import MAX_OWNERS

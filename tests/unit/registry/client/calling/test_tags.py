@@ -1,5 +1,6 @@
 """A call by tag never reaches an instance without the tag."""
 
+import asyncio
 import time
 from unittest.mock import Mock
 
@@ -55,6 +56,26 @@ def test_a_failover_needs_the_tag_too():
 
     show(dr, at(2), at(3, "main"))
     assert [db.pick(tag="main").port for _ in range(3)] == [3, 3, 3]
+
+
+async def test_a_call_waits_for_its_own_leader_before_it_fails_over(monkeypatch):
+    async def call():
+        limits = {"connect_s": 1200, "answer_s": None, "tags": ("leader",)}
+        calls = Calls(Mock(), Mock(), Mock())
+        async with Attempts(calls, db, {}, "GET", {}, **limits) as tries:
+            return tries.call.instance.port
+
+    monkeypatch.setattr(views, "HAND_OVER_S", 600.0)
+    policy = Policy(failover=("dr",))
+    db = view_of(at(1, "leader"), at(2), policy=policy)
+    db.standbys = (view_of(at(3, "leader"), name="dr"),)
+    show(db, at(1), at(2), policy=policy)
+    called = asyncio.create_task(call())
+    await asyncio.sleep(0)
+
+    show(db, at(1), at(2, "leader"), policy=policy)
+
+    assert await called == 2
 
 
 @pytest.mark.parametrize(
