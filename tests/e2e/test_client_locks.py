@@ -80,9 +80,9 @@ def state(url: str, lock: str) -> object:
     ("text", "blocks"),
     [
         pytest.param(ON_A_LOOP, f"{ME}, {LEAD}", id="asyncio, lead"),
-        pytest.param(BLOCKING, KEPT, id="kept, lead"),
-        pytest.param(ON_A_LOOP, LOCK, id="asyncio, lock"),
         pytest.param(BLOCKING, f"{ME}, {LOCK}", id="registered, lock"),
+        pytest.param(BLOCKING, KEPT, id="kept, lead", marks=RARE),
+        pytest.param(ON_A_LOOP, LOCK, id="asyncio, lock", marks=RARE),
         pytest.param(ON_A_LOOP, f"{LOCK}, {ME}, {LEAD}", id="all", marks=RARE),
         pytest.param(BLOCKING, f"{ME}, {LOCK}, {LEAD}", id="nested", marks=RARE),
         pytest.param(BLOCKING, LOCK, id="blocking, lock", marks=RARE),
@@ -100,6 +100,7 @@ async def test_sigterm_stops_the_work_and_hands_over_quietly(
     assert "crashed" not in str(ask(url, f"/services/{name}/history").json)
 
 
+@RARE
 async def test_sigterm_ends_a_candidate_quietly(url: str, name: str) -> None:
     text = ON_A_LOOP.replace("BLOCKS", f"{ME}, {LEAD}")
     async with (
@@ -115,6 +116,7 @@ async def test_sigterm_ends_a_candidate_quietly(url: str, name: str) -> None:
         assert await rest(process) == ([], -signal.SIGTERM)
 
 
+@RARE
 async def test_program_with_a_handler_keeps_its_lock_after_sigterm(
     url: str, name: str
 ) -> None:
@@ -220,6 +222,7 @@ async def test_blocking_client_refuses_async_with(url: str) -> None:
             pytest.fail("the work ran without the lock")
 
 
+@RARE
 async def test_instance_leads_again_after_a_drain_and_a_lost_registration(
     url: str, name: str
 ) -> None:

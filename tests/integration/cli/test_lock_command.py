@@ -210,7 +210,7 @@ async def test_a_terminal_works() -> None:
 
 
 @long
-async def test_a_person_is_told_for_whom_it_waits() -> None:
+async def test_a_terminal_shows_the_holder_while_the_command_waits() -> None:
     def wait(url: str) -> int:
         command = (*LOCK, "--url", url, "--", "true")
         with in_terminal(command, environ=environment({})) as terminal:

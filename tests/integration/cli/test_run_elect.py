@@ -81,11 +81,10 @@ async def break_lead(api: Harness) -> None:
 
 
 @slow
-async def test_a_leader_is_told_and_hands_over_when_it_crashes() -> None:
+@long
+async def test_a_leader_hands_over_when_it_crashes() -> None:
     async with running() as api, candidate(api) as (process, path):
-        role, fence, expiry = await said(process)
-        assert (role, int(fence)) == ("leader", (await lead(api))["fence"])
-        assert int(expiry) >= int(path.parent.stat().st_mtime)
+        assert (await said(process))[0] == "leader"
 
         process.send_signal(signal.SIGUSR2)
 
@@ -96,9 +95,11 @@ async def test_a_leader_is_told_and_hands_over_when_it_crashes() -> None:
 
 
 @slow
-async def test_a_program_follows_after_a_loss_and_dies_with_its_supervisor() -> None:
+async def test_a_program_is_told_each_role_and_dies_with_its_supervisor() -> None:
     async with running() as api, candidate(api) as (process, path):
-        assert (await said(process))[0] == "leader"
+        role, fence, expiry = await said(process)
+        assert (role, int(fence)) == ("leader", (await lead(api))["fence"])
+        assert int(expiry) >= int(path.parent.stat().st_mtime)
 
         await break_lead(api)
         assert await said(process) == ["follower", "0", "0"]

@@ -16,6 +16,7 @@ from tests.support.services.calling import CALLERS, lists, service
 from tests.support.until import until
 
 each_library = pytest.mark.parametrize("library", CALLERS)
+long = pytest.mark.before_release
 LEADER = "registry://db;tag=leader"
 ONLY_V2 = {"subset": {"version": "v2"}}
 
@@ -56,7 +57,10 @@ def leader_in(shop):
 
 
 @pytest.mark.usefixtures("each_feed", "patient")
-@pytest.mark.parametrize("routes", [[], [canary(100)], [ONLY_V2]])
+@pytest.mark.parametrize(
+    "routes",
+    [[ONLY_V2], pytest.param([], marks=long), pytest.param([canary(100)], marks=long)],
+)
 async def test_calls_follow_the_leader_whatever_the_routes_say(routes):
     async with three_shops() as at:
         await at.put(routes=routes)

@@ -76,16 +76,20 @@ async def test_stop_at_loss_drains_until_the_lead_expires(sent, monkeypatch, dra
     assert sent[-1] == signal.SIGKILL
 
 
+@pytest.mark.parametrize("survivors", [set(), {4711}], ids=["gone", "surviving"])
 @virtually
-async def test_the_lead_of_processes_that_survive_sigkill_is_not_released(sent):
+async def test_the_lead_is_released_only_if_all_processes_are_gone(
+    sent, monkeypatch, survivors
+):
     site = Site()
     program, standing = await leader(site, ttl_s=60, stops_at_loss=False)
+    monkeypatch.setattr(guarded, "groups_of", lambda _: survivors)
 
     program.ended.set_result(0)
     await standing
 
-    assert sent[-1] == signal.SIGKILL
-    assert LEAD in site.grants
+    assert sent[0] == signal.SIGTERM
+    assert (LEAD in site.grants) == bool(survivors)
 
 
 async def test_the_exit_code_arrives_although_the_parent_ignored_sigchld():
