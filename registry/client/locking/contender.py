@@ -37,6 +37,7 @@ from registry.client.locking.lock import (
     Lock,
 )
 from registry.client.locking.requests import (
+    MAX_WATCH_S,
     PAUSE_S,
     LockRequests,
     Reply,
@@ -189,7 +190,7 @@ class Contender:
         clock = self._requests.clock
         until_s, within_s = clock() + wait_s, math.inf
         queue, is_first = self._requests.queue(self._name, self._service_id), False
-        waiter = _Waiter(self._requests, self._name)
+        waiter = _Waiter(self._requests, self._name, self._ttl_s)
         try:
             while True:
                 try:
@@ -289,7 +290,9 @@ class Contender:
             while True:
                 with suppress(RegistryError):
                     await self._requests.until(
-                        self._name, lambda s: (s.state, s.fence) != ("held", lock.fence)
+                        self._name,
+                        lambda s: (s.state, s.fence) != ("held", lock.fence),
+                        MAX_WATCH_S,
                     )
                     self._doubt.set()
                 await pause()
@@ -362,9 +365,10 @@ class Contender:
 class _Waiter:
     """Waits between two requests for a lock, and logs each unusual cause once."""
 
-    def __init__(self, requests: LockRequests, name: str) -> None:
+    def __init__(self, requests: LockRequests, name: str, ttl_s: float) -> None:
         self._requests = requests
         self._name = name
+        self._ttl_s = ttl_s
         self._logged: set[str] = set()
         # When the wait began, or last was an ordinary one for another holder.
         self._usual_s = requests.clock()
@@ -375,7 +379,7 @@ class _Waiter:
         code = error.code if isinstance(error, Refused) else ""
         if isinstance(error, LockHeld) and code != "not_listed":
             await asyncio.sleep(self._pause_s)
-            has_waited = await self._requests.until_free(self._name)
+            has_waited = await self._until_free()
             self._pause_s = (
                 0.0 if has_waited else min(PAUSE_S, self._pause_s * 2 + 1e-3)
             )
@@ -386,10 +390,13 @@ class _Waiter:
         if code not in self._logged and not (code == "not_listed" and is_recent):
             self._logged.add(code)
             _log.warning("Still waiting for the lock %s: %s", self._name, error)
-        if code == "not_listed" and not is_recent:
-            # A drain can last for days, and keep thousands of candidates off the list.
-            await self._requests.until_free(self._name)
-        await pause()
+        # A drain can keep thousands of candidates off the list. They need not ask again
+        # while another instance leads.
+        if code != "not_listed" or not await self._until_free():
+            await pause()
+
+    async def _until_free(self) -> bool:
+        return await self._requests.until_free(self._name, self._ttl_s)
 
 
 def _check_name(name: object, *, is_election: bool) -> None:

@@ -24,8 +24,9 @@ from registry.client.locking.lock import steady_s
 
 # The blocking reads of one client, for held locks and again for wanted ones.
 MAX_WATCHES = 64
-# The longest wait of one blocking read. A replica that hangs is left 3 s later.
-WATCH_S = 5.0
+# The bounds of one blocking read. A replica that hangs is left 3 s after its end. That
+# may delay a waiter by about its TTL, like a dead holder. A holder has its renewals.
+MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
 # The mean pause after a failure, and while the instance of a candidate is not listed.
 PAUSE_S = 0.5
 # A replica gets this share of the TTL to answer before the next one is asked, too.
@@ -123,29 +124,32 @@ class LockRequests:
             for one in tries:
                 one.cancel()
 
-    async def until(self, name: str, is_wanted: Callable[[Shown], bool]) -> bool:
+    async def until(
+        self, name: str, is_wanted: Callable[[Shown], bool], wait_s: float
+    ) -> bool:
         """Follow a lock with blocking reads; False if it is as wanted at once.
 
         Raises RegistryError.
         """
         index = 0
         while True:
-            path = f"{path_of(name)}?index={index}&wait={WATCH_S:g}s"
-            answer = await self._asker.read(path, waits_s=WATCH_S if index else 0.0)
+            path = f"{path_of(name)}?index={index}&wait={wait_s:g}s"
+            answer = await self._asker.read(path, waits_s=wait_s if index else 0.0)
             if is_wanted(decoded(answer, Shown)):
                 return bool(index)
             if answer.index in (0, index):  # A proxy may not let the replica wait.
                 await pause(0.01 if index else PAUSE_S)
             index = answer.index
 
-    async def until_free(self, name: str) -> bool:
+    async def until_free(self, name: str, ttl_s: float) -> bool:
         """Return when it is worth asking for a lock again; False if that is at once."""
         if self._watches_of_waiters.locked():
-            await pause(WATCH_S)
+            await pause(MIN_WATCH_S)
             return True
         try:
             async with self._watches_of_waiters:
-                return await self.until(name, lambda shown: shown.state == "free")
+                wait_s = min(MAX_WATCH_S, max(MIN_WATCH_S, ttl_s))
+                return await self.until(name, lambda s: s.state == "free", wait_s)
         except RegistryError:
             await pause()
             return True

@@ -79,8 +79,9 @@ async def test_candidate_that_stays_unlisted_stops_asking_while_another_leads() 
     later(200, site.free, "leader:db")
     await hold((await site.instance()).leading(), 0)
 
-    assert now_s() < 201
-    assert site.count("PUT") < 30
+    assert now_s() < 200.1
+    assert site.count("PUT") == 2
+    assert site.count("GET") < 20
 
 
 @virtually
