@@ -28,7 +28,7 @@ RESTORED = (
     f"the cluster was restored, so it grants no lock for up to {MAX_TTL_S:g} s, until"
     " all former holders have stopped"
 )
-# Why a lock is delayed, by the code in its field ``cause``.
+# Why a lock is delayed, by the code in its field ``reason``.
 DELAYS = {
     LockEnd.BROKEN.value: "an administrator has broken it",
     LockEnd.NOT_LISTED.value: "its instance is no longer listed",
@@ -118,7 +118,7 @@ def _print(found: list[dict[str, object]]) -> None:
     rows = [one | {"age": _age(one)} for one in found]
     print_objects(COLUMNS, rows, lock="name", token="client")
     for one in found:
-        end = plain(one.get("cause"))
+        end = plain(one.get("reason"))
         if end == LockEnd.RESTORED:
             note(f"registry: {RESTORED}")
         elif one.get("state") == "delayed":

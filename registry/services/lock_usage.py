@@ -4,6 +4,8 @@ The replica that leads when it applies a change counts and logs it, so the count
 all replicas add up. If the leader changes at that moment, both may do so, or neither.
 """
 
+from typing import TYPE_CHECKING
+
 import msgspec
 import structlog
 
@@ -12,7 +14,10 @@ from registry.catalog.records import When
 from registry.keys.records import Session
 from registry.locks.limits import elected_service
 from registry.locks.machine import EVERY_LOCK
-from registry.replication.context import ReplicaContext
+
+# The command line reads ``LockUsage``, and must start without the server.
+if TYPE_CHECKING:
+    from registry.replication.context import ReplicaContext
 
 log = structlog.get_logger()
 
@@ -30,7 +35,7 @@ class LockUsage(msgspec.Struct, frozen=True, gc=False):
 class LockMeter:
     """One for each replica."""
 
-    def __init__(self, context: ReplicaContext) -> None:
+    def __init__(self, context: "ReplicaContext") -> None:
         self._context = context
         self._started_ms = context.clock.wall_ms()
         self._granted = 0

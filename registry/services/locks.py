@@ -69,7 +69,7 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     # Only in an election: the registration that leads.
     service_id: str | None = None
     # Only while it is delayed.
-    cause: LockEnd | None = None
+    reason: LockEnd | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ class Locks:
         if (delay := self._locks.delay_of(name)) is None:
             return Lock(name=name, state="free")
         if delay.former is None:
-            return Lock(name=name, state="delayed", cause=LockEnd(delay.cause))
+            return Lock(name=name, state="delayed", reason=LockEnd(delay.cause))
         return self._of(delay.former, "delayed", LockEnd(delay.cause))
 
     async def take(
@@ -237,7 +237,7 @@ class Locks:
         self,
         session: Session,
         state: Literal["held", "delayed"],
-        cause: LockEnd | None = None,
+        reason: LockEnd | None = None,
     ) -> Lock:
         terms, now_ms = session.terms, self._context.clock.wall_ms()
         return Lock(
@@ -249,7 +249,7 @@ class Locks:
             ttl_seconds=terms.lasts_s,
             age_seconds=max(0, now_ms - session.created_ms) / 1000,
             service_id=next((tie.service_id for tie in terms.ties), None),
-            cause=cause,
+            reason=reason,
         )
 
     def _not_held(self, contender: Contender) -> LockNotHeld:
@@ -280,9 +280,9 @@ class Locks:
                 detail = f"{name} is held by {lock.holder}"
                 return LockHeld(detail, holder=lock.holder, fence=lock.fence)
             case Code.LOCK_DELAYED:
-                assert lock.cause is not None
+                assert lock.reason is not None
                 return LockDelayed(
-                    f"the lock {name} {ENDS[lock.cause]}. It is granted again once its"
+                    f"the lock {name} {ENDS[lock.reason]}. It is granted again once its"
                     f" former holder has certainly stopped, within"
                     f" {lock.ttl_seconds or MAX_TTL_S:g} s"
                 )

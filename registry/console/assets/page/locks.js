@@ -20,7 +20,7 @@ const ELECTION = "leader:";
 const MAX_TTL_S = 60;
 const MAX_SEARCH = 200;
 
-const CAUSES = {
+const REASONS = {
   broken: "An administrator broke it.",
   not_listed: "Its instance is no longer listed.",
   restored: "The cluster was restored.",
@@ -29,8 +29,8 @@ const CAUSES = {
 const count = (number) => number.toLocaleString("en");
 const serviceOf = (name) => (name.startsWith(ELECTION) ? name.slice(ELECTION.length) : "");
 
-function whyDelayed({ cause, ttl_seconds: ttl = MAX_TTL_S }) {
-  return `${CAUSES[cause] ?? `It has ended: ${cause}.`} It is granted again within ${ttl} s.`;
+function whyDelayed({ reason, ttl_seconds: ttl = MAX_TTL_S }) {
+  return `${REASONS[reason] ?? `It has ended: ${reason}.`} It is granted again within ${ttl} s.`;
 }
 
 // heardAt: when the answer with this lock came.

@@ -53,7 +53,7 @@ async def test_a_broken_lock_is_delayed_whatever_its_holder_does() -> None:
         assert f"has the fence {fence}" in told(await delete(api, "job?fence=1"))
         for _ in range(2):
             broken = (await delete(api, f"job?fence={fence}")).json
-            assert (broken["state"], broken["cause"]) == ("delayed", "broken")
+            assert (broken["state"], broken["reason"]) == ("delayed", "broken")
         assert "broken by an administrator" in told(await renew(api, "job/a"))
         assert "broken by an administrator" in told(await delete(api, "job/a"))
         for contender in "ab":

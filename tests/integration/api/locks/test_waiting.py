@@ -87,7 +87,7 @@ async def test_a_restore_wakes_readers_as_its_delay_begins_and_ends() -> None:
         read = await waiting(api, "/locks/job")
         api.cases.machine.begin_cluster_at(api.consensus.index + 1)
         await api.consensus.advance_index()
-        delayed = {"name": "job", "state": "delayed", "cause": "restored"}
+        delayed = {"name": "job", "state": "delayed", "reason": "restored"}
         assert (await read).json == delayed
         assert (await api.get("/locks")).json == {"locks": [], "all_delayed": True}
         assert "restored" in str((await renew(api, "job/a")).json["detail"])
