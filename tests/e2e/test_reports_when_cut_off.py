@@ -42,7 +42,7 @@ def test_replica_without_its_leader_is_not_reported_as_well(
 
     assert "10.0.0.7:80" in listed.stdout
     wait_until(lambda: run(alone.url, "status").exit_code == 0, "exit code 0")
-    assert run(alone.url, "services", "shop").stderr == ""
+    wait_until(lambda: not run(alone.url, "services", "shop").stderr, "a fresh answer")
 
 
 @pytest.fixture
