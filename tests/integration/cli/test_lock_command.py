@@ -200,8 +200,8 @@ async def test_a_terminal_works() -> None:
                 terminal.read_until("ask2")
                 terminal.press("it\n")
                 terminal.read_until("got it")
-                terminal.press("\x1a")
-                terminal.read_until("not suspended")
+                # The SIGCONT that comes with the terminal may undo the first ctrl-Z.
+                terminal.press_until("\x1a", "not suspended")
                 terminal.press("\x03")
                 terminal.read_until("prompt130" if not rest else "lost\n^C")
 
