@@ -1,8 +1,8 @@
 """Takes, renews, releases and breaks locks for clients, and describes them.
 
-A release wakes all waiters, and each then asks for the lock. A replica proposes only
-one of these requests at a time, and refuses the others from its own state. So a
-hand-over costs one entry for the release, and at most one for each replica.
+After a release, many waiters may ask for the lock. A replica proposes only one of these
+requests at a time, and refuses the others from its own state. So a hand-over costs one
+entry for the release, and at most one for each replica.
 
 Requests for locks wait in a queue. Renewals and releases do not, so they pass a crowd.
 """

@@ -94,7 +94,7 @@ def fence_to_break(query: Query) -> int:
 
 
 def check_renewal(query: Query, body: bytes) -> None:
-    """Refuse terms in a renewal: its client would count on a TTL that it has not."""
+    """Refuse terms in a renewal: its client would rely on a TTL that it lacks."""
     if sent := _misplaced(query) or next(iter(optional_object(body)), ""):
         rule = "is no part of a renewal: a lock keeps the terms of its PUT"
         raise invalid(sent[:MAX_SHOWN_CHARS], rule)
