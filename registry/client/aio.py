@@ -7,7 +7,6 @@ import uuid
 from collections.abc import (
     AsyncGenerator,
     AsyncIterator,
-    Callable,
     Coroutine,
     Mapping,
     Sequence,
@@ -42,7 +41,6 @@ from registry.client.errors import ClientClosed, UnknownServiceId
 from registry.client.instance import Instance, MetadataValue, Pick, ServiceSummary
 from registry.client.locking.block import LockBlock
 from registry.client.locking.contender import TTL_S as LOCK_TTL_S
-from registry.client.locking.contender import Contender
 from registry.client.locking.lock import Lock
 from registry.client.locking.locks import Locks
 from registry.client.options import warn_of_unknown
@@ -338,24 +336,6 @@ class AsyncRegistry:
                 name, ttl_s=ttl_s, holder=holder, on_change=on_change
             ),
             wait_s=wait_s,
-        )
-
-    def contender(
-        self,
-        name: str,
-        *,
-        ttl_s: float,
-        holder: str = "",
-        service_id: str = "",
-        on_change: Callable[[Lock], None],
-    ) -> Contender:
-        """For the command line, which decides itself when the work has stopped."""
-        return self.locks.contender(
-            name,
-            ttl_s=ttl_s,
-            holder=holder,
-            service_id=service_id,
-            on_change=on_change,
         )
 
     # -- finding and calling services

@@ -176,7 +176,7 @@ async def _with_lock(
             lost.set()
 
     async with AsyncRegistry(urls, caller=NO_CALLER) as registry:
-        contender = registry.contender(
+        contender = registry.locks.contender(
             options.name, ttl_s=options.ttl_s, on_change=on_change
         )
         try:

@@ -1,4 +1,4 @@
-"""`registry locks`: shows who holds the locks, and breaks one."""
+"""`registry locks`: shows the holders of locks, and breaks one."""
 
 from contextlib import suppress
 from functools import partial
@@ -55,7 +55,7 @@ _ask = partial(ask_upgraded, timeout_s=ANSWER_TIMEOUT_S, subject="locks")
 def locks(
     name: str | None, fence: int | None, url: str, output: str, *, breaks: bool
 ) -> None:
-    """Show who holds the locks, or break one.
+    """Show the holders of locks, or break one.
 
     The election of a service is the lock leader:SERVICE. Only an administrator may
     break a lock.

@@ -279,7 +279,7 @@ async def test_one_client_keeps_many_locks_through_failures(tmp_path: Path) -> N
 
         async with AsyncRegistry(cluster.urls) as registry, AsyncExitStack() as stack:
             contenders = [
-                registry.contender(f"job{n}", ttl_s=15, on_change=lambda _: None)
+                registry.locks.contender(f"job{n}", ttl_s=15, on_change=lambda _: None)
                 for n in range(1_000)
             ]
             for one in contenders:

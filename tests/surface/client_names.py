@@ -26,7 +26,6 @@ MODULES = (
 RECEIVED = {"BlockingView", "Kept", "Lock", "Registered", "View"}
 # Other modules of the library use these; users are not told of them.
 INTERNAL = {
-    "AsyncRegistry.contender",
     "Lock.lose",
     "Lock.not_renewed",
     "Lock.renewed",

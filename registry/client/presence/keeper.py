@@ -52,7 +52,7 @@ from registry.client.presence.switch import off_notice
 # Time limit for the deregistration. Without it, the lease expires. Up to half of it is
 # for the answer to a first registration that is still under way.
 LEAVE_S = 3.0
-# Of that time, a leader's work gets this much to stop before the instance leaves.
+# A leader's work gets this part of LEAVE_S to stop before the instance leaves.
 HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
 # Time limit of a heartbeat during an outage, so that its end is noticed soon.

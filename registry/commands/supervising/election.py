@@ -94,7 +94,7 @@ class Election:
     async def _stand(self, registry: "AsyncRegistry", me: "Registered") -> None:
         while True:
             self._lost.clear()
-            self._contender = contender = registry.contender(
+            self._contender = contender = registry.locks.contender(
                 ELECTION_PREFIX + self._name,
                 ttl_s=self._terms.ttl_s,
                 service_id=me.service_id,

@@ -53,7 +53,7 @@ ELECTION = f"leader:{SERVICE}"
 LOCKS = ("nightly", "hourly", ELECTION)
 INSTANCES = {ServiceId(f"db-{port}"): port for port in (1, 2, 3)}
 INSTANCE_TTL_S = 3.0
-# Of the requests, and of the turns.
+# The share of requests that are repeated, and of turns that end in a crash.
 REPEATED, CRASHES = 0.15, 0.1
 # So late the copy of a request may arrive.
 LATE_S = 4.0
