@@ -35,8 +35,9 @@ from registry.selection.steps import has_tags
 SIGN_S = 20.0
 # Longer outages are logged; the restart of a replica is shorter.
 LOG_AFTER_S = 3.0
-# After a tag has gone, calls wait this long for another instance to get it.
-HAND_OVER_S = 1.0
+# After a tag has gone, calls wait this long for another instance to get it. That covers
+# a leader under `registry run`, which drains for a second before its program ends.
+HAND_OVER_S = 3.0
 
 _Update = tuple[tuple[Instance, ...], Routing | None, Sequence[Entry]]
 

@@ -10,6 +10,7 @@ from registry.catalog.policy import Balancing, Policy, Retry
 from registry.client import Instance, NoInstance
 from registry.client.calling.calls import Calls
 from registry.client.integrations.target import Attempts
+from registry.client.presence.registrations import DRAIN_S
 from registry.client.watching import view as views
 from registry.client.watching.listing import Entry, Routing, listed_in
 from registry.client.watching.view import HAND_OVER_S, Freshness, View
@@ -134,7 +135,9 @@ async def test_calls_wait_only_for_a_moment_after_a_tag_has_gone(monkeypatch):
     clock.monotonic.return_value = 100.0
     show(db, at(1), at(2))
     assert waited_s() == HAND_OVER_S
-    clock.monotonic.return_value += HAND_OVER_S
+    clock.monotonic.return_value += DRAIN_S
+    assert waited_s() >= 1.0  # A leader's program gets time to end after its drain.
+    clock.monotonic.return_value += HAND_OVER_S - DRAIN_S
     show(db, at(1), at(3, "new"))
     assert waited_s() == 0.0
     await db.await_hand_over(("leader",), 600.0)
