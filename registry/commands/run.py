@@ -234,7 +234,9 @@ async def _serve(
             ) as registration,
         ):
             if candidacy is not None:
-                standing = asyncio.create_task(candidacy.run(registry, registration))
+                standing = asyncio.create_task(
+                    candidacy.run(registry.locks, registration)
+                )
                 after_leaving.push_async_callback(asyncio.wait_for, standing, None)
             code = await ended
             was_stopped = candidacy is not None and candidacy.has_stopped_it

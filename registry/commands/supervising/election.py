@@ -23,8 +23,9 @@ from registry.commands.supervising.watchdog import now_s
 from registry.locks.limits import ELECTION_PREFIX
 
 if TYPE_CHECKING:
-    from registry.client import AsyncRegistry, Registered
+    from registry.client import Registered
     from registry.client.locking.contender import Contender
+    from registry.client.locking.locks import Locks
 
 # With less, an expiry in whole seconds could pass between two renewals.
 MIN_TTL_S = 5.0
@@ -65,9 +66,9 @@ class Election:
         self._expires_s = 0.0
         self._last_problem = ""
 
-    async def run(self, registry: "AsyncRegistry", me: "Registered") -> None:
+    async def run(self, locks: "Locks", me: "Registered") -> None:
         """Stand until the program ends; then hand over."""
-        standing = asyncio.create_task(self._stand(registry, me))
+        standing = asyncio.create_task(self._stand(locks, me))
         either: list[asyncio.Future[Any]] = [standing, self._program.ended]
         try:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
@@ -91,10 +92,10 @@ class Election:
         self._program.terminate()
         await self._program.end(within_s=LEFTOVERS_S)
 
-    async def _stand(self, registry: "AsyncRegistry", me: "Registered") -> None:
+    async def _stand(self, locks: "Locks", me: "Registered") -> None:
         while True:
             self._lost.clear()
-            self._contender = contender = registry.locks.contender(
+            self._contender = contender = locks.contender(
                 ELECTION_PREFIX + self._name,
                 ttl_s=self._terms.ttl_s,
                 service_id=me.service_id,
