@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from registry.catalog import limits
 from registry.errors import InvalidField
+from registry.remote_names import SUFFIX_PATTERN
 from registry.texts import scalars
 from registry.texts.placeholders import placeholder_in
 from registry.texts.visible import visible
@@ -31,6 +32,9 @@ Schema = Mapping[str, Any]
 
 NAME = re.compile(limits.NAME_PATTERN)
 SERVICE_ID = re.compile(limits.SERVICE_ID_PATTERN)
+# These two also match what a link has copied.
+ANY_NAME = re.compile(limits.NAME_PATTERN + SUFFIX_PATTERN)
+ANY_ID = re.compile(limits.SERVICE_ID_PATTERN + SUFFIX_PATTERN)
 # What Eureka and Spring, Consul, gRPC and health+json call healthy.
 HEALTHY_WORDS = ("up", "ok", "pass", "passing", "serving")
 
@@ -311,6 +315,8 @@ def _flag(value: object, field: str, _: object) -> bool:
 FLAG = Kind(_flag, {"type": "boolean"})
 STRING = Kind(lambda value, field, _: string(value, field), {"type": "string"})
 SERVICE = matching(NAME, limits.NAME_RULE)
+# For reads: it may also be a service of another datacenter.
+ANY_SERVICE = matching(ANY_NAME, f"{limits.NAME_RULE}; @DATACENTER may follow")
 
 
 # -- checks of single values, also for the bodies of other protocols

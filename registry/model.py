@@ -17,6 +17,9 @@ ServiceName = NewType("ServiceName", str)
 # The name of a registration that describes a machine: see ``catalog.machines``.
 NO_SERVICE = ServiceName("")
 
+# It joins a name and its datacenter: see ``remote_names``.
+MARK = "@"
+
 MetadataValue = str | int | float | bool
 # Metadata keys of the registrations that `registry import` makes. On a copy here, the
 # value begins with the address of the source. At the source, it is our cluster's id.
@@ -227,6 +230,11 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
         return next((name for name in ("eureka", "consul") if name in prefixes), "")
 
     @property
+    def datacenter(self) -> str:
+        """The datacenter that a link has copied it from; empty: it is ours."""
+        return "" if self.copy is None else self.copy.sync.partition(MARK)[2]
+
+    @property
     def is_machine(self) -> bool:
         """True if it describes a machine, and no instance of a service."""
         return not self.name
@@ -341,7 +349,7 @@ class Transition(
     port: int
     # A Status; empty if the instance was not there; ``breaker:STATE``; or, for the
     # whole service and without an address, ``policy:set``, ``policy:default``,
-    # ``leader:elected`` or ``leader:none``.
+    # ``leader:elected``, ``leader:none``, ``failover:on`` or ``failover:off``.
     before: str
     # The same values; empty if the instance is gone. Equal to ``before`` if only the
     # cause has changed.

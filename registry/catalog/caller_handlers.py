@@ -10,6 +10,7 @@ from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State
 from registry.model import ServiceName
+from registry.remote_names import is_remote
 
 
 def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
@@ -91,6 +92,6 @@ def missed_outage(state: State, name: ServiceName, index: int) -> Outage | None:
     outage = outage_of(state, name)
     if outage is None or outage.state is ServiceState.DISMISSED:
         return None
-    if state.may_be_empty(name):
+    if state.may_be_empty(name) or name in state.failovers.entries or is_remote(name):
         return None
     return outage if index >= outage.position >> POSITION_BITS else None

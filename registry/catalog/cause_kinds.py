@@ -51,6 +51,7 @@ class CauseKind(StrEnum):
     BREAKER = auto()
     POLICY = auto()
     ELECTION = auto()
+    FAILOVER = auto()
     # The cause is empty.
     NONE = auto()
     # A newer version has written the cause.
@@ -126,6 +127,8 @@ _BY_BEGINNING = (
     (texts.POLICY_REMOVED, _K.POLICY),
     (texts.LEAD_TAKEN, _K.ELECTION),
     (texts.LEAD_ENDED, _K.ELECTION),
+    (texts.FAILED_OVER, _K.FAILOVER),
+    (texts.FAILOVER_ENDED, _K.FAILOVER),
 )
 _OF_BREAKERS = re.compile(
     "|".join(

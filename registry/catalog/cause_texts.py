@@ -38,6 +38,8 @@ MAINTENANCE_OVER = "maintenance is over"
 REPORTED = "reported "
 LEAD_TAKEN = "lead taken by "
 LEAD_ENDED = "lead ended: "
+FAILED_OVER = "failed over to "
+FAILOVER_ENDED = "no longer failed over to "
 CHECK_FAILED = "check_failed"
 WARNING = "warning"
 WAITING = "waiting"
@@ -233,6 +235,16 @@ def with_former(cause: str, former: str) -> str:
 def by_source(problem: str) -> str:
     """Return the cause of a copy that its source finds unhealthy."""
     return f"{REPORTED}unhealthy by its source: {problem}"[:MAX_CAUSE_LENGTH]
+
+
+def failed_over(datacenter: str) -> str:
+    """Return the cause of the beginning of a failover."""
+    return FAILED_OVER + datacenter
+
+
+def failover_ended(datacenter: str) -> str:
+    """Return the cause of the end of a failover."""
+    return FAILOVER_ENDED + datacenter
 
 
 def lead_taken(address: str, service_id: str, fence: int) -> str:

@@ -24,6 +24,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
+from registry.remote_names import is_remote
 
 # What each schema brings. Operators read it before they finalize an upgrade.
 BRINGS = {
@@ -46,7 +47,8 @@ BRINGS = {
     " `registry expect`, lost instances, services that keep crashing, no outage by a"
     " maintenance or by one look-up; copies that die with their sync leave the lists;"
     " `registry canary`, the calls of each version, the history of policies;"
-    " Consul's keys, sessions and transactions; locks and elections",
+    " Consul's keys, sessions and transactions; locks and elections;"
+    " links to other datacenters",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -67,6 +69,7 @@ SERVICE_STATES = 12
 RELEASES = 12
 KEYS = 12
 ELECTIONS = 12
+LINKS = 12
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -492,6 +495,10 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     is_part_empty: bool = False
     # With ``ended_empty``: the address and the machine of one of those copies, if any.
     ended_drained: tuple[tuple[Key, tuple[str, ...]], ...] = ()
+    # Of a link: the services that may fail over to its datacenter, as names and
+    # prefixes with `*`, and its place among the links. The lowest comes first.
+    failover: tuple[str, ...] = ()
+    order: int = 0
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
@@ -789,7 +796,7 @@ def needing(command: Register | Command) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
     if type(command) is Register:
         if command.copy is not None:
-            return SYNCS
+            return LINKS if command.datacenter else SYNCS
         if command.is_machine:
             return SEPARATE_INSTANCES
         if command.check is not None and command.check.is_lenient:
@@ -808,6 +815,8 @@ def needing(command: Register | Command) -> int:
         return LIMITED_DEREGISTER if command.name else 1
     if type(command) is ReportSync:
         report = command.report
+        if is_remote(command.name):
+            return LINKS
         if report.unrenewed or report.rights or command.expected == SAME_CLIENT:
             return SYNC_RIGHTS
         if command.report.is_partial:

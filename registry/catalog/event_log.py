@@ -43,6 +43,7 @@ REVIVED = "revived"
 STATUS = "status"
 BREAKER = "breaker"
 POLICY = "policy"
+FAILOVER = "failover"
 
 
 class EventLog:

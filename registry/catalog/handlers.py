@@ -6,6 +6,9 @@ changes anything. The wall times in commands end no lease.
 
 ``Suspect``, ``Opinion``, ``Outcomes`` and ``NoteTraffic`` change nothing: the machine
 passes them to its listeners.
+
+Only its link changes the copy of another datacenter's instance. To all other commands
+it is unknown.
 """
 
 from collections.abc import Iterator
@@ -81,6 +84,7 @@ from registry.model import (
     Status,
 )
 from registry.model import Drain as DrainRecord
+from registry.remote_names import is_remote
 
 # How many registrations and drains one Forget removes: a millisecond or two.
 FORGOTTEN_AT_ONCE = 1_000
@@ -118,7 +122,9 @@ def register(
             return Outcome(Code.NOT_THE_HOLDER)
         if obstacle := sync_handlers.obstacle(state, copy.sync, service_id, command):
             return Outcome(obstacle)
-    elif (owner := claim or waiting) and owner.registration.name != command.name:
+    elif (owner := claim or waiting) and (
+        owner.registration.name != command.name or is_remote(service_id)
+    ):
         return Outcome(Code.SERVICE_ID_TAKEN)
     if command.expected == UNUSED_ID and state.rules.unused_ids:
         if claim is not None or service_id in state.ended.entries:
@@ -344,7 +350,7 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
     service_id = command.service_id
     lease, gone = state.leases.get(service_id), state.gone.get(service_id)
     former = lease or gone or state.syncs.waiting.leases.get(service_id)
-    if former is None:
+    if former is None or is_remote(service_id):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration = former.registration
     if command.name and registration.name != command.name:
@@ -380,7 +386,7 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     says so.
     """
     lease = state.leases.get(command.service_id)
-    if lease is None:
+    if lease is None or is_remote(command.service_id):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration = lease.registration
     slot = state.slot_of(registration)
@@ -530,7 +536,7 @@ def _expire_check(state: State, item: CheckExpiry, when: When) -> Code:
 def _lease_of(state: State, service_id: ServiceId, name: ServiceName) -> Lease | None:
     lease = state.leases.get(service_id)
     is_meant = lease is not None and name in ("", lease.registration.name)
-    return lease if is_meant else None
+    return lease if is_meant and not is_remote(service_id) else None
 
 
 def _set_result(
@@ -751,7 +757,7 @@ def drain(state: State, position: int, command: Drain) -> Outcome:
 def _drain(state: State, key: Key, record: DrainRecord, when: When) -> Code:
     key = _stored(state, key)
     is_drained = key in state.drains
-    if not is_drained and key not in state.slots:
+    if not is_drained and (key not in state.slots or is_remote(key[0])):
         return Code.UNKNOWN_SERVICE_ID
     if not is_drained and len(state.drains) >= state.limits.drains:
         return Code.TOO_MANY_DRAINS
@@ -877,7 +883,7 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
     """
     key = _stored(state, command.key)
     slot = state.slots.get(key)
-    if slot is None:
+    if slot is None or is_remote(key[0]):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration = state.leases[slot.ids[-1]].registration
     former = state.breakers.get(key)

@@ -14,6 +14,7 @@ from typing import Any
 
 from registry.catalog import (
     caller_handlers,
+    failing_over,
     handlers,
     outcomes,
     snapshot,
@@ -61,6 +62,7 @@ from registry.catalog.event_log import CatalogEvent, EventLog
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.new_instances import is_register, register_new
 from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import When
 from registry.catalog.rules import rules_of
 from registry.catalog.state import State
 from registry.catalog.views import Catalog
@@ -136,7 +138,8 @@ class Listener(ABC):
         """Something at these addresses came, changed or went. Keys may repeat.
 
         The list includes the instances of a service with a new policy, and those that
-        are listed, or no longer, because the panic of their service began or ended.
+        are listed, or no longer, because the panic of their service began or ended. It
+        also has the keys of remote services, and of stand-ins: see ``failovers``.
         """
         return
 
@@ -252,18 +255,21 @@ class CatalogMachine:
 
         Raises UnknownCommandError. Any other exception is the same on every replica.
         """
-        decoded = decode(command)
+        decoded, state = decode(command), self._state
+        marks = failing_over.marks_of(state) if state.failovers.has_links else None
         handle = _HANDLERS.get(type(decoded))
         if handle is not None:
-            outcome = handle(self._state, position, decoded)
+            outcome = handle(state, position, decoded)
             if type(decoded) is Renew:
                 for listener in self._on_renewed:
                     listener.renewed(decoded)
         elif isinstance(decoded, Register):
-            outcome = handlers.register(self._state, position, decoded, len(command))
+            outcome = handlers.register(state, position, decoded, len(command))
         else:
             self._pass_on(position, decoded)
             outcome = Outcome(Code.OK)
+        if marks is not None:
+            failing_over.follow(state, marks, When(position, decoded.at_ms))
         return outcomes.encode(outcome)
 
     def _pass_on(self, position: int, command: AnyCommand) -> None:

@@ -177,6 +177,8 @@ class Machines:
         return None
 
     def _covering(self, keys: _KeysByName, guest: Registration) -> list[Instance]:
+        if guest.datacenter:  # Its address may be that of one of our machines.
+            return []
         found = [self.shown[key] for key in keys.of(names_of(guest))]
         return [
             record for record in found if matches(record.registration.tags, guest.name)

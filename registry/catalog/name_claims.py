@@ -16,6 +16,7 @@ Our own API tells all services apart, but other protocols do not:
    bar is part of the registration, so it lasts until the client registers again.
 4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
    tag that moves to another instance, would hand the name to the next service.
+5. The copies of another datacenter claim nothing.
 """
 
 import re
@@ -35,6 +36,7 @@ from registry.model import (
     Registration,
     ServiceName,
 )
+from registry.remote_names import is_remote
 
 K = TypeVar("K")
 # A service's name, and either a tag in lower case, SPELLING, WHOLE or WITH_PORT.
@@ -103,6 +105,11 @@ class NameClaims:
             return []
         rivals = self._rivals(ServiceName(name), tag)
         return [claim[0] for claim in sorted(rivals, key=self._seniority)]
+
+    def spellings_of(self, name: str) -> list[ServiceName]:
+        """Return the services with a registration that has this name in any case."""
+        claims = self._claims(name.lower(), SPELLING)
+        return [claim[0] for claim in claims if self.is_registered(*claim)]
 
     def bars(self, new: Registration, rights: tuple[str, ...]) -> tuple[Bar, ...]:
         """Return the bars of a registration whose token has these rights."""
@@ -315,7 +322,7 @@ def _eureka_names(described: InstanceDescription) -> str:
 
 @lru_cache(_CACHED)
 def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim, ...]:
-    if name == NO_SERVICE:
+    if name == NO_SERVICE or is_remote(name):
         return ()
     own = [SPELLING, WHOLE] if "." in name else [SPELLING]
     own += [WITH_PORT] if PORT.search(name) else []

@@ -109,6 +109,7 @@ def register_new(
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
     losses, elections = state.setbacks.losses.entries, state.elections.entries
+    may_fail_over = state.failovers.entries and state.failovers.sources
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -139,6 +140,7 @@ def register_new(
             or size_bytes > room_bytes
             or (blocked and host_value(host) in blocked)
             or (elections and name in elections)
+            or (may_fail_over and name.lower() in may_fail_over)
             or sent.exclusive
             or sent.schema > SCHEMA
             or canonical_host(host) != host

@@ -83,6 +83,8 @@ class SchemaRules:
         self.stable_cluster_names: Final = schema >= 12
         # Keys and sessions can be written, so a read of them must be current.
         self.keys: Final = schema >= 12
+        # Links keep copies of other datacenters' services.
+        self.links: Final = schema >= 12
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -11,12 +11,14 @@ from typing import Any, Generic, TypeVar
 
 from msgspec.structs import replace
 
+from registry.catalog import failing_over
 from registry.catalog.callers import Pulse
 from registry.catalog.commands import (
     BREAKERS_AND_POLICIES,
     ELECTIONS,
     GUARDED_NAMES,
     LENIENT_CHECKS,
+    LINKS,
     NAMED_CHECKS,
     OUTAGES,
     OWN_CHECKS,
@@ -33,6 +35,7 @@ from registry.catalog.commands import (
 from registry.catalog.declarations import Contact, Expectation
 from registry.catalog.elections import Election
 from registry.catalog.event_log import CatalogEvent
+from registry.catalog.failovers import StoredFailover
 from registry.catalog.interning import share, share_lease, share_transition
 from registry.catalog.lapsing import Lapsing
 from registry.catalog.name_claims import Claim
@@ -417,6 +420,16 @@ SECTIONS: tuple[Section[Any], ...] = (
         items=lambda state: state.policy_history.entries.items(),
         load=_each(lambda state, item: state.policy_history.put(*item)),
     ),
+    Section(
+        "failovers",
+        tuple[ServiceName, StoredFailover],
+        LINKS,
+        items=lambda state: [
+            (name, failover.stored())
+            for name, failover in state.failovers.entries.items()
+        ],
+        load=_each(lambda state, item: failing_over.load(state, *item)),
+    ),
 )
 
 
@@ -435,3 +448,5 @@ def connect_sections(state: State) -> None:
         raise ValueError("a snapshot holds the state of an unknown registration")
     if not {*state.syncs.ids, *state.syncs.waiting.ids} <= state.syncs.records.keys():
         raise ValueError("a snapshot holds a copy without its sync")
+    state.failovers.relink(state.syncs.records)
+    state.failovers.is_relinked = False

@@ -24,6 +24,7 @@ These maps decide everything, and a snapshot holds exactly them:
     callers   (service, caller)  -> Dependency
     claims    (name, tag)        -> since when it has a rival, or has no registration
     elections name               -> its leader, or its last one
+    failovers name               -> the datacenter whose instances it lists
     history   the last transitions of each service
     events    those that may not be in a shipped log yet
 
@@ -80,6 +81,7 @@ from registry.catalog.elections import (
     is_leader_tag,
 )
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
+from registry.catalog.failovers import Failovers
 from registry.catalog.history import History
 from registry.catalog.indexes import (
     Addresses,
@@ -134,6 +136,7 @@ from registry.model import (
     Status,
     Transition,
 )
+from registry.remote_names import is_remote
 
 # How many renewals of a service are left to its next reader: a millisecond or two.
 MAX_UNSHOWN = 1_000
@@ -170,6 +173,7 @@ class State:
         self.callers = Callers(limits)
         self.claims = NameClaims(limits)
         self.elections = Elections(self.claims)
+        self.failovers = Failovers()
         self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
         self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
         self.drains: OrderedDict[Key, Drain] = OrderedDict()
@@ -184,6 +188,7 @@ class State:
         )
         self.setbacks = Setbacks(limits.setbacks, self.history)
         self.events = EventLog(max_events=limits.events)
+        # It lacks remote instances: their private addresses may be ours, too.
         self.addresses = Addresses()
         self.substitutes = Substitutes()
         self.annotated = Annotated()
@@ -195,12 +200,17 @@ class State:
         self.changed_separately: list[InstanceKey] = []
         self.changed_policies: list[ServiceName] = []
         self.changed_outputs: list[InstanceKey] = []
+        # Our own services, and those that are failed over.
         self.names = SortedNames()
+        # The services of other datacenters, their addresses, and the healthy ones.
+        self.remote_names = SortedNames()
+        self.remote_addresses = self.remote_healthy = 0
 
     def begin_cluster_at(self, index: int) -> None:
         """Mark every service as changed at ``index``; see ``CatalogMachine``."""
         self.index = self.removal_index = index
-        for service in self.services.values():
+        empty = [failover.empty for failover in self.failovers.entries.values()]
+        for service in (*self.services.values(), *empty):
             service.index = index
             service.view = None
         for name, election in list(self.elections.entries.items()):
@@ -685,7 +695,11 @@ class State:
         """Add a service. The caller adds its first instance at once."""
         service = Service(name, index, {})
         self.services[name] = service
-        self.names.add(name)
+        if is_remote(name):
+            self.remote_names.add(name)
+            self.failovers.add_source(name)
+        elif name not in self.failovers.entries:
+            self.names.add(name)
         return service
 
     def put_slot(self, slot: Slot) -> tuple[Instance | None, Instance]:
@@ -700,7 +714,10 @@ class State:
         service, speaker = self.services[key[0]], self.slots.get(key)
         crowd = service.crowds.get(key) if service.crowds else None
         if speaker is None:
-            self.addresses.add_all((key,))
+            if is_remote(key[0]):
+                self.remote_addresses += 1
+            else:
+                self.addresses.add_all((key,))
         elif crowd is None and speaker.instance_key != slot.instance_key:
             crowd = service.crowds[key] = Crowd()
             crowd.put(speaker, service.shown[key])
@@ -750,13 +767,20 @@ class State:
         former = service.shown.get(key)
         was_healthy = former is not None and former.status is Status.HEALTHY
         change = (shown.status is Status.HEALTHY) - was_healthy
-        self.healthy += change
-        service.healthy += change
+        if change:
+            self._count_healthy(service, change)
         self.slots[key], service.shown[key] = slot, shown
         if self.breakers.by_state:
             recount(service, former, shown)
         service.view = None
         return former
+
+    def _count_healthy(self, service: Service, change: int) -> None:
+        service.healthy += change
+        if is_remote(service.name):
+            self.remote_healthy += change
+        else:
+            self.healthy += change
 
     def show(
         self, slot: Slot, when: When, why: str = "", split_from: Instance | None = None
@@ -807,6 +831,8 @@ class State:
 
         ``before`` is the instance as it was, if its status has changed or it has ended.
         """
+        if is_remote(service.name):  # Its own datacenter judges it.
+            return
         if not self.rules.service_states:
             if self.rules.outages:
                 self.outages.follow(service, line)
@@ -920,7 +946,9 @@ class State:
         self.machines.follow(shown, None)
         service.view = None
         service.index = when.index
-        was_last = not service.shown and self.rules.service_states
+        was_last = (
+            not service.shown and self.rules.service_states and not is_remote(key[0])
+        )
         if was_last:
             self.expectations.outlive(shown, when.position)
         if cause:
@@ -937,14 +965,16 @@ class State:
     def _vacate(self, service: Service, key: Key, when: When) -> Instance:
         """Remove an address with its only instance; return the instance."""
         del self.slots[key]
-        self.addresses.remove(key)
+        if is_remote(key[0]):
+            self.remote_addresses -= 1
+        else:
+            self.addresses.remove(key)
         if key in self.drains:
             drain = self.drains[key]
             self.drains[key] = replace(drain, left_at=when.position)
         shown = service.shown.pop(key)
         if shown.status is Status.HEALTHY:
-            self.healthy -= 1
-            service.healthy -= 1
+            self._count_healthy(service, -1)
         if shown.breaker is not None:
             self.breakers.drop(key)
             recount(service, shown, None)
@@ -952,7 +982,11 @@ class State:
 
     def _close_service(self, service: Service, index: int) -> None:
         del self.services[service.name]
-        self.names.remove(service.name)
+        if is_remote(service.name):
+            self.remote_names.remove(service.name)
+            self.failovers.remove_source(service.name)
+        elif service.name not in self.failovers.entries:
+            self.names.remove(service.name)
         self.removal_index = index
 
     def discard(self, count: int) -> bool:
@@ -986,7 +1020,8 @@ class State:
             self.addresses, self.breakers, self.history, self.names, self.events,
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
             self.outages, self.callers, self.claims, self.setbacks, self.expectations,
-            self.reservations, self.policy_history, self.elections,
+            self.reservations, self.policy_history, self.elections, self.failovers,
+            self.remote_names,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

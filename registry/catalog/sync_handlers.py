@@ -22,6 +22,7 @@ from registry.catalog.records import Slot, When, key_of
 from registry.catalog.state import State
 from registry.catalog.syncs import SyncRecord
 from registry.model import InstanceDescription, ServiceId, Status
+from registry.remote_names import is_remote
 
 
 def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
@@ -39,6 +40,8 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
     if former is not None and former.is_held_by(report):
         term, step = former.term, former.step
     records[command.name] = SyncRecord(report, position, command.at_ms, term, step)
+    if is_remote(command.name):
+        state.failovers.relink(records)
     return Outcome(Code.OK, term)
 
 
@@ -84,6 +87,8 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     ended = _end_some(state, syncs.all_of(name), when, cause)
     if command.removes_record and not syncs.all_of(name):
         del syncs.records[name]
+        if is_remote(name):
+            state.failovers.relink(syncs.records)
     return Outcome(Code.OK, ended)
 
 
@@ -188,7 +193,10 @@ def first_status(
     """
     assert command.copy is not None
     if command.copy.trouble:
-        return Status.UNHEALTHY, cause_texts.by_source(command.copy.trouble)
+        status = Status.UNHEALTHY
+        if command.datacenter and command.initial_status is not Status.HEALTHY:
+            status = command.initial_status
+        return status, cause_texts.by_source(command.copy.trouble)
     former = None if slot is None else state.leases[command.service_id].registration
     if slot and former and former.is_probed and _checks(former) == _checks(command):
         return slot.status, slot.cause

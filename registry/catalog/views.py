@@ -12,6 +12,10 @@ rendering while the index is the same. If it shows ``last_heartbeat_ms``, it mus
 compare ``view_number`` once a second, by its own clock. Rejected: to let the views lag
 behind by log time. Nothing here has a clock, and where renewals are rare the lag would
 last until the next one.
+
+A service that is failed over also has *stand-ins* (see ``failovers``). The methods for
+callers include them: ``service``, ``counts``, ``names``, ``shown``, ``instance_at``,
+``instances_at`` and ``count_at``. All others know only what is stored.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -30,6 +34,7 @@ from registry.catalog.declarations import (
     newest_of,
 )
 from registry.catalog.elections import Election
+from registry.catalog.failovers import Failover
 from registry.catalog.indexes import host_value
 from registry.catalog.lapsing import Term
 from registry.catalog.machines import names_of
@@ -74,6 +79,7 @@ from registry.model import (
     Status,
     Transition,
 )
+from registry.remote_names import datacenter_of, is_remote
 
 
 def is_panic(service: Service) -> bool:
@@ -90,16 +96,22 @@ def is_listed(instance: Instance, *, is_panic: bool) -> bool:
     return not instance.is_cut_off
 
 
-def build(service: Service) -> ServiceView:
+def build(service: Service, state: State) -> ServiceView:
     """Build the view of a service as it is now, and store it in the service."""
+    instances = tuple(service.shown.values())
+    crowds = {
+        key: tuple([instance for _, instance in crowd.members.values()])
+        for key, crowd in service.crowds.items()
+    }
+    if (failover := state.failovers.entries.get(service.name)) is not None:
+        source = state.services[failover.source]
+        instances += tuple(failover.speakers(source))
+        crowds |= failover.crowds(source)
     view = view_of(
         service.name,
         service.index,
-        tuple(service.shown.values()),
-        {
-            key: tuple([instance for _, instance in crowd.members.values()])
-            for key, crowd in service.crowds.items()
-        },
+        instances,
+        crowds,
         are_healthy=service.healthy == len(service.shown),
         may_be_cut_off=service.cut_off > 0,
     )
@@ -137,8 +149,8 @@ class Catalog:
 
     @property
     def instances(self) -> int:
-        """How many addresses the services have, whatever their status."""
-        return len(self._state.slots)
+        """How many addresses our own services have, whatever their status."""
+        return len(self._state.slots) - self._state.remote_addresses
 
     @property
     def healthy(self) -> int:
@@ -147,8 +159,13 @@ class Catalog:
 
     @property
     def services(self) -> int:
-        """How many services have an instance."""
-        return len(self._state.services)
+        """How many of our own services have an instance."""
+        return len(self._state.services) - len(self._state.remote_names)
+
+    @property
+    def remote_instances(self) -> tuple[int, int]:
+        """How many addresses the remote services have, and how many are healthy."""
+        return self._state.remote_addresses, self._state.remote_healthy
 
     @property
     def size_bytes(self) -> int:
@@ -162,14 +179,59 @@ class Catalog:
 
     def service(self, name: str) -> ServiceView | None:
         """Return the service; None if it has no instances."""
-        service = self._state.services.get(ServiceName(name))
+        service = self._state.services.get(ServiceName(name)) or self._empty(name)
         if service is None:
             return None
         if service.view is not None:
             return service.view
         self._state.show_renewals(service)
         self._views_built = service.view_number = self._views_built + 1
-        return build(service)
+        return build(service, self._state)
+
+    def _empty(self, name: str) -> Service | None:
+        """Return what holds the index and view of a service with only stand-ins."""
+        failover = self._state.failovers.entries.get(ServiceName(name))
+        return None if failover is None else failover.empty
+
+    def failover(self, name: str) -> Failover | None:
+        """Return the failover of a service. Read-only; valid until the next entry."""
+        return self._state.failovers.entries.get(ServiceName(name))
+
+    def failed_over(self) -> Collection[ServiceName]:
+        """Return the services that are failed over; no copy."""
+        return self._state.failovers.entries.keys()
+
+    def remote_names(self) -> Sequence[ServiceName]:
+        """Return the services of other datacenters, sorted; an immutable sequence."""
+        return self._state.remote_names.all()
+
+    def remote_spellings(self, name: str) -> Collection[ServiceName]:
+        """Return the remote services with this plain name, in any case; no copy."""
+        return self._state.failovers.sources.get(name.lower(), ())
+
+    def datacenters(self) -> list[str]:
+        """Return the datacenters that have a link, sorted."""
+        if not self._state.failovers.has_links:
+            return []
+        return sorted(filter(None, map(datacenter_of, self._state.syncs.names())))
+
+    def _stand_ins(self, key: Key) -> list[Instance]:
+        failover = self._state.failovers.entries.get(key[0])
+        if failover is None or key not in failover.addresses:
+            return []
+        return failover.at(self._state.services[failover.source], key)
+
+    def _stand_in(self, key: InstanceKey) -> Instance | None:
+        """The key of an address names its speaker."""
+        state = self._state
+        failover = state.failovers.entries.get(key[0])
+        if failover is None or key[:3] not in failover.addresses:
+            return None
+        there = (failover.source, key[1], key[2])
+        copy = state.services[there[0]].shown[there]
+        found = state.instance((*there, key[3])) if len(key) == 4 else copy
+        is_healthy = found is not None and found.status is Status.HEALTHY
+        return failover.stand_in(found) if found and is_healthy else None
 
     def view_number(self, name: str) -> int:
         """Return a number that only the service's present view has; 0: none is built.
@@ -177,18 +239,25 @@ class Catalog:
         A reader that kept the view to compare it would keep all its instances alive.
         """
         service: Service | None = self._state.services.get(name)  # type: ignore[call-overload]
+        service = service or self._empty(name)
         return 0 if service is None or service.view is None else service.view_number
 
     def counts(self, name: str) -> tuple[int, int]:
         """Return how many addresses a service has, and how many of them are healthy."""
-        service = self._state.services.get(ServiceName(name))
-        return (0, 0) if service is None else (len(service.shown), service.healthy)
+        state = self._state
+        service: Service | None = state.services.get(name)  # type: ignore[call-overload]
+        own = (0, 0) if service is None else (len(service.shown), service.healthy)
+        if state.failovers.entries and (failover := self.failover(name)):
+            return own[0] + len(failover.addresses), own[1] + len(failover.addresses)
+        return own
 
     def service_index(self, name: str) -> int:
         """Return the index of the service's last change, without building its view."""
         # Without the call of ServiceName, as each read comes here.
         service: Service | None = self._state.services.get(name)  # type: ignore[call-overload]
-        return self._state.removal_index if service is None else service.index
+        if service is None and (service := self._empty(name)) is None:
+            return self._state.removal_index
+        return service.index
 
     @property
     def has_breakers(self) -> bool:
@@ -203,7 +272,10 @@ class Catalog:
     def hides_instances(self, name: str) -> bool:
         """True if a filter may find healthy instances that the plain list lacks."""
         service = self._state.services.get(ServiceName(name))
-        return service is not None and bool(service.cut_off or service.crowds)
+        if service is not None and (service.cut_off or service.crowds):
+            return True
+        failover = self.failover(name)
+        return failover is not None and self.hides_instances(failover.source)
 
     def removal_index(self, name: str) -> int:
         """Return the index of a service without instances.
@@ -214,7 +286,7 @@ class Catalog:
         return self._state.removal_index
 
     def names(self) -> Sequence[ServiceName]:
-        """Return the names of all services, sorted; an immutable sequence."""
+        """Return the names of all services but remote ones, sorted; immutable."""
         return self._state.names.all()
 
     def registration(self, service_id: str) -> Registration | None:
@@ -313,16 +385,17 @@ class Catalog:
 
     def instance_at(self, key: InstanceKey) -> Instance | None:
         """Return the instance with this key; None also for a record of a machine."""
-        return self._state.instance(key)
+        found = self._state.instance(key)
+        return self._stand_in(key) if found is None and len(key) == 4 else found
 
     def instances_at(self, key: Key) -> list[Instance]:
         """Return all instances of a service at an address, oldest first."""
-        return self._instances(self._state.slots_at(key))
+        return self._instances(self._state.slots_at(key)) or self._stand_ins(key)
 
     def count_at(self, key: Key) -> int:
         """Return how many instances a service has at an address."""
         if key not in self._state.slots:
-            return 0
+            return len(self._stand_ins(key))
         crowd = self._state.services[key[0]].crowds.get(key)
         return 1 if crowd is None else len(crowd.members)
 
@@ -333,7 +406,8 @@ class Catalog:
     def shown(self, key: Key) -> Instance | None:
         """Return the instance that speaks for an address."""
         service = self._state.services.get(key[0])
-        return None if service is None else self._state.shown(service, key)
+        found = None if service is None else self._state.shown(service, key)
+        return self._stand_in(key) if found is None else found
 
     def keys_of(self, name: str, host: str, port: int) -> list[Key]:
         """Return the keys of a service's instance, by any spelling of its host.
@@ -341,6 +415,9 @@ class Catalog:
         There is one at most, or before schema 6 one for each spelling: then the one
         that is written like this comes first.
         """
+        if is_remote(name):
+            key = (ServiceName(name), canonical_host(host), port)
+            return [key] if key in self._state.slots else []
         keys = [key for key in self._state.addresses.at(host, port) if key[0] == name]
         return sorted(keys, key=lambda key: key[1] != host) if len(keys) > 1 else keys
 
@@ -366,7 +443,19 @@ class Catalog:
 
     def keys(self) -> list[Key]:
         """Return the addresses of all services; a copy."""
-        return list(self._state.slots)
+        keys = list(self._state.slots)
+        if self._state.remote_addresses:
+            return [key for key in keys if not is_remote(key[0])]
+        return keys
+
+    def remote_keys(self) -> list[Key]:
+        """Return the addresses of remote services, and then of stand-ins; a copy."""
+        state = self._state
+        services = (state.services[name] for name in self.remote_names())
+        keys = [key for service in services for key in service.shown]
+        for failover in state.failovers.entries.values():
+            keys += sorted(failover.addresses)
+        return keys
 
     def keys_of_host(self, host: str) -> list[Key]:
         """Return the addresses of all services at a host, in any spelling; sorted."""
@@ -585,7 +674,7 @@ class Catalog:
         counts = {state.value: by_state.get(state, 0) for state in BreakerState}
         # An instance without a record was always closed.
         others = sum(counts.values()) - counts[BreakerState.CLOSED]
-        counts[BreakerState.CLOSED] = len(self._state.slots) - others
+        counts[BreakerState.CLOSED] = self.instances - others
         return counts
 
     def gone(self, service_id: str) -> Gone | None:

@@ -70,6 +70,11 @@ def token() -> None:
     help="Locks it may hold: NAME, PREFIX* or '*'. An election needs only --register.",
 )
 @click.option(
+    "--link",
+    multiple=True,
+    help="Datacenters whose copies it may write, with `registry sync datacenter`.",
+)
+@click.option(
     "--read-keys",
     multiple=True,
     help="A key it may read: KEY, 'PREFIX*' or '*'. Repeat the option for more.",

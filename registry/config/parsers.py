@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from registry.config.settings import Address
 from registry.health.networks import parse_network
+from registry.remote_names import DATACENTER_PATTERN
 from registry.texts import scalars
 from registry.texts.spelling import Names
 
@@ -20,7 +21,7 @@ Parser = Callable[[object], object]
 _HOST = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9._-]{0,252})")
 _IPV6 = re.compile(r"[0-9A-Fa-f:.]+(%[A-Za-z0-9._-]+)?")
 _NODE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-_DATACENTER = re.compile(r"[a-z0-9_-]{1,63}")
+_DATACENTER = re.compile(DATACENTER_PATTERN)
 _ZONE = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*")
 _UNFIT = re.compile("[\x00-\x1f\x7f\ud800-\udfff]")
 _COMMA = re.compile(r"[0-9],[0-9]")

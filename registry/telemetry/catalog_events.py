@@ -37,6 +37,7 @@ MESSAGES = {
     event_log.STATUS: "Status changed",
     event_log.BREAKER: "Breaker changed",
     event_log.POLICY: "Policy changed",
+    event_log.FAILOVER: "Failover changed",
 }
 _WARNED = frozenset((Status.UNHEALTHY.value, f"breaker:{BreakerState.OPEN.value}"))
 

@@ -43,6 +43,7 @@ ROOMS = (
         "labels",
         "model",
         "ports",
+        "remote_names",
         "texts",
         "version",
     ),
@@ -84,6 +85,7 @@ PURE = (
     "registry/labels.py",
     "registry/model.py",
     "registry/addresses.py",
+    "registry/remote_names.py",
 )
 PURE_LIBRARIES = (
     "abc", "array", "bisect", "collections", "copy", "dataclasses", "enum",
@@ -91,7 +93,7 @@ PURE_LIBRARIES = (
     "operator", "re", "string", "struct", "sys.intern", "types", "typing",
     "urllib.parse", "zlib", "registry.addresses", "registry.balancing",
     "registry.catalog", "registry.keys", "registry.locks", "registry.model",
-    "registry.selection",
+    "registry.remote_names", "registry.selection",
     "os.path.commonprefix", "sortedcontainers", "copy", "weakref",
 )  # fmt: skip
 
@@ -113,6 +115,7 @@ CLIENT_LIBRARIES = (
     "registry.client_tls",
     "registry.labels",
     "registry.model",
+    "registry.remote_names",
     "registry.selection",
     "registry.texts",
     "aiohttp",

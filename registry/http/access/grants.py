@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from registry.model import MARK
+
 # In a token's entry: all services. In a request: something about all of them.
 EVERY = "*"
 _ROUNDING_S = 1e-6
@@ -22,6 +24,8 @@ class Right(StrEnum):
     POLICY = "policy"
     # Hold locks. An election needs ``REGISTER`` instead.
     LOCK = "lock"
+    # Write the copies of another datacenter. It lists datacenters.
+    LINK = "link"
     # Read keys, and see all sessions.
     READ_KEYS = "read_keys"
     # Write and lock keys, and have sessions. It includes reading those keys.
@@ -35,7 +39,7 @@ class Right(StrEnum):
 # An entry grants these rights per service. The other rights are true or false.
 PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
 # These rights list names, or prefixes of names.
-PER_NAME = (*PER_SERVICE, Right.LOCK)
+PER_NAME = (*PER_SERVICE, Right.LOCK, Right.LINK)
 # These rights list keys, not services.
 PER_KEY = (Right.READ_KEYS, Right.WRITE_KEYS)
 
@@ -89,7 +93,14 @@ class Grant:
         return (EVERY,) if self.is_admin else self.services.get(right, ())
 
     def allows(self, right: Right, service: str) -> bool:
-        """Return True if it permits this for a service; ``EVERY`` stands for all."""
+        """Return True if it permits this for a service; ``EVERY`` stands for all.
+
+        Only a link may write ``shop@west``. All other rights go by ``shop``.
+        """
+        if MARK in service and right in PER_SERVICE:
+            service, _, datacenter = service.partition(MARK)
+            if right is Right.REGISTER:
+                right, service = Right.LINK, datacenter
         patterns = self.services.get(right, ())
         if self.is_admin or service in patterns:
             return True

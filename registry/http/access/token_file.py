@@ -102,6 +102,7 @@ _EXAMPLES = {
     "subject": '"repo:example/shop:*"',
     "issuer": '"NAME"',
     "lock": '["nightly", "billing-*"]',
+    "link": '["west"]',
     "read_keys": '["config/shop/*", "config/common"]',
     "write_keys": '["service/pg/*", "locks/nightly"]',
 }
@@ -119,6 +120,7 @@ class _TokenEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     report: tuple[str, ...] | None = None
     policy: tuple[str, ...] = ()
     lock: tuple[str, ...] = ()
+    link: tuple[str, ...] = ()
     read_keys: tuple[str, ...] = ()
     write_keys: tuple[str, ...] = ()
     backup: bool = False
@@ -497,6 +499,7 @@ def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
         Right.REPORT: report,
         Right.POLICY: of.policy,
         Right.LOCK: of.lock,
+        Right.LINK: of.link,
         Right.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
         Right.WRITE_KEYS: of.write_keys,
         Right.BACKUP: (EVERY,) if of.backup or by_discover else (),

@@ -14,7 +14,7 @@ from registry.protocols.native.messages import locks, options, parameters
 
 def named(request: Request) -> Iterable[str]:
     """The service in the path. Raises InvalidField if the name is not valid."""
-    return (parameters.NAME.read(request),)
+    return (parameters.ANY_NAME.read(request),)
 
 
 def watched(request: Request) -> Iterable[str]:

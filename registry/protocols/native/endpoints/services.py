@@ -149,7 +149,7 @@ class ServicesApi(Endpoints):
 
     @handles("GET /services/{service_name}")
     async def service(self, request: Request) -> Answer:
-        name, url = parameters.NAME.read(request), request.rel_url
+        name, url = parameters.ANY_NAME.read(request), request.rel_url
         wanted, consistency = options.service_options(url)
         blocking = options.blocking_options(url)
         if blocking and (held := await self._held(request, name, blocking)):

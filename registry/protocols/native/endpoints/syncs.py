@@ -18,8 +18,9 @@ from registry.errors import (
     SelfRegistered,
     ServiceIdTaken,
 )
+from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
-from registry.http.guard import judged_grant
+from registry.http.guard import judged_grant, permit
 from registry.http.warnings import warn
 from registry.model import RegistrationRequest, ServiceName
 from registry.protocols.frontend import Context
@@ -27,6 +28,7 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, syncs
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights
+from registry.remote_names import datacenter_of, is_remote
 from registry.services.barred_names import barred_warnings
 from registry.services.discovery import CONSISTENT
 from registry.services.machines import maintenance_warnings
@@ -62,7 +64,7 @@ class SyncsApi(Endpoints):
     @handles("PUT /syncs/{sync}")
     async def report(self, request: web.Request) -> web.Response:
         """A standby gets the term 0, and no error: nothing is wrong with it."""
-        Rights(request).permit_any()
+        _permit(request)
         body = await self._context.read_explained_body(request)
         report = syncs.report(body, partial(warn, request))
         await self._context.reach()
@@ -186,7 +188,7 @@ class SyncsApi(Endpoints):
                     rights.confined(copy),
                     fence,
                     deadline_s=deadline_s,
-                    rights=rights.if_narrow(),
+                    rights=None if is_remote(name) else rights.if_narrow(),
                 )
                 made = context.catalog.copy(item.service_id)
                 warnings += barred_warnings(made)
@@ -217,14 +219,15 @@ class SyncsApi(Endpoints):
 
     def _writer(self, request: web.Request) -> SyncWriter:
         rights, grant = Rights(request), judged_grant(request)
-        rights.permit_any()
+        _permit(request)
+        is_link = is_remote(parameters.SYNC.read(request))
         return SyncWriter(
             self._context,
             self._context.discovery,
             parameters.SYNC.read(request),
             client=grant.name if grant else "",
-            covers=rights.covers,
-            rights=rights.services(),
+            covers=(lambda _: True) if is_link else rights.covers,
+            rights=() if is_link else rights.services(),
             deadline_s=self._context.deadline_s(),
         )
 
@@ -237,7 +240,7 @@ class SyncsApi(Endpoints):
         )
 
     async def _large_body(self, request: web.Request) -> bytes:
-        Rights(request).permit_any()
+        _permit(request)
         max_bytes = limits.MAX_COPIES_BYTES
         rule = f"the copies of one request may have at most {max_bytes} bytes"
         return await self._context.read_large_body(request, max_bytes, rule)
@@ -245,6 +248,14 @@ class SyncsApi(Endpoints):
     def _written(self, **fields: object) -> web.Response:
         headers = {INDEX_HEADER: str(self._context.catalog.index)}
         return json_response(orjson.dumps(fields), headers)
+
+
+def _permit(request: web.Request) -> None:
+    """A link needs the right for its datacenter, another sync that for a service."""
+    if datacenter := datacenter_of(parameters.SYNC.read(request)):
+        permit(request, Right.LINK, datacenter)
+    else:
+        Rights(request).permit_any()
 
 
 def _page_of(

@@ -4,6 +4,7 @@
 the hints about mistyped options are derived from that list.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, cast
@@ -14,6 +15,7 @@ from registry.catalog import limits
 from registry.config.parsers import parse_node_id
 from registry.errors import UnknownServiceId
 from registry.fields import (
+    ANY_SERVICE,
     SERVICE,
     SERVICE_ID,
     Field,
@@ -31,6 +33,7 @@ from registry.http.request import Request
 from registry.locks.limits import ELECTION_PREFIX, elected_service
 from registry.model import ServiceId, ServiceName
 from registry.protocols.native.messages import report_rules
+from registry.remote_names import DATACENTER_PATTERN
 from registry.routing.breakers.control import Action
 
 Query = MultiMapping[str]
@@ -149,6 +152,12 @@ _ANY_ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 NAME = InPath(
     "service_name", cast(Kind[ServiceName], SERVICE), "The name of the service"
 )
+# For reads.
+ANY_NAME = InPath(
+    "service_name",
+    cast(Kind[ServiceName], ANY_SERVICE),
+    "The name of the service; `NAME@DATACENTER` for that of a linked datacenter",
+)
 ID = InPath(
     "service_id",
     Kind(_service_id, pattern_schema(limits.SERVICE_ID_PATTERN)),
@@ -168,7 +177,14 @@ MACHINE: InPath[str] = InPath(
     ),
     "The name of the machine, or one of its addresses",
 )
-SYNC = InPath("sync", _ANY_ID, "The name of the sync")
+SYNC = InPath(
+    "sync",
+    matching(
+        re.compile(f"(?:{limits.SERVICE_ID_PATTERN}|@{DATACENTER_PATTERN})"),
+        f"{limits.SERVICE_ID_RULE}, or be @DATACENTER",
+    ),
+    "The name of the sync; `@DATACENTER` for a link",
+)
 LOCK = InPath(
     "lock",
     Kind(_lock, pattern_schema(f"(?:{ELECTION_PREFIX})?{limits.NAME_PATTERN}")),

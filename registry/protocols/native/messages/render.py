@@ -89,6 +89,8 @@ def instance_fields(instance: Instance) -> dict[str, object]:
         fields["separate"] = True
         if (copy := registration.copy) is not None:
             fields["sync"], fields["origin"] = copy.sync, copy.origin
+            if datacenter := registration.datacenter:
+                fields["datacenter"] = datacenter
     return fields
 
 

@@ -11,6 +11,7 @@ from registry.catalog import limits
 from registry.catalog.commands import Fence, SyncReport
 from registry.catalog.views import Catalog
 from registry.fields import (
+    ANY_ID,
     FLAG,
     SERVICE,
     SERVICE_ID,
@@ -25,6 +26,7 @@ from registry.fields import (
     matching,
     number,
     object_schema,
+    one_of,
     tested,
     text,
 )
@@ -35,6 +37,7 @@ from registry.http.warnings import Warn, ignore
 from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, Status
 from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations import registration
+from registry.remote_names import datacenter_of, link_name, plain_name, remote_name
 from registry.services.syncs import age_s, state_of, sync_findings
 
 _MAX_NUMBER = 2**63 - 1
@@ -42,6 +45,7 @@ _SHORT = text(limits.MAX_LABEL_LENGTH, 1)
 _LINE = explanation(limits.MAX_ORIGIN_LENGTH)
 _LINES = ("crashed", "origin", "source_error", "partial_error", "trouble", "problems")
 _ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
+_COPY_ID = matching(ANY_ID, limits.SERVICE_ID_RULE)
 _OBJECT = tested("must be an object", {"type": "object"}, lambda v: type(v) is dict)
 
 
@@ -54,6 +58,8 @@ class Item(msgspec.Struct, frozen=True):
     digest: str
     trouble: str = ""
     machine: tuple[str, ...] = ()
+    status: Status = Status.UNHEALTHY
+    annotations: Mapping[str, str] = {}
 
 
 def _list_of(kind: Kind[Any], max_items: int) -> Kind[tuple[Any, ...]]:
@@ -101,6 +107,12 @@ _REPORT: Table = (
     Field("partial_error", _LINE, "Why a part of the source cannot be read"),
     Field("partial_age_seconds", number(0, 10**9), "For how long that has been so"),
     Field("partial_empty", FLAG, "That part has no copies, so nothing is outdated"),
+    Field(
+        "failover",
+        _list_of(text(limits.MAX_NAME_LENGTH + 1, 1), 100),
+        "Of a link: the services that may fail over, as names and prefixes with `*`",
+    ),
+    Field("order", integer(0, 1_000), "Of a link: the lowest one is tried first"),
 )
 _ITEM: Table = (
     Field("service_id", any_text(limits.MAX_COPIES_BYTES), is_required=True),
@@ -113,6 +125,8 @@ _ITEM: Table = (
         _list_of(text(limits.MAX_HOST_LENGTH, 1), limits.MAX_MACHINE_NAMES),
         "If it runs on its sync's machine: the names and addresses of that machine",
     ),
+    Field("status", one_of(Status), "Of a link, with `trouble`: that at the source"),
+    Field("annotations", _OBJECT, "Of a link: what other protocols have stored"),
 )
 _PUT = Field(
     "put", _list_of(Kind(_item, object_schema(_ITEM)), limits.MAX_COPIES_AT_ONCE)
@@ -124,7 +138,7 @@ _FENCE: Table = (
 _CHANGES: Table = (
     *_FENCE,
     _PUT,
-    Field("remove", _list_of(_ID, limits.MAX_COPIES_AT_ONCE)),
+    Field("remove", _list_of(_COPY_ID, limits.MAX_COPIES_AT_ONCE)),
     Field("crashed", _LINE, "How the programs of the removed copies have failed"),
 )
 _NAME: Table = (
@@ -191,6 +205,8 @@ def copy_of(
     item: Item, sync: str, warn: Warn, peer: str, terms: registration.Terms
 ) -> RegistrationRequest:
     """Return the registration of a copy. Raises InvalidField."""
+    if datacenter := datacenter_of(sync):
+        return _remote_copy_of(item, datacenter, warn, terms)
     service_id = ServiceId(_ID.check(item.service_id, "service_id", None))
     try:
         body = orjson.dumps(item.registration)
@@ -226,6 +242,27 @@ def copy_of(
         shares_address=True,
         machine=item.machine,
         copy=Copy(sync, item.origin, item.digest, item.trouble),
+    )
+
+
+def _remote_copy_of(
+    item: Item, datacenter: str, warn: Warn, terms: registration.Terms
+) -> RegistrationRequest:
+    """The item has the name and the id of its own datacenter."""
+    if datacenter_of(item.service_id) != datacenter:
+        raise invalid("service_id", f"must end with @{datacenter}")
+    plain = replace(item, service_id=plain_name(item.service_id))
+    sent = copy_of(plain, "", warn, "", terms)
+    if sent.has_any_check:
+        raise invalid("registration", "may have no check: its health is the source's")
+    return replace(
+        sent,
+        name=remote_name(sent.name, datacenter),
+        service_id=ServiceId(item.service_id),
+        initial_status=item.status if item.trouble else Status.HEALTHY,
+        annotations=tuple(item.annotations.items()),
+        machine=(),
+        copy=Copy(link_name(datacenter), item.origin, item.digest, item.trouble),
     )
 
 
