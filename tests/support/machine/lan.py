@@ -6,6 +6,7 @@
 It needs Linux, root and iproute2. Nothing is visible outside of the namespaces.
 """
 
+import ctypes
 import os
 import shutil
 import signal
@@ -40,12 +41,26 @@ class Host:
         )
         return "" if done.returncode else done.stdout
 
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Put this thread there, with the sockets, threads and programs it starts."""
+        with (
+            Path("/proc/thread-self/ns/net").open("rb") as former,
+            Path("/run/netns", self.namespace).open("rb") as own,
+        ):
+            _enter(own.fileno())
+            try:
+                yield
+            finally:
+                _enter(former.fileno())
+
     def kill_all(self) -> None:
         """End the processes that the test has started there, and their children."""
         command = ("ip", "netns", "pids", self.namespace)
         for pid in subprocess.check_output(command, timeout=60.0).split():
-            with suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
+            if int(pid) != os.getpid():  # The test may have ``entered``.
+                with suppress(ProcessLookupError):
+                    os.kill(int(pid), signal.SIGKILL)
 
     def replace_address(self, old: str, new: str) -> None:
         """Give it another address, as after a new lease of DHCP."""
@@ -102,6 +117,12 @@ def _require_namespaces() -> None:
         missing = "network namespaces need root and `ip` (iproute2)"
         assert os.environ.get("CI") != "true", missing
         pytest.skip(missing)
+
+
+def _enter(namespace_file: int) -> None:
+    # Python has os.setns only from 3.12 on.
+    if ctypes.CDLL(None, use_errno=True).setns(namespace_file, 0):
+        raise OSError(ctypes.get_errno(), "setns has failed")
 
 
 def _ip(*arguments: str) -> None:
