@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from registry.catalog import limits
 from registry.errors import InvalidField
-from registry.remote_names import SUFFIX_PATTERN
+from registry.remote_names import SUFFIX_PATTERN, datacenter_of, only_its_link
 from registry.texts import scalars
 from registry.texts.placeholders import placeholder_in
 from registry.texts.visible import visible
@@ -325,6 +325,12 @@ ANY_SERVICE = matching(ANY_NAME, f"{limits.NAME_RULE}; @DATACENTER may follow")
 def invalid(field: str, rule: str) -> InvalidField:
     """Return the error for a field that breaks this rule."""
     return InvalidField(f"{field} {rule}", field=field)
+
+
+def refuse_remote(text: str, field: str, rule: str) -> None:
+    """Raise InvalidField if a write breaks its ``rule`` by naming something remote."""
+    if (datacenter := datacenter_of(text)) and ANY_ID.fullmatch(text):
+        raise invalid(field, f"{rule}. With @ it {only_its_link(datacenter)}")
 
 
 def kind_of(value: object) -> str:

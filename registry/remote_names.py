@@ -7,6 +7,8 @@
 No name or id that a client can register has the ``MARK``.
 """
 
+from collections.abc import Container
+
 from registry.model import MARK, ServiceName
 
 # One label of DNS, in lower case as in Consul.
@@ -14,6 +16,8 @@ DATACENTER_PATTERN = r"[a-z0-9_-]{1,63}"
 DATACENTER_RULE = "must have 1 to 63 lower-case letters, digits, - and _"
 # What may follow the pattern of a name or an id.
 SUFFIX_PATTERN = rf"(?:{MARK}{DATACENTER_PATTERN})?"
+# In the datacenters that a read asks for: all of them.
+ALL_DATACENTERS = "*"
 
 
 def is_remote(name: str) -> bool:
@@ -34,6 +38,22 @@ def plain_name(name: str) -> ServiceName:
 def datacenter_of(name: str) -> str:
     """Return the datacenter of a service, an id or a sync; empty: it is ours."""
     return name.partition(MARK)[2]
+
+
+def is_among(name: str, datacenters: Container[str]) -> bool:
+    """True if a service is our own, or belongs to one of these datacenters."""
+    if MARK not in name:
+        return True
+    return ALL_DATACENTERS in datacenters or datacenter_of(name) in datacenters
+
+
+def only_its_link(datacenter: str) -> str:
+    """Return why a write to a remote service or instance is refused."""
+    return (
+        f"belongs to the datacenter {datacenter}, and only the link"
+        f" {link_name(datacenter)} changes its copy here: send this request to the"
+        f" registry of {datacenter}, without {link_name(datacenter)}"
+    )
 
 
 def link_name(datacenter: str) -> str:

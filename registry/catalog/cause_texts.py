@@ -247,6 +247,11 @@ def failover_ended(datacenter: str) -> str:
     return FAILOVER_ENDED + datacenter
 
 
+def datacenter_in(cause: str) -> str:
+    """Return the datacenter in the cause of a failover's beginning or end."""
+    return cause.removeprefix(FAILOVER_ENDED).removeprefix(FAILED_OVER)
+
+
 def lead_taken(address: str, service_id: str, fence: int) -> str:
     """Return the cause of a new leader."""
     return f"{LEAD_TAKEN}{address} with fence {fence}: {service_id}"[:MAX_CAUSE_LENGTH]

@@ -9,13 +9,14 @@ election as ``leader:elected``. The last two belong to the whole service, so the
 and host are empty. Readers take the last line of an address for its status.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from heapq import nlargest
 from itertools import islice
 
 from registry.catalog.commands import Key
 from registry.catalog.records import When
 from registry.model import ServiceId, ServiceName, Transition
+from registry.remote_names import is_among
 
 # How many numbers are tried one by one to find the oldest transition. Services that
 # change all the time may have dropped millions of numbers in between.
@@ -107,14 +108,21 @@ class History:
         return tuple([self.entries[number][1] for number in numbers])
 
     def latest(
-        self, count: int, names: Iterable[ServiceName] | None = None
+        self,
+        count: int,
+        names: Iterable[ServiceName] | None = None,
+        datacenters: Container[str] = (),
     ) -> list[tuple[ServiceName, Transition]]:
         """Return the last transitions with their services, newest first.
 
-        ``names``: of these services only.
+        ``names``: of these services only. Otherwise of ours, and those of
+        ``datacenters``.
         """
         if names is None:
-            return list(islice(reversed(self.entries.values()), count))
+            lines = reversed(self.entries.values())
+            return list(
+                islice((x for x in lines if is_among(x[0], datacenters)), count)
+            )
         numbers = (
             number for name in names for number in self._by_service.get(name, ())
         )

@@ -723,11 +723,14 @@ class Catalog:
         return self._state.history.of(ServiceName(name))
 
     def latest(
-        self, count: int, names: Iterable[str] | None = None
+        self,
+        count: int,
+        names: Iterable[str] | None = None,
+        datacenters: Collection[str] = (),
     ) -> list[tuple[ServiceName, Transition]]:
-        """Return the last transitions of all services, or of these, newest first."""
+        """Return the last transitions, newest first; see ``History.latest``."""
         wanted = None if names is None else map(ServiceName, names)
-        return self._state.history.latest(count, wanted)
+        return self._state.history.latest(count, wanted, datacenters)
 
     def historic_names(self) -> tuple[ServiceName, ...]:
         """Return the names of all services that have a history."""

@@ -35,6 +35,7 @@ from registry.http.request import Caller, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
 from registry.services.discovery import CONSISTENT
+from registry.services.linked import refuse_copy
 
 
 class Judged(msgspec.Struct, frozen=True):
@@ -144,6 +145,8 @@ class Guard:
                 service_id = await _meant(
                     self._context, request, rule.right, grant, by_address=rule.is_local
                 )
+            if rule.right is not Right.DISCOVER:  # No right would help the client.
+                refuse_copy(self._context.catalog, service_id)
             name = await self._name_of(service_id)
             request[_JUDGED] = Judged(grant, name, service_id)
             demand_for_found(grant, rule.right, name)

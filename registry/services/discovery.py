@@ -21,8 +21,10 @@ from registry.catalog.records import ServiceView, key_of
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
 from registry.ports import Consensus
+from registry.remote_names import is_among
 from registry.replication.readiness import answer_age_ms, not_caught_up
 from registry.selection.steps import has_tags
+from registry.services.departures import departure
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +102,8 @@ class ServiceCounts:
     barred_by: str = ""
     # How many of its registrations are barred from any name.
     barred: int = 0
+    # The datacenter whose instances the counts include, if it is failed over.
+    failed_over_to: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,14 +169,15 @@ class Discovery:
         return self._catalog.counts(name)[0] > 0
 
     def none_healthy(self, names: Iterable[str]) -> list[str]:
-        """Return the services among these that have instances, but no healthy one."""
-        counts = self._catalog.counts
-        return sorted(name for name in names if counts(name)[0] and not counts(name)[1])
+        """Return the services among these with own instances, but no healthy one."""
+        found = filter(None, map(self._catalog.service_record, names))
+        return sorted(service.name for service in found if not service.healthy)
 
-    def size(self, names: Collection[str] | None) -> int:
-        """Return the number of instances of some services; None: of all."""
+    def size(self, names: Collection[str] | None, *, with_remote: bool = False) -> int:
+        """Return about how many instances some services have; None: all services."""
         if names is None:
-            return self._catalog.instances
+            remote = self._catalog.remote_instances[0] if with_remote else 0
+            return self._catalog.instances + remote
         return sum(self._catalog.counts(name)[0] for name in names)
 
     @property
@@ -225,6 +230,8 @@ class Discovery:
     def drain(self, instance: Instance) -> Drain | None:
         """Return the drain that keeps an instance out of the list, if there is one."""
         registration = instance.registration
+        if registration.datacenter:  # A stand-in may have a drained address.
+            return None
         drain = self._catalog.drain(key_of(registration))
         return drain or self._catalog.maintenance(registration.service_id)
 
@@ -258,19 +265,21 @@ class Discovery:
 
     def departure(self, key: Key) -> str:
         """Return why an instance has gone; empty if that is no longer known."""
-        name, host, port = key
-        for line in reversed(self._catalog.history(name)):
-            if (line.host, line.port) == (host, port):
-                return "" if line.after else line.cause
-        return ""
+        return departure(self._catalog, key)
 
-    def names(self) -> Sequence[str]:
-        """Return the names of all services, sorted; an immutable sequence."""
-        return self._catalog.names()
+    def names(self, datacenters: Collection[str] = ()) -> Sequence[str]:
+        """Return our services, and those of some datacenters; sorted and immutable."""
+        own = self._catalog.names()
+        if not datacenters:
+            return own
+        remote = self._catalog.remote_names()
+        return sorted([*own, *(name for name in remote if is_among(name, datacenters))])
 
-    def services(self, *, after: str, limit: int) -> ServicesAnswer:
+    def services(
+        self, *, after: str, limit: int, datacenters: Collection[str] = ()
+    ) -> ServicesAnswer:
         """List at most ``limit`` services with names after ``after``, sorted."""
-        names = self._catalog.names()
+        names = self.names(datacenters)
         start = bisect_right(names, after) if after else 0
         counts = tuple(self._count(name) for name in names[start : start + limit])
         return ServicesAnswer(self._catalog.index, counts, start + limit < len(names))
@@ -289,7 +298,9 @@ class Discovery:
         instances, healthy = self._catalog.counts(name)
         barred = self._catalog.barred(name)
         senior = self._catalog.senior_of_target(name) if barred else ""
-        return ServiceCounts(name, instances, healthy, senior, barred)
+        failover = self._catalog.failover(name)
+        there = "" if failover is None else failover.datacenter
+        return ServiceCounts(name, instances, healthy, senior, barred, there)
 
     async def _wait_for(self, index: int, deadline_s: float) -> None:
         if not await self._consensus.wait_applied(index, deadline_s=deadline_s):

@@ -28,6 +28,7 @@ from registry.errors import (
     UnknownServiceId,
 )
 from registry.model import Instance, Registration, ServiceId, Status
+from registry.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE
 
@@ -134,6 +135,15 @@ class Drains:
         async for registration in self._lane.paced(kinds.values()):
             records += catalog.machine_records_over(registration)
         return _maintenances(records)
+
+    async def datacenters_at(self, host: str) -> list[str]:
+        """Return the other datacenters that have an instance at a host."""
+        wanted, found = canonical_host(host), set()
+        async for name in self._lane.paced(self._catalog.remote_names()):
+            service = self._catalog.service_record(name)
+            if service is not None and any(key[1] == wanted for key in service.shown):
+                found.add(datacenter_of(name))
+        return sorted(found)
 
     def others_at(self, service_id: ServiceId) -> int:
         """Return how many other instances share the address, and so the drain."""

@@ -17,8 +17,9 @@ from contextlib import suppress
 from registry.catalog.commands import Key
 from registry.catalog.machine import CatalogMachine, Listener
 from registry.errors import IndexUnknownHistory
-from registry.model import ServiceName
+from registry.model import MARK, ServiceName
 from registry.ports import Clock, Consensus
+from registry.remote_names import ALL_DATACENTERS, datacenter_of
 
 MAX_REMEMBERED = 50_000
 # Watchers to wake in one turn of the loop. They do their work in the next turn, where
@@ -30,6 +31,9 @@ LATE_WAIT_S = 1.0
 
 # The log index of the change, and the instance or the policy.
 Change = tuple[int, Key]
+# One service; None: all of our own; a set: also all those of these datacenters.
+Watched = str | frozenset[str] | None
+ANYTHING = frozenset((ALL_DATACENTERS,))
 
 
 def is_policy(key: Key) -> bool:
@@ -59,10 +63,12 @@ class Watch(Listener):
         self._newest: dict[str, int] = {}
         # Changes up to this index are forgotten.
         self.floor = 0
-        # The index of the last change of any service.
+        # The index of the last change of any of our own services.
         self.latest = 0
-        # By service; None: waiting for a change of any service.
-        self._waiting: dict[str | None, dict[asyncio.Future[None], None]] = {}
+        # The same for each other datacenter with a change after ``floor``.
+        self._latest_there: dict[str, int] = {}
+        # All watchers of other datacenters wait under ``ANYTHING``.
+        self._waiting: dict[Watched, dict[asyncio.Future[None], None]] = {}
         # The watchers that will be woken in the next turns of the loop.
         self._due: deque[asyncio.Future[None]] = deque()
         self._is_closed = False
@@ -73,22 +79,30 @@ class Watch(Listener):
 
     def changed(self, keys: list[Key]) -> None:
         """Remember the changes, and wake the watchers. This runs for every write."""
-        index = self.latest = self._catalog.index
+        index = self._catalog.index
         changes, newest = self._changes, self._newest
         for key in keys:
             changes.append((index, key))
             newest[key[0]] = index
+            if MARK in key[0]:
+                self._latest_there[datacenter_of(key[0])] = index
+            else:
+                self.latest = index
         while len(changes) > self._max_remembered:
             self.floor, key = changes.popleft()
             if newest.get(key[0]) == self.floor:
                 del newest[key[0]]
+                if self._latest_there.get(datacenter_of(key[0])) == self.floor:
+                    del self._latest_there[datacenter_of(key[0])]
         if self._waiting:
-            self._wake([None, *{key[0]: None for key in keys}])
+            ours = (None,) if self.latest == index else ()
+            self._wake([*ours, ANYTHING, *{key[0]: None for key in keys}])
 
     def restored(self) -> None:
         """Start again with the catalog of a snapshot, in which anything may differ."""
         self._changes.clear()
         self._newest.clear()
+        self._latest_there.clear()
         self.floor = self.latest = self._catalog.index
         self._wake(list(self._waiting))
 
@@ -113,10 +127,15 @@ class Watch(Listener):
         found.reverse()
         return found
 
-    def has_changed(self, name: str | None, index: int) -> bool:
-        """Return whether a service has changed after ``index``; None: any service."""
+    def has_changed(self, name: Watched, index: int) -> bool:
+        """Return whether what is watched has changed after ``index``."""
         if name is None:
             return self.latest > index
+        if not isinstance(name, str):
+            there = self._latest_there
+            asked = there if ALL_DATACENTERS in name else name
+            is_newer = any(there.get(datacenter, 0) > index for datacenter in asked)
+            return is_newer or max(self.latest, self.floor) > index
         if self._catalog.service_index(name) <= index:
             # For example, a drain of an address without an instance has ended.
             return False
@@ -137,8 +156,8 @@ class Watch(Listener):
                 " start again with index=0"
             )
 
-    async def wait(self, name: str | None, index: int, *, deadline_s: float) -> bool:
-        """Wait until a service has changed after ``index``; None: any service.
+    async def wait(self, name: Watched, index: int, *, deadline_s: float) -> bool:
+        """Wait until what is watched has changed after ``index``.
 
         Return False at the deadline, and when this replica stops.
         """
@@ -154,8 +173,9 @@ class Watch(Listener):
                     await self.next_change(name)
         return True
 
-    def next_change(self, name: str | None) -> asyncio.Future[None]:
-        """Return a future that is done when a service may have changed."""
+    def next_change(self, name: Watched) -> asyncio.Future[None]:
+        """Return a future that is done when what is watched may have changed."""
+        name = ANYTHING if isinstance(name, frozenset) else name
         woken = asyncio.get_running_loop().create_future()
         waiting = self._waiting.setdefault(name, {})
         waiting[woken] = None
@@ -173,7 +193,7 @@ class Watch(Listener):
         self._is_closed = True
         self._wake(list(self._waiting))
 
-    def _wake(self, names: list[str | None]) -> None:
+    def _wake(self, names: list[Watched]) -> None:
         was_due = bool(self._due)
         for name in names:
             self._due.extend(self._waiting.pop(name, ()))

@@ -17,6 +17,11 @@ def named(request: Request) -> Iterable[str]:
     return (parameters.ANY_NAME.read(request),)
 
 
+def named_own(request: Request) -> Iterable[str]:
+    """Like ``named``, where no right would permit a remote service."""
+    return (parameters.NAME.read(request),)
+
+
 def watched(request: Request) -> Iterable[str]:
     """The services in the query; without any: all."""
     names = options.WATCHED.read(request.query)
@@ -48,7 +53,7 @@ READ_SOME = Rule(Right.DISCOVER)
 READ_SOME_KEYS = Rule(Right.READ_KEYS)
 WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
 SET_POLICY = Rule(Right.POLICY, named, is_local=True)
-DECLARE = Rule(Right.REGISTER, named, is_local=True)
+DECLARE = Rule(Right.REGISTER, named_own, is_local=True)
 
 RULES: dict[str, Rule] = {
     "GET /health": OPEN,

@@ -36,6 +36,7 @@ from registry.fields import (
     number,
     pattern_schema,
     printable,
+    refuse_remote,
     string,
     text,
     unfilled,
@@ -203,6 +204,7 @@ def _identifier(pattern: re.Pattern[str], max_length: int, rule: str) -> Kind[st
             return value
         found = string(value, field).strip()
         if pattern.fullmatch(found) is None:
+            refuse_remote(found, field, rule)
             raise invalid(field, rule + unfilled(found))
         return found
 

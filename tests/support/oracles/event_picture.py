@@ -37,6 +37,8 @@ class EventPicture:
         self.resets: list[str] = []
         self.end = ""
         self.age_ms = 0
+        # The ages of the links that are not current, by datacenter.
+        self.link_ages: dict[str, object] = {}
         self._text = b""
         self._block: list[Event] = []
 
@@ -62,7 +64,7 @@ class EventPicture:
     def reconnect(self) -> None:
         """Forget what broke off: it will be told again."""
         self._text, self._block, self.end = b"", [], ""
-        self._is_first_block = True
+        self._is_first_block, self.link_ages = True, {}
 
     def _take_event(self, text: str) -> None:
         if self.end:
@@ -84,6 +86,11 @@ class EventPicture:
             self.end = str(event.data["reason"])
         elif event.kind == "age":
             self.age_ms = int(str(event.data["age_ms"]))
+        elif event.kind == "link":
+            ages = self.link_ages | {
+                str(event.data["datacenter"]): event.data["age_ms"]
+            }
+            self.link_ages = {there: age for there, age in ages.items() if age}
         elif event.kind in ("reset", "instance", "gone") or (
             event.kind == "policy" and self.wants_policies
         ):

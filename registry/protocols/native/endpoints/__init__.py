@@ -10,6 +10,7 @@ from registry.http.request import Request
 from registry.model import ServiceId
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages import parameters
+from registry.services.linked import refuse_copy
 
 Method = TypeVar("Method")
 
@@ -32,10 +33,16 @@ class Endpoints:
 
     async def _service_id(self, request: Request) -> ServiceId:
         """Return the full id of the registration that the path names."""
-        sent = parameters.ID.read(request)
+        sent = parameters.ANY_ID.read(request)
         if not self._context.short_ids.may_be_short(sent):
             return sent
         return await full_id(self._context, request)
+
+    async def _own_id(self, request: Request) -> ServiceId:
+        """Like ``_service_id``, for a write. Raises RemoteInstance."""
+        service_id = await self._service_id(request)
+        refuse_copy(self._context.catalog, service_id)
+        return parameters.ID.check(service_id)
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers of this group by their operations."""

@@ -9,14 +9,16 @@ from functools import partial
 import orjson
 from aiohttp import web
 
+from registry.addresses import canonical_host, split_host_port
 from registry.catalog.cause_texts import BreakerCause
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.warnings import warn
-from registry.model import Breaker, BreakerState, Instance
+from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.render import cause_fields, timestamp
 from registry.services.discovery import CONSISTENT
+from registry.services.linked import refuse_copy
 
 
 class BreakerApi(Endpoints):
@@ -49,11 +51,20 @@ class BreakerApi(Endpoints):
         meant = await self._context.short_ids.meant(
             sent_id, lambda service: service == name, by_address=True
         )
+        self._refuse_stand_in(name, meant or sent_id)
         ordered = await self._context.breakers.order(
             name, meant or sent_id, order, deadline_s=deadline_s
         )
         body = orjson.dumps(breaker_fields(ordered.instance))
         return json_response(body, {INDEX_HEADER: str(ordered.index)})
+
+    def _refuse_stand_in(self, name: ServiceName, instance: str) -> None:
+        """Raise RemoteInstance if an id or an address names a link's copy."""
+        catalog = self._context.catalog
+        if (place := split_host_port(instance)) is not None:
+            shown = catalog.shown((name, canonical_host(place[0]), place[1]))
+            instance = instance if shown is None else shown.registration.service_id
+        refuse_copy(catalog, instance)
 
 
 def breaker_fields(instance: Instance) -> dict[str, object]:

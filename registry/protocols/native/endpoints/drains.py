@@ -17,6 +17,7 @@ from registry.http.warnings import warn
 from registry.locks.limits import ELECTION_PREFIX
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import orders, parameters, render
+from registry.remote_names import only_its_link
 from registry.services.discovery import CONSISTENT, Consistency
 from registry.services.drains import Drained, DrainRequest
 from registry.services.locks import Lock
@@ -31,7 +32,7 @@ class DrainingApi(Endpoints):
     @handles("POST /instances/{service_id}/drain")
     async def drain(self, request: web.Request) -> Reply:
         """The body is optional."""
-        service_id = await self._service_id(request)
+        service_id = await self._own_id(request)
         wanted = await self._request(request)
         deadline_s = await self._caught_up()
         lead = self._lead_of(service_id)
@@ -51,7 +52,7 @@ class DrainingApi(Endpoints):
 
     @handles("POST /instances/{service_id}/undrain")
     async def undrain(self, request: web.Request) -> Reply:
-        service_id = await self._service_id(request)
+        service_id = await self._own_id(request)
         deadline_s = await self._caught_up()
         index = await self._context.drains.undrain(
             service_id, deadline_s=deadline_s, name=judged_service(request)
@@ -71,6 +72,8 @@ class DrainingApi(Endpoints):
         )
         if not done.count:
             warn(request, f"nothing was drained: no instance is registered at {host}")
+            for there in await self._context.drains.datacenters_at(host):
+                warn(request, f"an instance at {host} {only_its_link(there)}")
         return await self._done(host, "drained", done, deadline_s)
 
     @handles("POST /hosts/{host}/undrain")

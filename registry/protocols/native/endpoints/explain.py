@@ -14,15 +14,16 @@ from msgspec.structs import asdict, replace
 
 from registry.catalog.records import POSITION_BITS
 from registry.errors import UnknownServiceId
-from registry.fields import NAME
+from registry.fields import ANY_NAME
 from registry.health.plan import Plan
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import json_response, read_headers
 from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
+from registry.http.warnings import warn
 from registry.model import Drain, Instance, Transition
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.messages.explained import (
     explained_fields,
     listed_fields,
@@ -35,6 +36,7 @@ from registry.protocols.native.messages.render import (
     without_secrets,
 )
 from registry.protocols.registrations.checks import lenient_fields
+from registry.remote_names import is_remote
 from registry.replication.readiness import degraded
 from registry.services.callers.dependencies import Dependencies
 from registry.services.client_troubles import ClientTrouble
@@ -60,7 +62,10 @@ class ExplainApi(Endpoints):
         limit = options.LIMIT.read(request.query) or options.SHOWN_CHANGES
         names = options.WATCHED.read(request.query)
         headers = await self._reach(request)
-        lines = self._context.catalog.latest(limit, names)
+        added = options.datacenters(request.query, partial(warn, request), names)
+        linked = datacenters.asked_for(self._context, request, names, added)
+        headers |= datacenters.oldest_link(self._context, linked)
+        lines = self._context.catalog.latest(limit, names, added)
         shown = [
             {"service_name": name, **_line(_line_for(request, name, line))}
             for name, line in lines
@@ -70,8 +75,9 @@ class ExplainApi(Endpoints):
     @handles("GET /services/{service_name}/history")
     async def history(self, request: web.Request) -> web.Response:
         """Newest first."""
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
+        headers |= datacenters.headers_for(self._context, request, name)
         lines = self._context.catalog.history(name)[::-1][:MAX_HISTORY]
         shown = [_line(_line_for(request, name, line)) for line in lines]
         document = {"service_name": name, "history": shown}
@@ -80,11 +86,12 @@ class ExplainApi(Endpoints):
     @handles("GET /services/{service_name}/registrations")
     async def registrations(self, request: web.Request) -> web.Response:
         """Every registration, where other lists have each address once."""
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         wanted = parameters.values(options.REGISTRATIONS, request.query)
         limit = wanted.pop("limit", options.SHOWN_REGISTRATIONS)
         after = wanted.pop("after", "")
         headers = await self._reach(request)
+        headers |= datacenters.headers_for(self._context, request, name)
         why = self._context.why
         ids, total = await why.page(name, after=after, limit=limit + 1, **wanted)
         found = filter(None, (registered_as(i, why) for i in ids[:limit]))
@@ -103,12 +110,14 @@ class ExplainApi(Endpoints):
     @handles("GET /instances/{service_id}")
     async def instance(self, request: web.Request) -> web.Response:
         """One registration, also after its end."""
-        parameters.ID.read(request)
+        parameters.ANY_ID.read(request)
         headers = await self._reach(request)
         service_id = await self._service_id(request)
         if (name := self._context.discovery.name_of(service_id)) is not None:
             # The id may have moved to another service during the wait.
             permit_found(request, Right.DISCOVER, name)
+        if is_remote(service_id):
+            headers |= datacenters.link_headers(self._context, service_id)
         catalog = self._context.catalog
         why = self._context.why
         instance, lease = registered_as(service_id, why), catalog.lease(service_id)
@@ -145,6 +154,8 @@ class ExplainApi(Endpoints):
         }
         if r.copy is not None:
             fields["sync"], fields["origin"] = r.copy.sync, r.copy.origin
+        if r.datacenter:
+            fields["datacenter"] = r.datacenter
         if client_id := why.client_id(service_id):
             fields["client_id"] = client_id
         return json_response(orjson.dumps(fields), headers)
@@ -210,7 +221,7 @@ def _sees(request: web.Request) -> Sees:
 
 def _service_of(query: str) -> str:
     """Return the service that a query may name; EVERY: it is about an address."""
-    is_name = NAME.fullmatch(query) is not None
+    is_name = ANY_NAME.fullmatch(query) is not None
     return query if is_name and _IP.match(query) is None else EVERY
 
 

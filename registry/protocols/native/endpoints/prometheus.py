@@ -5,11 +5,13 @@ those of Prometheus' discovery by Consul, which its users know. Unhealthy instan
 targets, too, or they would disappear from the graphs when they matter most. After an
 error Prometheus keeps its targets, so an answer has the whole list or is an error.
 Separate instances at one address are a target each, as each has its own labels.
+Stand-ins are no targets: their numbers would count as those of the service here.
 """
 
 import asyncio
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import partial
 from itertools import chain
 
 import orjson
@@ -18,13 +20,15 @@ from aiohttp import web
 from registry.addresses import host_port
 from registry.errors import InvalidField, Overloaded
 from registry.http.answers import pieces_response, read_headers
+from registry.http.warnings import warn
 from registry.labels import (
     labels_of,
 )
 from registry.model import Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import options
+from registry.protocols.native.messages import datacenters, options
+from registry.remote_names import is_remote
 from registry.services.discovery import PLAIN, InstanceFilter, as_text
 
 # Far more than one Prometheus can scrape.
@@ -61,19 +65,24 @@ class PrometheusApi(Endpoints):
         except TimeoutError as error:
             raise Overloaded("too many lists of targets are being built") from error
         try:
-            return await self._listed(names, wanted)
+            return await self._listed(request, names, wanted)
         finally:
             self._places.release()
 
     async def _listed(
-        self, names: frozenset[str] | None, wanted: InstanceFilter
+        self, request: web.Request, names: frozenset[str] | None, wanted: InstanceFilter
     ) -> web.Response:
         # This does not wait. It only finds out how old the list may be.
         provenance = await self._context.discovery.reach(
             PLAIN, deadline_s=self._context.clock.now_s()
         )
         headers = read_headers(self._context.discovery.index, provenance)
-        matching = await self._matching(names, wanted)
+        added = options.datacenters(request.query, partial(warn, request), names)
+        linked = datacenters.asked_for(self._context, request, names, added)
+        headers |= datacenters.oldest_link(self._context, linked)
+        matching = await self._matching(
+            sorted(names) if names else self._context.discovery.names(added), wanted
+        )
         pieces, texts = [b"["], []
         async for number, instance in self._lane.paced(enumerate(matching, 1)):
             texts.append(orjson.dumps(target(instance)))
@@ -84,7 +93,7 @@ class PrometheusApi(Endpoints):
         return pieces_response(pieces, headers)
 
     async def _matching(
-        self, names: frozenset[str] | None, wanted: InstanceFilter
+        self, names: Iterable[str], wanted: InstanceFilter
     ) -> list[Instance]:
         """Return the instances to list, before anything is rendered.
 
@@ -92,16 +101,20 @@ class PrometheusApi(Endpoints):
         """
         discovery = self._context.discovery
         candidates = chain.from_iterable(
-            discovery.every_candidate(name, wanted)
-            for name in (discovery.names() if names is None else sorted(names))
+            discovery.every_candidate(name, wanted) for name in names
         )
         matching: list[Instance] = []
         async for part in self._lane.slices(candidates):
-            matching += filter(wanted.matches, part)
+            matching += filter(_is_stored, filter(wanted.matches, part))
             if len(matching) > MAX_TARGETS:
                 detail = f"over {MAX_TARGETS} targets; filter by service, tag or zone"
                 raise InvalidField(detail, field="service")
         return matching
+
+
+def _is_stored(instance: Instance) -> bool:
+    r = instance.registration
+    return not r.datacenter or is_remote(r.name)
 
 
 def target(instance: Instance) -> dict[str, object]:
@@ -116,6 +129,8 @@ def _labels(instance: Instance) -> Iterator[tuple[str, str]]:
     yield "service", r.name
     yield "service_id", r.service_id
     yield "health", instance.status.value
+    if r.datacenter:
+        yield "datacenter", r.datacenter
     yield from labels_of(r).items()
     if r.tags:
         # With commas at both ends, so that the pattern ",web," matches only this tag.

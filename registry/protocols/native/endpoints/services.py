@@ -2,6 +2,7 @@
 
 import asyncio
 import zlib
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -36,6 +37,7 @@ from registry.http.watchers import HAS_WAITED
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import (
+    datacenters,
     heartbeat,
     options,
     parameters,
@@ -51,7 +53,9 @@ from registry.services.barred_names import barred_warnings
 from registry.services.callers.lookups import FOUND, READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
 from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
+from registry.services.linked import link_age_ms, source_of
 from registry.services.machines import maintenance_warnings
+from registry.services.watch import Watched
 
 POLICY_HEADER = "X-Registry-Policy"
 HIDDEN_HEADER = "X-Registry-Hidden"
@@ -106,7 +110,7 @@ class ServicesApi(Endpoints):
 
     @handles("DELETE /deregister/{service_id}")
     async def deregister(self, request: Request) -> Answer:
-        service_id, query = await self._service_id(request), request.query
+        service_id, query = await self._own_id(request), request.query
         index = await self._context.registrar.deregister(
             service_id,
             deadline_s=self._context.deadline_s(),
@@ -128,14 +132,14 @@ class ServicesApi(Endpoints):
         sent: Any = request.match_info["service_id"]
         if not request.body_exists and SERVICE_ID.fullmatch(sent):  # nearly always
             if context.short_ids.may_be_short(sent):
-                sent = await self._service_id(request)
+                sent = await self._own_id(request)
             index = await context.registrar.heartbeat(
                 sent,
                 deadline_s=context.deadline_s(),
                 sender=sender_of(request, context.clock.now_s()),
             )
             return written(sent, "ok", index)
-        service_id = await self._service_id(request)
+        service_id = await self._own_id(request)
         report = await heartbeat.read_status_report(request, context)
         index = await context.registrar.heartbeat(
             service_id,
@@ -173,6 +177,8 @@ class ServicesApi(Endpoints):
         index = self._context.discovery.service_index(name)
         headers = self._headers(name, wanted, index, blocking)
         headers |= age_headers(provenance)
+        if datacenters.DATACENTER_HEADER in headers:
+            datacenters.asked_for(self._context, request, (name,))
         if url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.doubt_filters(url.query, known, partial(warn, request))
@@ -201,13 +207,27 @@ class ServicesApi(Endpoints):
     def _source(
         self, name: str, wanted: InstanceFilter, listing: ShortList | Body
     ) -> Source:
-        version = partial(self._context.discovery.service_index, name)
-        list_now = partial(self._list_now, name, wanted, listing)
+        """A source ends when a failover begins, moves or ends."""
+        version: Callable[[], int | None]
+        if there := source_of(self._context.catalog, name):
+            version = partial(self._version_of_copies, name, there)
+        else:
+            version = partial(self._context.discovery.service_index, name)
+        list_now = partial(self._list_now, name, there, wanted, listing)
         return Source((name, wanted), version, list_now, listing.body_at)
 
+    def _version_of_copies(self, name: str, there: str) -> int | None:
+        """While a link is not current, each answer has another age."""
+        catalog = self._context.catalog
+        if link_age_ms(catalog, there, self._context.clock.wall_ms()):
+            return None
+        return catalog.service_index(name)
+
     def _list_now(
-        self, name: str, wanted: InstanceFilter, listing: ShortList | Body
+        self, name: str, there: str, wanted: InstanceFilter, listing: ShortList | Body
     ) -> Reply | None:
+        if source_of(self._context.catalog, name) != there:
+            return None
         if (text := self._bodies.text_of(name, wanted, listing)) is None:
             return None
         index = self._context.discovery.service_index(name)
@@ -219,17 +239,23 @@ class ServicesApi(Endpoints):
     async def services(self, request: Request) -> Answer:
         page, consistency = options.services_options(request.rel_url)
         blocking = options.blocking_options(request.rel_url)
-        if blocking and (held := await self._held(request, None, blocking)):
+        added = options.datacenters(request.query, partial(warn, request))
+        if blocking and (held := await self._held(request, added or None, blocking)):
             return held
         provenance = await self._context.reach(consistency)
-        answer = self._context.discovery.services(after=page.after, limit=page.limit)
+        answer = self._context.discovery.services(
+            after=page.after, limit=page.limit, datacenters=added
+        )
         headers = read_headers(answer.index, provenance)
+        sources = {*datacenters.asked_for(self._context, request, None, added)}
+        sources.update(one.failed_over_to for one in answer.services)
+        headers |= datacenters.oldest_link(self._context, filter(None, sources))
         return json_response(render.services_body(answer), headers)
 
     async def _held(
-        self, request: Request, name: str | None, asked: options.Blocking
+        self, request: Request, name: Watched, asked: options.Blocking
     ) -> Held | None:
-        """Return None if a blocking query must be answered; no ``name``: all services.
+        """Return None if a blocking query must be answered.
 
         Raises what ``Discovery.reach`` and ``Watch.confirm`` do.
         """
@@ -249,7 +275,7 @@ class ServicesApi(Endpoints):
         await watch.confirm(asked.index, deadline_s=deadline_s)
         if watch.has_changed(name, asked.index):
             return None
-        if name is not None and self._policy_index(name) > asked.index:
+        if isinstance(name, str) and self._policy_index(name) > asked.index:
             return None
         return Held((watch, name), partial(watch.next_change, name), asked.wait_s)
 
@@ -294,7 +320,7 @@ class ServicesApi(Endpoints):
             headers[POLICY_HEADER] = str(position)
         if self._context.discovery.hides_instances(name):
             headers[HIDDEN_HEADER] = "1"
-        return headers
+        return headers | datacenters.link_headers(self._context, name)
 
     async def _built(
         self, name: str, wanted: InstanceFilter, deadline_s: float

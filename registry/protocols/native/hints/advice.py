@@ -103,10 +103,10 @@ def _warn_of_unknown(
         near = options.names.nearest(option) or options.prefixes.nearest(option)
     if near is not None:
         suffix = ".KEY" if options.known[near].is_prefix else ""
-        warn(
-            request,
-            f"{shown} is no option of {operation}: did you mean {near}{suffix}?",
-        )
+        text = f"{shown} is no option of {operation}: did you mean {near}{suffix}?"
+        if option in ("datacenter", "dc") and "{service_name}" in operation:
+            text += " For another datacenter, write NAME@DATACENTER"
+        warn(request, text)
     elif operation == _LIST and option in ("name", "service"):
         warn(
             request, f"{shown} has no effect here: for one service, GET /services/NAME"

@@ -6,7 +6,7 @@ have only one value. To ignore it would answer another question. For unknown opt
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -16,8 +16,8 @@ from registry.addresses import split_host_port
 from registry.catalog import limits
 from registry.catalog.commands import Key
 from registry.fields import (
+    ANY_SERVICE,
     FLAG,
-    SERVICE,
     STRING,
     Kind,
     any_case,
@@ -41,8 +41,8 @@ from registry.labels import (
 from registry.model import BreakerState, Instance, ServiceName, Status
 from registry.protocols.native.messages import route_options
 from registry.protocols.native.messages.parameters import (
+    ANY_NAME,
     IGNORED,
-    NAME,
     Header,
     Option,
     Query,
@@ -230,7 +230,8 @@ def blocking_options(url: URL) -> Blocking | None:
 
 _NEXT = "The `next` of the previous page"
 LIMIT = Option("limit", whole(1, MAX_PAGE), "The largest number of entries")
-PAGE = (Option("after", any_text(limits.MAX_NAME_LENGTH), _NEXT), LIMIT)
+# A remote name or id also has an @, and a datacenter of up to 63 characters.
+PAGE = (Option("after", any_text(limits.MAX_NAME_LENGTH + 64), _NEXT), LIMIT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,7 +281,7 @@ def _cursor(value: str, field: str, _: object) -> Key:
 
 ONE_SERVICE = Option(
     "service",
-    Kind(lambda name, *_: NAME.check(name), SERVICE.schema),
+    Kind(lambda name, *_: ANY_NAME.check(name), ANY_SERVICE.schema),
     "Only breakers of this service",
     unset=("",),
     if_empty=IGNORED,
@@ -316,7 +317,7 @@ def _services(given: list[str], field: str, _: object) -> frozenset[str] | None:
         listed = [name for part in value.split(",") if (name := part.strip())]
         if not listed:
             raise invalid(field, "is empty; leave it out for all services")
-        names.update(map(NAME.check, listed))
+        names.update(map(ANY_NAME.check, listed))
     if len(names) > MAX_WATCHED:
         rule = (
             f"may be given at most {MAX_WATCHED} times; leave it out for all services"
@@ -328,9 +329,40 @@ def _services(given: list[str], field: str, _: object) -> frozenset[str] | None:
 # Its value is None for all services.
 WATCHED = Option(
     "service",
-    Kind(_services, list_schema(SERVICE.schema, MAX_WATCHED)),
-    "Default: all services",
+    Kind(_services, list_schema(ANY_SERVICE.schema, MAX_WATCHED)),
+    "Default: all of our own services",
 )
+
+
+def _datacenters(given: list[str], field: str, _: object) -> frozenset[str]:
+    """Earlier versions ignored the option, so an unknown name gets only a warning."""
+    parts = (part.strip().lower() for value in given for part in value.split(","))
+    names = frozenset(filter(None, parts))
+    if len(names) > MAX_WATCHED:
+        raise invalid(field, f"may be given at most {MAX_WATCHED} times; * means all")
+    return names
+
+
+DATACENTERS = Option(
+    "datacenter",
+    Kind(_datacenters, list_schema(text(63, 1).schema, MAX_WATCHED)),
+    "Also the services of this linked datacenter; `*`: of all. Not with `service`",
+    if_empty=IGNORED,
+    other_words=("dc",),
+)
+
+
+def datacenters(
+    query: Query, warn: Warn, names: Collection[str] | None = None
+) -> frozenset[str]:
+    """Return the datacenters that a list of all adds; none if it has ``names``."""
+    found = DATACENTERS.read(query) or frozenset()
+    if found and names is not None:
+        warn("datacenter has no effect with service: write service=NAME@DATACENTER")
+        return frozenset()
+    return found
+
+
 _LAST_ID = Option(
     "last_event_id",
     STRING,

@@ -7,10 +7,12 @@ the hints about mistyped options are derived from that list.
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, cast
 
 from multidict import MultiMapping
 
+from registry import fields
 from registry.catalog import limits
 from registry.config.parsers import parse_node_id
 from registry.errors import UnknownServiceId
@@ -118,11 +120,16 @@ def values(table: Iterable[Option[Any]], query: Query) -> dict[str, Any]:
     }
 
 
-def _service_id(part: str, *_: object) -> ServiceId:
+def _service_id(pattern: re.Pattern[str], part: str, *_: object) -> ServiceId:
     """An id that cannot exist is unknown like any other."""
-    if SERVICE_ID.fullmatch(part) is None:
+    if pattern.fullmatch(part) is None:
         raise UnknownServiceId("no registration can have that id")
     return ServiceId(part)
+
+
+def _own_name(part: str, field: str, _: object) -> ServiceName:
+    fields.refuse_remote(part, field, limits.NAME_RULE)
+    return ServiceName(SERVICE.check(part, field, None))
 
 
 def _node_id(part: str, field: str, _: object) -> str:
@@ -144,13 +151,13 @@ def _lock(part: str, field: str, _: object) -> str:
 def _contender(part: str, field: str, _: object) -> str:
     if part in NO_VALUES:  # All contenders with this mistake would hold the lock.
         raise invalid(field, f"is {part}: a variable has no value")
-    return _ANY_ID.check(part, field, None)
+    return _PLAIN_ID.check(part, field, None)
 
 
-_ANY_ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
+_PLAIN_ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 
 NAME = InPath(
-    "service_name", cast(Kind[ServiceName], SERVICE), "The name of the service"
+    "service_name", Kind(_own_name, SERVICE.schema), "The name of the service"
 )
 # For reads.
 ANY_NAME = InPath(
@@ -160,8 +167,13 @@ ANY_NAME = InPath(
 )
 ID = InPath(
     "service_id",
-    Kind(_service_id, pattern_schema(limits.SERVICE_ID_PATTERN)),
+    Kind(partial(_service_id, SERVICE_ID), pattern_schema(limits.SERVICE_ID_PATTERN)),
     "The id of the registration",
+)
+ANY_ID = InPath(
+    "service_id",
+    Kind(partial(_service_id, fields.ANY_ID), pattern_schema(fields.ANY_ID.pattern)),
+    "The id of the registration; `ID@DATACENTER` for that of a linked datacenter",
 )
 HOST: InPath[str] = InPath(
     "host",
@@ -192,7 +204,7 @@ LOCK = InPath(
 )
 CONTENDER = InPath(
     "id",
-    Kind(_contender, _ANY_ID.schema),
+    Kind(_contender, _PLAIN_ID.schema),
     "An id that the client has made for this one grant, such as a UUID",
 )
 ACTION = InPath("action", one_of(Action), "The new state of the breaker")
@@ -209,3 +221,4 @@ PATH = {
         _FILE,
     )
 }  # fmt: skip
+PATH_OF_READS = PATH | {p.name: p for p in (ANY_NAME, ANY_ID)}

@@ -22,6 +22,7 @@ from registry.model import (
 )
 from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.protocols.registrations.checks import fields_of
+from registry.remote_names import datacenter_of
 from registry.services.cluster_findings import cluster_findings
 from registry.services.discovery import (
     ServiceCounts,
@@ -168,12 +169,15 @@ def services_body(answer: ServicesAnswer) -> bytes:
 
 
 def _counts_fields(counts: ServiceCounts) -> dict[str, object]:
+    there = datacenter_of(counts.name)
     return {
         "service_name": counts.name,
         "instances": counts.instances,
         "healthy": counts.healthy,
         **({"barred": counts.barred} if counts.barred else {}),
         **({"barred_by": counts.barred_by} if counts.barred_by else {}),
+        **({"datacenter": there} if there else {}),
+        **({"failed_over_to": counts.failed_over_to} if counts.failed_over_to else {}),
     }
 
 

@@ -70,7 +70,7 @@ class SnapshotSaved(Struct):
 class HostWritten(Struct):
     """The number of instances on the host that were changed.
 
-    `none_healthy` has up to 100 of its services that have no healthy instance now. It
+    `none_healthy` has up to 100 of its services that have no healthy instance here. It
     is missing if the replica could not know them in time.
     """
 
@@ -124,6 +124,7 @@ class Shown(Struct, kw_only=True):
     separate: bool | UnsetType = UNSET
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
     since: datetime | UnsetType = UNSET
 
 
@@ -173,13 +174,15 @@ class Routing(Struct):
 
 
 class ServiceCounts(Struct):
-    """The number of a service's instances."""
+    """The number of a service's instances, with those of `failed_over_to`."""
 
     service_name: str
     instances: int
     healthy: int
     barred: int | UnsetType = UNSET
     barred_by: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
+    failed_over_to: str | UnsetType = UNSET
 
 
 class Services(Struct):
@@ -297,6 +300,7 @@ class Gone(Struct):
     revivable: bool
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
     client_id: str | UnsetType = UNSET
 
 
@@ -738,9 +742,9 @@ class Activity(Struct):
 class Access(Struct):
     """What the client may do: for all services (`*`), for some, or everything.
 
-    `lock` has names of locks, `read_keys` and `write_keys` have keys, and all have
-    prefixes that end in `*`. `page_writes` says why the page may not write at this
-    address, or is empty.
+    `lock` has names of locks, `link` datacenters, `read_keys` and `write_keys` have
+    keys, and all have prefixes that end in `*`. `page_writes` says why the page may not
+    write at this address, or is empty.
     """
 
     tokens: bool
@@ -751,6 +755,7 @@ class Access(Struct):
     report: list[str]
     policy: list[str]
     lock: list[str]
+    link: list[str]
     read_keys: list[str]
     write_keys: list[str]
     backup: bool

@@ -20,7 +20,13 @@ from registry.fields import Field, any_text
 from registry.http.access.rules import KNOWN, OPEN, Rule
 from registry.http.guard import TOKEN_HEADER
 from registry.protocols.native.messages import options, report_rules
-from registry.protocols.native.messages.parameters import PATH, Header, InPath, Option
+from registry.protocols.native.messages.parameters import (
+    PATH,
+    PATH_OF_READS,
+    Header,
+    InPath,
+    Option,
+)
 from registry.protocols.native.openapi import problems
 from registry.protocols.native.openapi.answers import (
     TEMPLATE,
@@ -68,6 +74,8 @@ _HEADERS = {
     "X-Registry-Policy": "The position of the policy, if callers have one to follow",
     "X-Registry-Hidden": "`1`: a filter may find instances that the plain list lacks",
     "X-Registry-Changed": "`false`: there was no policy to remove",
+    "X-Registry-Datacenter": "Whose instances these are, if they are not our own",
+    "X-Registry-Link-Age-Ms": "How old the copies may be, if a link is not current",
     "ETag": "For `If-None-Match`",
 }
 _WARNINGS = {
@@ -123,7 +131,8 @@ def refused(operation: Operation, method: str, path: str) -> Problems:
 
 def _operation(method: str, path: str, operation: Operation) -> Schema:
     rule = RULES[f"{method} {path}"]
-    in_path = [PATH[name] for name in re.findall(r"{(\w+)}", path)]
+    rows = PATH_OF_READS if method == "GET" else PATH
+    in_path = [rows[name] for name in re.findall(r"{(\w+)}", path)]
     described: Schema = {
         "operationId": "_".join(re.findall(r"\w+", f"{method.lower()}{path}")),
         "summary": operation.about,

@@ -28,6 +28,7 @@ from registry.errors import (
     NotFound,
     NotListed,
     PolicyChanged,
+    RemoteInstance,
     Stopping,
     SyncHeld,
     SyncNameTaken,
@@ -99,7 +100,7 @@ class Operation:
     headers: tuple[str, ...] = ()
 
 
-_UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, *problems.WRITE)
+_UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, RemoteInstance, *problems.WRITE)
 _DRAIN: Problems = (*_UNKNOWN_ID, *problems.BODY, TooManyDrains)
 _SET_POLICY: Problems = (*problems.WRITE, InvalidField, PolicyChanged)
 _CANARY: Problems = (
@@ -119,6 +120,8 @@ _MEMBERS: Problems = (
     AskAnotherMember,
 )
 _READ = options.CONSISTENCY
+_LINK_AGE = ("X-Registry-Link-Age-Ms",)
+_LINK = ("X-Registry-Datacenter", *_LINK_AGE)
 _NEVER_STALE = (options.CONSISTENT, options.MIN_INDEX)
 
 OPERATIONS: dict[str, dict[str, Operation]] = {
@@ -150,7 +153,8 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "All services by name. With `index`: once something has changed",
             answers.Services,
             problems.WATCH,
-            (*options.PAGE, *_READ, *options.BLOCKING),
+            (options.DATACENTERS, *options.PAGE, *_READ, *options.BLOCKING),
+            headers=_LINK_AGE,
         ),
         "GET /services/{service_name}": Operation(
             "The healthy instances of a service. With `index`: once it has changed",
@@ -163,6 +167,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 options.UNCHANGED,
                 options.POLICIES,
             ),
+            headers=_LINK,
         ),
         "GET /events": Operation(
             "A stream of changes as server-sent events. It resumes after the last id",
@@ -170,6 +175,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             problems.WATCH,
             (
                 options.WATCHED,
+                options.DATACENTERS,
                 options.USES,
                 options.POLICIES,
                 *options.RESUMED,
@@ -180,7 +186,8 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "All instances as targets for Prometheus, of every status by default",
             list[answers.Targets],
             problems.READ,
-            (options.WATCHED, *options.FILTERS, *_NEVER_STALE),
+            (options.WATCHED, options.DATACENTERS, *options.FILTERS, *_NEVER_STALE),
+            headers=_LINK_AGE,
         ),
     },
     "Picking": {
@@ -227,6 +234,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             answers.Routing,
             problems.READ,
             _READ,
+            headers=_LINK,
         ),
         "PUT /services/{service_name}/policy": Operation(
             "Set the policy of a service",
@@ -318,6 +326,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 UnknownService,
                 UnknownInstance,
                 AmbiguousId,
+                RemoteInstance,
                 BreakerChanged,
             ),
             body=orders.BREAKER_SCHEMA,
@@ -580,24 +589,28 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (answers.Living, answers.Gone),
             (*problems.READ, UnknownServiceId, AmbiguousId),
             _READ,
+            headers=_LINK,
         ),
         "GET /services/{service_name}/registrations": Operation(
             "Every registration of a service, also where several share an address",
             answers.Registrations,
             problems.READ,
             (*options.REGISTRATIONS, *_READ),
+            headers=_LINK,
         ),
         "GET /services/{service_name}/history": Operation(
             "The last changes of a service's instances, with their causes",
             answers.History,
             problems.READ,
             _READ,
+            headers=_LINK,
         ),
         "GET /history": Operation(
             "The last changes of all services, with their causes",
             answers.Changes,
             problems.READ,
-            (options.WATCHED, options.LIMIT, *_READ),
+            (options.WATCHED, options.DATACENTERS, options.LIMIT, *_READ),
+            headers=_LINK_AGE,
         ),
         "GET /refusals": Operation(
             "Writes that this replica refused, with the errors",

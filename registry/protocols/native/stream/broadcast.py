@@ -7,6 +7,7 @@ change at once, while very many get several changes together, and no turn is lon
 """
 
 import asyncio
+from collections import Counter
 
 import structlog
 
@@ -19,13 +20,15 @@ from registry.protocols.native.stream.event_text import (
     event_id,
     keep_alive,
 )
+from registry.protocols.native.stream.link_news import LinkNews
 from registry.protocols.native.stream.policy_source import PolicySource
+from registry.remote_names import is_among
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
-from registry.services.watch import Change, Watch, is_policy
+from registry.services.watch import ANYTHING, Change, Watch, is_policy
 
 KEEP_ALIVE_S = 15.0
-# How often to check whether the leader is silent.
+# How often to check whether the leader is silent, and whether links are current.
 CHECK_EVERY_S = 1.0
 # Streams learn of a leader that is silent for longer. An election ends sooner.
 SILENT_MS = 3_000
@@ -54,14 +57,19 @@ class Broadcast:
         self._lane = context.pacer.lane("broadcast")
         self._source = source
         self._policies = policies
+        self._links = LinkNews(context)
         # Each stream with a future that is done when the stream must leave.
         self._present: dict[Stream, asyncio.Future[None]] = {}
         # The streams that want a service; under None, those that want all.
         self._by_name: dict[str | None, dict[Stream, None]] = {}
+        # How many streams want the services of each other datacenter.
+        self._datacenters: Counter[str] = Counter()
         self._running: asyncio.Task[None] | None = None
         self._is_stopping = False
         # True if some stream may have been told that the leader is silent.
         self._has_sent_age = False
+        # True if some stream may have been told that a link is not current.
+        self._has_late_links = False
         self.at = 0
 
     async def join(self, stream: Stream) -> None:
@@ -69,9 +77,12 @@ class Broadcast:
         if not self._present:
             self.at = stream.at
         self._has_sent_age |= stream.knows_silence
+        self._links.tell(stream)
+        self._has_late_links |= bool(stream.late_links)
         left = self._present[stream] = asyncio.get_running_loop().create_future()
         for name in stream.names or (None,):
             self._by_name.setdefault(name, {})[stream] = None
+        self._datacenters.update(stream.datacenters)
         if self._running is None or self._running.done():
             self._running = asyncio.create_task(self._run())
         try:
@@ -89,6 +100,8 @@ class Broadcast:
             del wanting[stream]
             if not wanting:
                 del self._by_name[name]
+        if stream.datacenters:
+            self._datacenters -= Counter(stream.datacenters)
         if not left.done():
             left.set_result(None)
 
@@ -101,15 +114,18 @@ class Broadcast:
     async def _run(self) -> None:
         try:
             next_keep_alive_s = self._clock.now_s() + KEEP_ALIVE_S
+            check_s = self._clock.now_s() + CHECK_EVERY_S
             while self._present and not self._is_stopping:
-                check_s = self._clock.now_s() + CHECK_EVERY_S
-                if await self._watch.wait(None, self.at, deadline_s=check_s):
+                if await self._watch.wait(ANYTHING, self.at, deadline_s=check_s):
                     await self._send_changes()
                 is_keep_alive = self._clock.now_s() >= next_keep_alive_s
                 if is_keep_alive:
                     next_keep_alive_s = self._clock.now_s() + KEEP_ALIVE_S
                     await self._keep_alive()
                 await self._send_age(again=is_keep_alive)
+                if is_keep_alive or self._clock.now_s() >= check_s:
+                    check_s = self._clock.now_s() + CHECK_EVERY_S
+                    await self._send_link_ages(again=is_keep_alive)
         except Exception:
             _log.critical("Event streams ended by a defect", exc_info=True)
             for stream in list(self._present):
@@ -125,8 +141,12 @@ class Broadcast:
                 self._leave(stream)
             return
         wanted = self._by_name
-        if None not in wanted:
-            changes = [change for change in changes if change[1][0] in wanted]
+        changes = [
+            change
+            for change in changes
+            if change[1][0] in wanted
+            or (None in wanted and is_among(change[1][0], self._datacenters))
+        ]
         plain, with_policies = await self._render(changes)
         blocks: dict[object, Block | None] = {}
         async for stream in self._lane.paced(self._wanting(with_policies)):
@@ -141,8 +161,12 @@ class Broadcast:
             names = None
             if stream.names is not None:
                 names = tuple([name for name in events if name in stream.names])
-            key = (after, names, events is plain)
+            key = (after, names, stream.datacenters, events is plain)
             if key not in blocks:
+                if names is None:
+                    names = tuple(
+                        [n for n in events if is_among(n, stream.datacenters)]
+                    )
                 blocks[key] = self._block(events, names, after)
             if (found := blocks[key]) is not None:
                 stream.write(found)
@@ -168,13 +192,10 @@ class Broadcast:
         return list(found)
 
     def _block(
-        self, events: Events, names: tuple[str, ...] | None, after: int
+        self, events: Events, names: tuple[str, ...], after: int
     ) -> Block | None:
         newer = [
-            event
-            for name in (events if names is None else names)
-            for index, event in events[name]
-            if index > after
+            event for name in names for index, event in events[name] if index > after
         ]
         return block(newer, self._id()) if newer else None
 
@@ -182,7 +203,7 @@ class Broadcast:
 
     async def _keep_alive(self) -> None:
         """Send the present id, so that clients of a quiet service resume from it."""
-        if not self._watch.has_changed(None, self.at):
+        if not self._watch.has_changed(ANYTHING, self.at):
             self.at = self._discovery.index
         sign, at = keep_alive(self._id()), self.at
         async for stream in self._lane.paced(list(self._present)):
@@ -206,6 +227,14 @@ class Broadcast:
                 stream.write(message)
                 stream.knows_silence = is_silent
         self._has_sent_age = any(stream.knows_silence for stream in self._present)
+
+    async def _send_link_ages(self, *, again: bool) -> None:
+        if not (self._has_late_links or self._links.is_any_late()):
+            return
+        async for stream in self._lane.paced(list(self._present)):
+            if stream in self._present and not stream.wire.is_full:
+                self._links.tell(stream, again=again)
+        self._has_late_links = any(stream.late_links for stream in self._present)
 
     def _id(self) -> str:
         return event_id(self._discovery.cluster_id(), self.at)

@@ -39,6 +39,7 @@ from registry.protocols.native.stream.policy_source import (
     PolicySource,
     SinceOf,
 )
+from registry.remote_names import is_among
 from registry.replication.context import ReplicaContext
 from registry.services.discovery import Discovery
 from registry.services.hidden_names import sees_all
@@ -169,12 +170,14 @@ class Feed:
         async with self._one_at_a_time:
             to = self._discovery.index
             changes = self._watch.since(stream.at, stream.names)
-            if changes is None or self._is_whole_list_shorter(changes, stream.names):
+            if changes and stream.names is None:
+                changes = [c for c in changes if is_among(c[1][0], stream.datacenters)]
+            if changes is None or self._is_whole_list_shorter(changes, stream):
                 return None
             # In the same turn, so that this is the state at ``to``.
             policies: PolicyMap = {}
             if stream.wants_policies and is_first:
-                policies = self._policies.of(stream.names)
+                policies = self._policies.of(stream.names, stream.datacenters)
             elif stream.wants_policies:
                 policies = self._policies.changed(changes)
             found = await self._source.changed(changes)
@@ -189,13 +192,12 @@ class Feed:
 
         return to, pieces()
 
-    def _is_whole_list_shorter(
-        self, changes: list[Change], names: frozenset[str] | None
-    ) -> bool:
+    def _is_whole_list_shorter(self, changes: list[Change], stream: Stream) -> bool:
         if len(changes) <= FEW_CHANGES:
             return False
         keys = {key for _, key in changes if not is_policy(key)}
-        return bool(keys) and len(keys) >= self._discovery.size(names)
+        size = self._discovery.size(stream.names, with_remote=bool(stream.datacenters))
+        return bool(keys) and len(keys) >= size
 
     async def _everything(self, stream: Stream, reason: str) -> Pending:
         """Return the state of everything that the stream wants."""
@@ -203,8 +205,8 @@ class Feed:
         policies: PolicyMap = {}
         if stream.wants_policies:
             await self._lane.pause()  # There may be thousands, for each stream.
-            policies = self._policies.of(stream.names)
-        names = self._discovery.names() if stream.names is None else stream.names
+            policies = self._policies.of(stream.names, stream.datacenters)
+        names = stream.names or self._discovery.names(stream.datacenters)
 
         async def pieces() -> AsyncIterator[bytes]:
             yield reset_event(reason)

@@ -39,8 +39,10 @@ class Stream:
     __slots__ = (
         "_span",
         "at",
+        "datacenters",
         "events",
         "knows_silence",
+        "late_links",
         "names",
         "reason",
         "wants_policies",
@@ -54,16 +56,23 @@ class Stream:
         at: int,
         *,
         wants_policies: bool = False,
+        datacenters: frozenset[str] = frozenset(),
     ) -> None:
-        """``names`` is None for all services. ``at`` is 0 before the first event."""
+        """``names`` is None for all our services, and those of ``datacenters``.
+
+        ``at`` is 0 before the first event.
+        """
         self.wire = wire
         self.names = names
+        self.datacenters = datacenters
         self.at = at
         self.wants_policies = wants_policies
         # The number of events sent so far.
         self.events = 0
         # Whether the client knows that the leader is silent.
         self.knows_silence = False
+        # The datacenters whose links the client knows not to be current.
+        self.late_links: frozenset[str] = frozenset()
         # Why the stream has ended.
         self.reason = ""
         self._span: asyncio.Timeout | None = None

@@ -9,6 +9,7 @@ that it has seen. It gets what has changed since, or a ``reset`` and everything.
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress
+from functools import partial
 from random import uniform
 
 from aiohttp import web
@@ -23,10 +24,10 @@ from registry.http.answers import NODE_HEADER, pieces_response, read_headers
 from registry.http.callers import note
 from registry.http.guard import grant_of, judged_grant
 from registry.http.problems import unexpected
-from registry.http.warnings import header_of, warnings_of
+from registry.http.warnings import header_of, warn, warnings_of
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.rules import watched
 from registry.protocols.native.stream.catch_up import OTHER_HISTORY, Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
@@ -128,13 +129,17 @@ class EventsApi(Endpoints):
         names, wanted = options.watched_options(request.rel_url)
         deadline_s = self._context.deadline_s()
         await self._context.discovery.reach(wanted, deadline_s=deadline_s)
+        added = options.datacenters(request.query, partial(warn, request), names)
+        datacenters.asked_for(self._context, request, names, added)
         last_id = options.last_event_id(request.headers, request.rel_url)
         reset, at = await self._feed.resume(last_id, deadline_s=deadline_s)
         if reset == OTHER_HISTORY:
             self._context.new_cluster.note_watcher(request.remote)
         wire = HttpWire(request, self._context.gate)
         follows = options.follows_policies(request.headers)
-        wire.stream = stream = Stream(wire, names, at, wants_policies=follows)
+        wire.stream = stream = Stream(
+            wire, names, at, wants_policies=follows, datacenters=added
+        )
         with self._context.watchers.admitted(request, wire):
             services = _used(request, names)
             note(self._context.lookups, request, WATCH, lambda _: services)
@@ -159,7 +164,7 @@ class EventsApi(Endpoints):
     @handles("GET /services/{service_name}/routing")
     async def routing(self, request: web.Request) -> web.Response:
         """It follows a read of the list, so it does not note the caller again."""
-        context, name = self._context, parameters.NAME.read(request)
+        context, name = self._context, parameters.ANY_NAME.read(request)
         wanted, deadline_s = options.consistency(request.rel_url), context.deadline_s()
         provenance = await context.discovery.reach(wanted, deadline_s=deadline_s)
         try:
@@ -167,7 +172,9 @@ class EventsApi(Endpoints):
                 index, pieces = await self._feed.routing(name)
         except TimeoutError as error:
             raise Overloaded("the list could not be built in time") from error
-        return pieces_response(pieces, read_headers(index, provenance))
+        headers = read_headers(index, provenance)
+        headers |= datacenters.headers_for(context, request, name)
+        return pieces_response(pieces, headers)
 
     def _headers(self) -> dict[str, str]:
         return {

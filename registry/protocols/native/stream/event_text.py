@@ -142,6 +142,11 @@ def age_event(age_ms: int) -> Block:
     return Block(_event("age", {"age_ms": age_ms}) + b"\n")
 
 
+def link_event(datacenter: str, age_ms: int) -> Block:
+    """Return the event for the age of a link's copies; 0: it no longer matters."""
+    return Block(_event("link", {"datacenter": datacenter, "age_ms": age_ms}) + b"\n")
+
+
 def end_event(reason: str) -> Block:
     """Return the last event of a stream that the registry ends."""
     return Block(_event("end", {"reason": reason}) + b"\n")

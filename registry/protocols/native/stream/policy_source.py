@@ -1,14 +1,16 @@
 """Renders policies as events, for clients that pick instances by themselves."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Container, Iterable
 from math import inf
 
 from registry.cache import Cache
 from registry.catalog.commands import Key
 from registry.catalog.policy import DEFAULT, Policy, for_callers
 from registry.catalog.records import key_of
+from registry.model import ServiceName
 from registry.protocols.native.stream.event_text import policy_event
+from registry.remote_names import is_among
 from registry.replication.context import ReplicaContext
 from registry.selection.pools import address_of
 from registry.services.watch import Change, is_policy
@@ -40,9 +42,14 @@ class PolicySource:
         )
         self._rendering = asyncio.Lock()
 
-    def of(self, names: Iterable[str] | None) -> PolicyMap:
-        """Return the present policies of some services; None: of all."""
-        wanted = self._catalog.policies() if names is None else sorted(names)
+    def of(
+        self, names: Iterable[str] | None, datacenters: Container[str] = ()
+    ) -> PolicyMap:
+        """Return the present policies of the services that a ``Stream`` wants."""
+        if names is None:
+            wanted = [n for n in self._catalog.policies() if is_among(n, datacenters)]
+        else:
+            wanted = sorted(map(ServiceName, names))
         return {name: self._catalog.policy_in_force(name) for name in wanted}
 
     def changed(self, changes: list[Change]) -> PolicyMap:

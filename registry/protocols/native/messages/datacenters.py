@@ -1,0 +1,62 @@
+"""What answers say of other datacenters: headers, and warnings of a missing link."""
+
+from collections.abc import Iterable
+
+from registry.http.request import Request
+from registry.http.warnings import warn
+from registry.protocols.frontend import Context
+from registry.remote_names import ALL_DATACENTERS, datacenter_of
+from registry.services.linked import has_link, link_age_ms, source_of
+from registry.texts.enumerations import listed
+
+DATACENTER_HEADER = "X-Registry-Datacenter"
+# Not the replica's own age, for which clients leave it: all replicas have these copies.
+LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
+MAX_NAMED = 5
+
+
+def link_headers(context: Context, name: str) -> dict[str, str]:
+    """Return the headers for a remote or failed-over service; none for others."""
+    there = source_of(context.catalog, name)
+    if not there:
+        return {}
+    return {DATACENTER_HEADER: there, **oldest_link(context, (there,))}
+
+
+def oldest_link(context: Context, datacenters: Iterable[str]) -> dict[str, str]:
+    """Return the header with the age of the oldest copies, unless all are current."""
+    catalog, now_ms = context.catalog, context.clock.wall_ms()
+    ages = (link_age_ms(catalog, there, now_ms) for there in datacenters)
+    age_ms = max(ages, default=0)
+    return {LINK_AGE_HEADER: str(age_ms)} if age_ms else {}
+
+
+def asked_for(
+    context: Context,
+    request: Request,
+    names: Iterable[str] | None = None,
+    datacenters: frozenset[str] = frozenset(),
+) -> list[str]:
+    """Return the linked datacenters that a read names, and warn of all others."""
+    catalog = context.catalog
+    named = datacenters.union(filter(None, map(datacenter_of, names or ())))
+    if not named:
+        return []
+    found = [there for there in sorted(named) if has_link(catalog, there)]
+    for there in sorted(named.difference(found, (ALL_DATACENTERS,))):
+        if there == context.config.consul.datacenter:
+            rest = "it is our own, whose services need no datacenter"
+        elif linked := catalog.datacenters():
+            rest = f"there is one to {listed(linked, MAX_NAMED)}"
+        else:
+            rest = "`registry sync datacenter` makes one"
+        warn(request, f"there is no link to the datacenter {there[:63]}; {rest}")
+    return catalog.datacenters() if ALL_DATACENTERS in named else found
+
+
+def headers_for(context: Context, request: Request, name: str) -> dict[str, str]:
+    """Return ``link_headers``, and warn if the name's datacenter has no link."""
+    headers = link_headers(context, name)
+    if headers:
+        asked_for(context, request, (name,))
+    return headers

@@ -1,0 +1,43 @@
+"""Tells streams how old the copies of another datacenter are, by ``link`` events."""
+
+from collections.abc import Iterable
+
+from registry.protocols.native.stream.client_stream import Stream
+from registry.protocols.native.stream.event_text import link_event
+from registry.remote_names import ALL_DATACENTERS
+from registry.replication.context import ReplicaContext
+from registry.services.linked import link_age_ms, source_of
+
+
+class LinkNews:
+    """A stream hears of a link while it gets remote instances or stand-ins from it."""
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._catalog = context.catalog
+        self._clock = context.clock
+
+    def is_any_late(self) -> bool:
+        """True if some link is not current."""
+        return bool(self._ages(self._catalog.datacenters()))
+
+    def tell(self, stream: Stream, *, again: bool = False) -> None:
+        """Send what the stream does not know yet; ``again``: also the present ages."""
+        ages = self._ages(self._sources(stream))
+        late = frozenset(ages)
+        news = late | stream.late_links if again else late ^ stream.late_links
+        for there in sorted(news):
+            stream.write(link_event(there, ages.get(there, 0)))
+        stream.late_links = late
+
+    def _sources(self, stream: Stream) -> Iterable[str]:
+        catalog = self._catalog
+        if ALL_DATACENTERS in stream.datacenters:
+            return catalog.datacenters()
+        names = catalog.failed_over() if stream.names is None else stream.names
+        return stream.datacenters | {source_of(catalog, name) for name in names} - {""}
+
+    def _ages(self, datacenters: Iterable[str]) -> dict[str, int]:
+        """Return the milliseconds of each of these links that is not current."""
+        catalog, now_ms = self._catalog, self._clock.wall_ms()
+        ages = ((there, link_age_ms(catalog, there, now_ms)) for there in datacenters)
+        return {there: age_ms for there, age_ms in ages if age_ms}
