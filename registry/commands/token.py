@@ -44,6 +44,8 @@ NO_BACKUP = (
 _IN_ENTRY = re.compile(
     r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
 )
+# Replicas of 0.3.0 know neither these nor the rights for keys.
+_NEWER_RIGHTS = (Right.LOCK, Right.LINK)
 
 
 @click.group()
@@ -159,8 +161,9 @@ def create(
         say(FIRST_BACKUP, err=True)
     if any(of_keys.values()) and not _is_given(former, Right.READ_KEYS):
         say(FIRST_USE.format("`read_keys` or `write_keys`"), err=True)
-    if patterns[Right.LOCK] and not _is_given(former, Right.LOCK):
-        say(FIRST_USE.format("`lock`"), err=True)
+    for right in _NEWER_RIGHTS:
+        if patterns[right] and not _is_given(former, right):
+            say(FIRST_USE.format(f"`{right}`"), err=True)
     if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
         say(NO_BACKUP, err=True)
     _note_single_keys([key for keys in of_keys.values() for key in keys])
@@ -245,7 +248,7 @@ def list_tokens(tokens_file: Path) -> None:
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
     # Scripts read the columns above, so these appear only in a file that uses them.
     further = [*PER_KEY] if _is_given(found, Right.READ_KEYS) else []
-    further += [Right.LOCK] if _is_given(found, Right.LOCK) else []
+    further += [right for right in _NEWER_RIGHTS if _is_given(found, right)]
     columns += [right.replace("_", " ") for right in further]
     print_table(columns, [_row(grant, by, further) for grant, by in known])
 

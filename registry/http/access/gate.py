@@ -21,7 +21,14 @@ from registry.errors import (
     Unauthenticated,
     UnknownToken,
 )
-from registry.http.access.grants import EVERY, PER_KEY, STRANGER, Grant, Right
+from registry.http.access.grants import (
+    EVERY,
+    PER_KEY,
+    STRANGER,
+    Grant,
+    Right,
+    needed_for,
+)
 from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
 from registry.http.access.token_file import KEYS_PREFIX, MAX_HOLDERS, Tokens, digest_of
@@ -180,9 +187,11 @@ def demand(
                 " pod in which the replica runs: do it there, or set up tokens"
             )
         return
-    refused = [name for name in services if not grant.allows(right, name)]
+    refused = [needed_for(right, s) for s in services if not grant.allows(right, s)]
     if refused:
-        detail = _missing(grant, right, list(dict.fromkeys(refused)))
+        right = refused[0][0]
+        names = dict.fromkeys(name for needed, name in refused if needed is right)
+        detail = _missing(grant, right, list(names))
         raise NotPermitted(f"the client {grant.name!r} {detail}")
 
 
@@ -225,6 +234,8 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
         missing, what = list(map(covering, missing)), f"the key {toml_texts(missing)}"
     elif right is Right.LOCK:
         what = f"the lock {what}"
+    elif right is Right.LINK:
+        what = f"the link to {what}"
     elif EVERY in services:
         missing, what = [EVERY], "all services"
     entry = _line(grant, right, missing)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from registry.model import MARK
+from registry.remote_names import datacenter_of, is_remote, plain_name
 
 # In a token's entry: all services. In a request: something about all of them.
 EVERY = "*"
@@ -42,6 +43,18 @@ PER_SERVICE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.POLICY)
 PER_NAME = (*PER_SERVICE, Right.LOCK, Right.LINK)
 # These rights list keys, not services.
 PER_KEY = (Right.READ_KEYS, Right.WRITE_KEYS)
+
+
+def needed_for(right: Right, service: str) -> tuple[Right, str]:
+    """Return the right and the name that an entry must list for a service.
+
+    Only a link may write ``shop@west``. All other rights go by ``shop``.
+    """
+    if right not in PER_SERVICE or not is_remote(service):
+        return right, service
+    if right is Right.REGISTER:
+        return Right.LINK, datacenter_of(service)
+    return right, plain_name(service)
 
 
 class RateLimit:
@@ -93,14 +106,9 @@ class Grant:
         return (EVERY,) if self.is_admin else self.services.get(right, ())
 
     def allows(self, right: Right, service: str) -> bool:
-        """Return True if it permits this for a service; ``EVERY`` stands for all.
-
-        Only a link may write ``shop@west``. All other rights go by ``shop``.
-        """
-        if MARK in service and right in PER_SERVICE:
-            service, _, datacenter = service.partition(MARK)
-            if right is Right.REGISTER:
-                right, service = Right.LINK, datacenter
+        """Return True if it permits this for a service; ``EVERY`` stands for all."""
+        if MARK in service:
+            right, service = needed_for(right, service)
         patterns = self.services.get(right, ())
         if self.is_admin or service in patterns:
             return True

@@ -6,6 +6,7 @@
     register = ["billing", "billing-*"]
     discover = ["*"]
     lock = ["billing-nightly"]
+    link = ["west"]                         # may write the copies of this datacenter
     write_keys = ["locks/billing/*"]        # see `key_patterns.py`
 
     [[token]]
@@ -58,6 +59,12 @@ from registry.http.access.grants import (
     Right,
 )
 from registry.locks.limits import ELECTION_PREFIX
+from registry.remote_names import (
+    DATACENTER_PATTERN,
+    DATACENTER_RULE,
+    is_remote,
+    plain_name,
+)
 from registry.texts.redaction import HIDDEN, redact
 from registry.texts.spelling import Names
 from registry.texts.text_files import decode, parse_toml, toml_texts
@@ -83,6 +90,7 @@ _DIGEST_SOMEWHERE = re.compile(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", re.IGNO
 _DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
 # A service's name, or the beginning of a name with a star.
 _PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
+_LINK_PATTERN = re.compile(rf"{DATACENTER_PATTERN}\*?|\*")
 # The prefix that OpenSSL prints in front of a name.
 _KIND = re.compile(r"^(DNS|URI):\s*", re.IGNORECASE)
 # The start of each table, with its kind.
@@ -424,11 +432,9 @@ def _mistakes(of: _TokenEntry) -> list[str]:
     if of.per_second is not None and not 0 < of.per_second <= MAX_PER_SECOND:
         found.append(f"needs a per_second above 0 and up to {MAX_PER_SECOND}, or none")
     for right in PER_NAME:
-        what = "lock" if right is Right.LOCK else "service"
         for pattern in getattr(of, right) or ():
             name = Account("a", "a").fill_in(pattern) if of.service_account else pattern
-            if _PATTERN.fullmatch(name) is None:
-                rule = f"use the name of a {what}, or the start of one and {EVERY}"
+            if rule := _broken_rule(right, name):
                 if "{" in name:
                     rule += "; with service_account also {name} and {namespace}"
                 found.append(f"has {right} = {pattern!r}: {rule}")
@@ -443,6 +449,26 @@ def _mistakes(of: _TokenEntry) -> list[str]:
             right, getattr(of, right), has_placeholders=bool(of.service_account)
         )
     return found
+
+
+def _broken_rule(right: Right, pattern: str) -> str:
+    """Return what is wrong with a pattern of a right; empty: nothing."""
+    if right is Right.LINK:
+        if _LINK_PATTERN.fullmatch(pattern):
+            return ""
+        return (
+            f"use the name of a datacenter, or the start of one and {EVERY}; a name"
+            f" {DATACENTER_RULE}"
+        )
+    if _PATTERN.fullmatch(pattern):
+        return ""
+    if is_remote(pattern) and right is Right.REGISTER:
+        return "only a link writes the services of a datacenter: name that in link"
+    if is_remote(pattern) and right is not Right.LOCK:
+        plain = plain_name(pattern) or EVERY
+        return f"write {plain!r}, as a right for a service holds in every datacenter"
+    what = "lock" if right is Right.LOCK else "service"
+    return f"use the name of a {what}, or the start of one and {EVERY}"
 
 
 def _account_mistakes(of: _TokenEntry, issuers: Mapping[str, Issuer]) -> Iterator[str]:
@@ -464,7 +490,8 @@ def _account_mistakes(of: _TokenEntry, issuers: Mapping[str, Issuer]) -> Iterato
     if of.service_account:
         who = "accounts of namespaces that it does not name"
         advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'
-    for right in (Right.ADMIN, Right.BACKUP):
+    # With a failover, the copies of any datacenter can take the calls of any service.
+    for right in (Right.ADMIN, Right.BACKUP, Right.LINK):
         if getattr(of, right):
             yield f"gives {right} to {who}: {advice}"
     for right, pattern in key_patterns.unconfined(of.read_keys, of.write_keys):

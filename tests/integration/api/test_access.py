@@ -61,7 +61,16 @@ async def test_the_page_asks_for_the_token_instead_of_the_browser(path: str) -> 
                 assert answer.headers.getall("WWW-Authenticate") == ["Bearer"]
 
 
-LISTS = ("register", "discover", "report", "policy", "lock", "read_keys", "write_keys")
+LISTS = (
+    "register",
+    "discover",
+    "report",
+    "policy",
+    "lock",
+    "link",
+    "read_keys",
+    "write_keys",
+)
 ANYONE = {"tokens": False, "client": "", "page_writes": ""}
 
 
@@ -70,7 +79,7 @@ async def test_a_client_can_ask_what_it_may_do(tmp_path: Path) -> None:
     gate = gate_of("ops", "shop", "policy")
     everything = {right: ["*"] for right in LISTS} | {"admin": True, "backup": True}
     known = {"tokens": True, "page_writes": "", "read_keys": [], "write_keys": []}
-    known["lock"] = []
+    known |= {"lock": [], "link": []}
     async with running(gate=gate, admin_socket=at) as harness:
         told = [
             (await harness.get("/access", by(name))).json

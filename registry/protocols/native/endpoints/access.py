@@ -20,7 +20,14 @@ from registry.texts.redaction import redact_url
 # A URL in the JSON of an annotation.
 _URL = re.compile(r'"(https?://[^"]*)')
 MAX_EXPOSED = 10
-_ANYONE = (Right.REGISTER, Right.DISCOVER, Right.REPORT, Right.LOCK, *PER_KEY)
+_ANYONE = (
+    Right.REGISTER,
+    Right.DISCOVER,
+    Right.REPORT,
+    Right.LOCK,
+    Right.LINK,
+    *PER_KEY,
+)
 
 
 class AccessApi(Endpoints):
