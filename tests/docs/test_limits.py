@@ -243,6 +243,7 @@ BOUNDS = {
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
     "changes that a stream": f"{MAX_REMEMBERED:,}",
+    "services or datacenters that": f"{options.MAX_WATCHED}",
     "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy"
     " or in tags",
     "wait of the library's calls": f"{HAND_OVER_S:g} s",
