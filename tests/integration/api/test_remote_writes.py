@@ -77,7 +77,7 @@ async def test_short_id_means_our_instance_first_and_never_changes_a_remote_one(
 
 
 async def test_hosts_machines_and_exclusive_addresses_are_only_ours():
-    async with running(settings=Settings(exclusive=True)) as api:
+    async with running(settings=Settings(60, exclusive=True)) as api:
         west = await Link(api).report(failover=["*"])
         copy = await west.put("10.0.0.1")
 
