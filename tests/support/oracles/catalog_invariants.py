@@ -34,6 +34,7 @@ from registry.model import (
     Status,
     Transition,
 )
+from tests.support.oracles import naive_failovers
 
 
 class InvariantError(AssertionError):
@@ -48,6 +49,8 @@ def check(state: State) -> None:
     _check_machines(state)
     _check_syncs(state)
     _check_services(state)
+    _check_remote(state)
+    _check_failovers(state)
     _check_counters(state)
     _check_outages(state)
     _check_setbacks(state)
@@ -360,6 +363,7 @@ def _check_services(state: State) -> None:
     _demand(expected.keys() == state.services.keys(), "services and instances differ")
     for name, service in state.services.items():
         addresses = expected[name]
+        more, more_crowds = _stand_ins(state, name)
         _demand(service.name == name, "service under a wrong name", name)
         _demand(list(service.shown) == list(addresses), "shown in another order", name)
         crowded = {key for key, slots in addresses.items() if len(slots) > 1}
@@ -379,10 +383,73 @@ def _check_services(state: State) -> None:
                 for each, (slot, instance) in members.items():
                     _compare(service, slot, instance, instances[each])
         _check_index(state, service)
-        _check_view(service, tuple(speakers), crowds)
-    names, shown_names = tuple(sorted(state.services)), state.names.all()
-    _demand(shown_names == names, "names differ", shown_names, names)
-    _demand(len(names) <= state.limits.services, "too many services")
+        _check_view(service, (*speakers, *more), crowds | more_crowds)
+    remote = {name for name in state.services if "@" in name}
+    names = tuple(sorted({*state.services, *state.failovers.entries} - remote))
+    _demand(state.names.all() == names, "names differ", state.names.all(), names)
+    _demand(state.remote_names.all() == tuple(sorted(remote)), "remote names differ")
+    _demand(len(state.services) <= state.limits.services, "too many services")
+
+
+def _check_remote(state: State) -> None:
+    """The copies of another datacenter are never mixed with ours."""
+    for service_id, lease in state.leases.items():
+        r = lease.registration
+        texts = (r.name, service_id, r.copy.sync if r.copy else "")
+        places = {text.partition("@")[2] for text in texts}
+        _demand(len(places) == 1, "name, id and sync of several datacenters", r)
+        if r.datacenter:
+            is_bare = not (r.checks or r.probed or r.machine or r.bars or lease.expired)
+            _demand(is_bare and r.is_separate, "a remote copy is judged here", r)
+    setbacks = [name for each in state.setbacks.maps for name in each.entries]
+    for what, names in {
+        "drain": [key[0] for key in state.drains],
+        "breaker": [key[0] for key in state.breakers],
+        "maintenance": state.maintenance,
+        "revival": state.gone.entries,
+        "wait": state.syncs.waiting.leases,
+        "claim": state.claims.counts,
+        "outage": [name for name, _ in state.outages.items()],
+        "setback": setbacks,
+        "expectation": state.expectations.left.entries,
+        "election": state.elections.entries,
+    }.items():
+        remote = [name for name in names if "@" in name]
+        _demand(not remote, f"a {what} of another datacenter", remote)
+
+
+def _stand_ins(
+    state: State, name: ServiceName
+) -> tuple[list[Instance], dict[Key, tuple[Instance, ...]]]:
+    """Return the speakers and the crowds that a failover adds to a view."""
+    failover = state.failovers.entries.get(name)
+    if failover is None:
+        return [], {}
+    speakers, crowds = [], {}
+    for key, found in naive_failovers.stand_ins(
+        state, name, failover.datacenter
+    ).items():
+        speakers.append(max(found, key=lambda one: one.registration.generation))
+        if len(found) > 1:
+            crowds[key] = tuple(found)
+    return speakers, crowds
+
+
+def _check_failovers(state: State) -> None:
+    entries = state.failovers.entries
+    found = {name: failover.datacenter for name, failover in entries.items()}
+    expected = naive_failovers.failovers(state)
+    _demand(found == expected, "other failovers", found, expected)
+    for name, failover in entries.items():
+        right = naive_failovers.stand_ins(state, name, failover.datacenter)
+        _demand(failover.addresses == right.keys(), "other stand-ins", name)
+        if name not in state.services:
+            speakers, crowds = _stand_ins(state, name)
+            _check_view(failover.empty, tuple(speakers), crowds)
+    sources: dict[str, set[ServiceName]] = {}
+    for name in state.remote_names.all():
+        sources.setdefault(name.partition("@")[0].lower(), set()).add(name)
+    _demand(state.failovers.sources == sources, "other sources of failovers")
 
 
 def _speaker(instances: dict[InstanceKey, Instance]) -> InstanceKey:
@@ -445,6 +512,7 @@ def _taken_off_by(state: State, guest: Registration, own: Status) -> Instance | 
         record
         for _, record in sorted(state.machines.shown.items())
         if record.status is not Status.HEALTHY
+        and "@" not in guest.name
         and _names(record.registration) & _names(guest)
         and any(fnmatchcase(guest.name, p) for p in record.registration.tags)
     ]
@@ -485,8 +553,15 @@ def _shown(state: State, slot: Slot) -> Instance:
 
 def _check_counters(state: State) -> None:
     catalog = Catalog(state)
-    healthy = sum(service.healthy for service in state.services.values())
-    _demand(catalog.healthy == healthy, "healthy miscounted", catalog.healthy, healthy)
+    own = [one for name, one in state.services.items() if "@" not in name]
+    remote = [one for name, one in state.services.items() if "@" in name]
+    for found, services in (
+        ((catalog.instances, catalog.healthy), own),
+        (catalog.remote_instances, remote),
+    ):
+        right = sum(len(s.shown) for s in services), sum(s.healthy for s in services)
+        _demand(found == right, "healthy miscounted", found, right)
+    _demand(catalog.services == len(own), "services miscounted")
     for service in state.services.values():
         count = sum(i.status is Status.HEALTHY for i in service.shown.values())
         _demand(service.healthy == count, "healthy miscounted", service.name)
@@ -604,7 +679,8 @@ def _check_history(state: State) -> None:
 def _check_addresses(state: State) -> None:
     at: dict[tuple[str, int], list[Key]] = {}
     for key in state.slots:
-        at.setdefault((_value(key[1]), key[2]), []).append(key)
+        if "@" not in key[0]:
+            at.setdefault((_value(key[1]), key[2]), []).append(key)
     for (host, port), keys in at.items():
         found = state.addresses.at(host, port)
         _demand(list(found) == keys, "other instances at an address", host, port)
