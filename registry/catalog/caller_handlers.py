@@ -50,6 +50,8 @@ def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
     dismissal that names neither an outage nor a failure is about a missing leader.
     """
     name = command.name
+    if is_remote(name):
+        return Outcome(Code.STALE_GENERATION)
     outage = state.outages.get(name)
     if outage is None and 0 < state.setbacks.last_failure(name) <= command.expected:
         state.setbacks.dismiss(name)
@@ -83,7 +85,9 @@ def outage_of(state: State, name: ServiceName) -> Outage | None:
         # Before its last change, the service may have listed an instance.
         position = service.index << POSITION_BITS
         return Outage(ServiceState.IDLE, position, one.since_ms, one.cause, address)
-    ends = (line for line in reversed(state.history.of(name)) if not line.after)
+    ends = (
+        line for line in reversed(state.history_of(name).of(name)) if not line.after
+    )
     return next(map(idle_since, ends), None)
 
 

@@ -15,10 +15,11 @@ from registry.catalog.failovers import (
     copies_at,
     free_addresses,
 )
+from registry.catalog.name_claims import barred_by
 from registry.catalog.records import When
 from registry.catalog.state import State
 from registry.model import ServiceId, ServiceName, Status
-from registry.remote_names import is_remote, plain_name, remote_name
+from registry.remote_names import plain_name, remote_name
 
 # How much the lists of changes of a state held before a command.
 Marks = tuple[int, int, int]
@@ -42,6 +43,8 @@ def follow(state: State, marks: Marks, when: When) -> None:
     policies = state.changed_policies[marks[2] :]
     if not (changed or policies or failovers.is_relinked):
         return
+    if failovers.barren:
+        _revise_barren(state, changed)
     names = {*changed, *policies}
     if failovers.is_relinked:
         failovers.is_relinked = False
@@ -72,52 +75,75 @@ def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
 
 def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> str:
     """Return where a service must fail over to; empty: nowhere."""
-    services = state.services
-    for spelling in (name, *state.claims.spellings_of(name)):
-        if (listing := services.get(spelling)) is not None and listing.lists_any:
-            return ""
-    for there in state.failovers.datacenters_for(name):
+    own, failovers = state.services.get(name), state.failovers
+    if (own is not None and own.lists_any) or _has_listing_spelling(state, name):
+        return ""
+    for there in failovers.datacenters_for(name):
         if now is not None and there == now.datacenter:
             if now.addresses:
                 return there
-        elif (source := services.get(remote_name(name, there))) and source.healthy:
-            own = services.get(name)
-            is_larger = source.healthy > (len(own.shown) if own else 0)
-            if is_larger or any(free_addresses(source, own)):
+            continue
+        source = state.services.get(remote_name(name, there))
+        if source and source.healthy and source.name not in failovers.barren:
+            if any(free_addresses(source, own)):
                 return there
+            failovers.barren.add(source.name)
     return ""
+
+
+def _has_listing_spelling(state: State, name: ServiceName) -> bool:
+    """A token without the right to a name must not be able to stop its failover."""
+    services = map(state.services.get, state.claims.spellings_of(name))
+    return any(
+        not barred_by(one.registration)
+        for service in services
+        if service is not None and service.lists_any
+        for one in service.every()
+    )
+
+
+def _is_free(state: State, source_name: ServiceName, here: Key) -> bool:
+    """True if a remote service has a stand-in at an address of the plain one."""
+    source = state.services.get(source_name)
+    speaker = source.shown.get((source_name, here[1], here[2])) if source else None
+    is_healthy = speaker is not None and speaker.status is Status.HEALTHY
+    return is_healthy and here not in state.slots
+
+
+def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) -> None:
+    """Without this cache, each change would search two services at equal addresses."""
+    barren = state.failovers.barren
+    for name, keys in changed.items():
+        for source in barren.intersection(
+            state.failovers.sources.get(name.lower(), ())
+        ):
+            plain = plain_name(source)
+            if any(_is_free(state, source, (plain, key[1], key[2])) for key in keys):
+                barren.remove(source)
 
 
 def _update(
     state: State, failover: Failover, keys: Iterable[InstanceKey], when: When
 ) -> None:
     """Follow changes of the service's own instances, and of the copies."""
-    name, source = failover.empty.name, state.services.get(failover.source)
-    # Each address, and whether it has been or is that of a stand-in.
-    is_concerned: dict[Key, bool] = {}
+    name, addresses = failover.empty.name, failover.addresses
+    # Each changed address, and whether it has had a stand-in.
+    had: dict[Key, bool] = {}
     for key in keys:
         if key[0] not in (name, failover.source):
             continue
         here = (name, key[1], key[2])
-        if here not in is_concerned:
-            speaker = source.shown.get((source.name, *here[1:])) if source else None
-            is_healthy = speaker is not None and speaker.status is Status.HEALTHY
-            was, now = (
-                here in failover.addresses,
-                is_healthy and here not in state.slots,
-            )
-            (failover.addresses.add if now else failover.addresses.discard)(here)
-            is_concerned[here] = was or now
-            if was != now:
-                _announce(state, failover, (here,), when)
-            elif now:
-                state.changed.append(here)
-        if not is_remote(key[0]) or is_concerned[here]:
-            _touch(state, failover, when)
-        if is_remote(key[0]) and len(key) == 4:
+        was = had.setdefault(here, here in addresses)
+        now = _is_free(state, failover.source, here)
+        (addresses.add if now else addresses.discard)(here)
+        if key[0] == name:
+            _announce(state, failover, (here,) if was != now else (), when)
+        elif len(key) == 4:  # All copies are separate.
             failover.forget(key[3])
-            if is_concerned[here]:
+            if was or now:
+                state.changed.append(here)
                 state.changed_separately.append((*here, key[3]))
+                _touch(state, failover, when)
 
 
 def _switch(state: State, name: ServiceName, there: str, when: When) -> None:

@@ -5,9 +5,11 @@ is failed over, readers also get the healthy ones as instances of ``shop``, unde
 name. These *stand-ins* are derived, and never stored.
 
 1. A service is failed over exactly while it lists no instance of its own, no other
-   spelling of its name does, and a link with a failover for it has a stand-in.
-2. The first such link counts, in the operator's order. Links that have been without
-   their source for ``TAKE_OVER_S`` come last, as their datacenter may be gone.
+   spelling of its name does, and a link with a failover for it has a stand-in. A
+   spelling whose instances are all barred from the name does not count.
+2. The first such link counts, in the operator's order. But its datacenter may be gone,
+   so a link moves back if it had been silent for ``GONE_S`` at another link's last
+   report. It comes last if it has ended, or has had no source for ``TAKE_OVER_S``.
 3. No stand-in has the address of one of the service's own instances. A call to that
    address would reach the instance that has failed here, or is drained.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
@@ -19,11 +21,11 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.commands import Key, SyncReport
+from registry.catalog.commands import Key
 from registry.catalog.elections import without_leader_tag
 from registry.catalog.machines import matches
 from registry.catalog.records import Service
-from registry.catalog.syncs import TAKE_OVER_S, SyncRecord
+from registry.catalog.syncs import GONE_S, TAKE_OVER_S, SyncRecord
 from registry.model import Instance, ServiceId, ServiceName, Status
 from registry.remote_names import datacenter_of, is_remote, plain_name, remote_name
 
@@ -118,26 +120,34 @@ def free_addresses(source: Service, own: Service | None) -> Iterator[Key]:
 class Failovers:
     """The services that are failed over, and what is derived to decide that (I8)."""
 
-    __slots__ = ("entries", "has_links", "is_relinked", "links", "sources")
+    __slots__ = ("barren", "entries", "is_relinked", "links", "records", "sources")
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Failover] = {}
+        # The last reports of all links. Without any, commands do no work for failovers.
+        self.records: dict[str, SyncRecord] = {}
         # The links with a failover, in order: each datacenter with its services.
         self.links: list[tuple[str, tuple[str, ...]]] = []
-        # False spares each command all work for failovers.
-        self.has_links = False
         # True within a command that has changed ``links``.
         self.is_relinked = False
         # The names of all remote services, by their plain names in lower case.
         self.sources: dict[str, set[ServiceName]] = {}
+        # A cache: remote services that were searched, and have no stand-in.
+        self.barren: set[ServiceName] = set()
 
-    def relink(self, records: Mapping[str, SyncRecord]) -> None:
-        """Derive ``links`` from the records of all syncs."""
-        reports = [(n, r.report) for n, r in records.items() if is_remote(n)]
-        reports.sort(key=lambda each: (*_rank(each[1]), each[0]))
-        links = [(datacenter_of(n), r.failover) for n, r in reports if r.failover]
-        self.is_relinked |= bool(self.sources) and links != self.links
-        self.links, self.has_links = links, bool(reports)
+    def relink(self, name: str, record: SyncRecord | None) -> None:
+        """Follow the report or the end of a link; None: its record is gone."""
+        if record is None:
+            del self.records[name]
+        else:
+            self.records[name] = record
+        former, self.links = self.links, _in_order(self.records)
+        self.is_relinked |= bool(self.sources) and former != self.links
+
+    def load_links(self, syncs: Mapping[str, SyncRecord]) -> None:
+        """Take the links from the syncs of a snapshot."""
+        self.records = {name: one for name, one in syncs.items() if is_remote(name)}
+        self.links = _in_order(self.records)
 
     def datacenters_for(self, name: str) -> Iterable[str]:
         """Return the datacenters to which a service may fail over, in order."""
@@ -154,6 +164,7 @@ class Failovers:
     def remove_source(self, name: ServiceName) -> None:
         """Remove a remote service."""
         lower = plain_name(name).lower()
+        self.barren.discard(name)
         self.sources[lower].remove(name)
         if not self.sources[lower]:
             del self.sources[lower]
@@ -168,5 +179,15 @@ class Failovers:
         return len(self.entries) + len(self.sources)
 
 
-def _rank(report: SyncReport) -> tuple[bool, int]:
-    return report.source_age_s >= TAKE_OVER_S, report.order
+def _in_order(records: Mapping[str, SyncRecord]) -> list[tuple[str, tuple[str, ...]]]:
+    """Return the datacenters with a failover, and their services; see rule 2."""
+    now_ms = max([one.at_ms for one in records.values() if one.term], default=0)
+
+    def rank(name: str) -> tuple[bool, bool, int, str]:
+        record = records[name]
+        is_lost = not record.term or record.report.source_age_s >= TAKE_OVER_S
+        is_silent = now_ms - record.at_ms > GONE_S * 1000
+        return is_lost, is_silent, record.report.order, name
+
+    names = sorted([n for n, one in records.items() if one.report.failover], key=rank)
+    return [(datacenter_of(name), records[name].report.failover) for name in names]

@@ -57,7 +57,11 @@ from registry.catalog.commands import (
 )
 from registry.catalog.indexes import former_canonical_host
 from registry.catalog.interning import shared_description, shared_seconds
-from registry.catalog.limits import MAX_LOOKED_AT_TO_CLEAR, MAX_OUTPUT_LENGTH
+from registry.catalog.limits import (
+    LINKS_SHARE,
+    MAX_LOOKED_AT_TO_CLEAR,
+    MAX_OUTPUT_LENGTH,
+)
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policy import DEFAULT, max_ejected
 from registry.catalog.policy_history import NEVER_SET, PolicyChange
@@ -74,6 +78,7 @@ from registry.catalog.state import State
 from registry.catalog.tombstones import Gone, gone_of
 from registry.model import (
     CUT_OFF,
+    MARK,
     NO_SERVICE,
     Breaker,
     BreakerState,
@@ -118,12 +123,15 @@ def register(
     waiting = state.syncs.waiting.leases.get(service_id)
     claim, copy = known or gone, command.copy
     if copy is not None:
-        if not sync_handlers.is_by_holder(state, copy.sync, command.fence):
+        is_by_holder = sync_handlers.is_by_holder(state, copy.sync, command.fence)
+        if not is_by_holder or not sync_handlers.fits_its_sync(command):
             return Outcome(Code.NOT_THE_HOLDER)
         if obstacle := sync_handlers.obstacle(state, copy.sync, service_id, command):
             return Outcome(obstacle)
-    elif (owner := claim or waiting) and (
-        owner.registration.name != command.name or is_remote(service_id)
+    elif (
+        MARK in service_id
+        or MARK in command.name
+        or ((owner := claim or waiting) and owner.registration.name != command.name)
     ):
         return Outcome(Code.SERVICE_ID_TAKEN)
     if command.expected == UNUSED_ID and state.rules.unused_ids:
@@ -281,15 +289,18 @@ def _full_for(
     """Return the limit that a registration would exceed; ``former`` is replaced."""
     limits = state.limits
     count = len(state.leases) + len(state.syncs.waiting.leases)
-    if former is None and count >= limits.registrations:
+    # Links must leave room for our own services. A copy that is there may always
+    # follow its source, which may have found it unhealthy.
+    share = LINKS_SHARE if former is None and MARK in name else 1
+    if former is None and count >= limits.registrations * share:
         return Code.TOO_MANY_REGISTRATIONS
     is_new_service = name != NO_SERVICE and name not in state.services
-    if is_new_service and len(state.services) >= limits.services:
+    if is_new_service and len(state.services) >= limits.services * share:
         return Code.TOO_MANY_SERVICES
     growth = size_bytes - (0 if former is None else former.size_bytes)
     # A replacement that does not grow is always accepted, so that the services of a
     # full catalog can go on registering.
-    if growth > 0 and state.bytes + growth > limits.bytes:
+    if growth > 0 and state.bytes + growth > limits.bytes * share:
         return Code.TOO_MANY_BYTES
     return None
 
@@ -583,7 +594,7 @@ def renew(state: State, position: int, command: Renew) -> Outcome:
     renewed, codes = Code.OK, []
     for service_id in command.service_ids:
         lease = leases.get(service_id)
-        if lease is not None and not lease.expired:
+        if lease is not None and not lease.expired and MARK not in service_id:
             _prolong(state, lease, position, at_ms)
             codes.append(renewed)
         elif command.by_check:
@@ -608,7 +619,7 @@ def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
 def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     kept, gone = state.leases.get(service_id), state.gone.get(service_id)
     former = kept or gone
-    if former is None:
+    if former is None or is_remote(service_id):
         return Code.UNKNOWN_SERVICE_ID
     if not state.rules.address_sharing and _is_replaced(state, former.registration):
         return Code.UNKNOWN_SERVICE_ID
@@ -668,7 +679,7 @@ def expire(state: State, position: int, command: Expire) -> Outcome:
 
 def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> Code:
     lease = state.leases.get(item.service_id)
-    if lease is None:
+    if lease is None or is_remote(item.service_id):
         return Code.UNKNOWN_SERVICE_ID
     registration = lease.registration
     if registration.generation != item.generation:
@@ -837,7 +848,7 @@ def separate(state: State, position: int, command: Separate) -> Outcome:
 
 def _separate(state: State, item: Separation, when: When) -> Code:
     lease = state.leases.get(item.service_id)
-    if lease is None:
+    if lease is None or is_remote(item.service_id):
         return Code.UNKNOWN_SERVICE_ID
     registration = lease.registration
     if registration.generation != item.generation:
@@ -977,7 +988,8 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
         state.changed.extend(service.shown)
     before = POLICY_DEFAULT if former is None else POLICY_SET
     # The line is about the whole service, so it has no address and no id.
-    line = state.history.note((name, "", 0), ServiceId(""), when, before, after, cause)
+    history = state.history_of(name)
+    line = history.note((name, "", 0), ServiceId(""), when, before, after, cause)
     state.events.add(event_log.POLICY, name, line)
     return Outcome(Code.OK, generation)
 

@@ -21,6 +21,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
+from registry.remote_names import is_remote
 
 # An annotation: the id that a registration did not get, because a service of another
 # token had it. The key is stored in the log, so it never changes.
@@ -192,7 +193,7 @@ def host_value(host: str) -> str:
 class Substitutes:
     """The registrations with the annotation ``STANDS_FOR``, by its value.
 
-    No command reads it, so it needs no schema.
+    No command reads it, so it needs no schema. It lacks other datacenters' copies.
     """
 
     __slots__ = ("ids",)
@@ -202,12 +203,14 @@ class Substitutes:
 
     def add(self, registration: Registration) -> None:
         """Add a registration, if it is a substitute."""
-        if wanted := stands_for(registration):
+        wanted = stands_for(registration)
+        if wanted and not is_remote(registration.service_id):
             self.ids.setdefault(wanted, {})[registration.service_id] = None
 
     def remove(self, registration: Registration) -> None:
         """Remove a registration that was added."""
-        if wanted := stands_for(registration):
+        wanted = stands_for(registration)
+        if wanted and not is_remote(registration.service_id):
             del self.ids[wanted][registration.service_id]
             if not self.ids[wanted]:
                 del self.ids[wanted]
@@ -233,6 +236,7 @@ class Annotated:
     """The registrations by the values of their ``INDEXED`` annotations, in lower case.
 
     No command reads it, so it needs no schema. A single id is stored without a dict.
+    It lacks the copies of other datacenters, whose nodes and ids may be ours, too.
     """
 
     __slots__ = ("_by_key",)
@@ -250,6 +254,8 @@ class Annotated:
     def add(self, registration: Registration) -> None:
         """Add a registration."""
         service_id = registration.service_id
+        if is_remote(service_id):
+            return
         for key, value in dict(registration.annotations).items():
             if (by_value := self._by_key.get(key)) is not None:
                 found = by_value.setdefault(value.lower(), service_id)
@@ -260,6 +266,8 @@ class Annotated:
 
     def remove(self, registration: Registration) -> None:
         """Remove a registration that was added."""
+        if is_remote(registration.service_id):
+            return
         for key, value in dict(registration.annotations).items():
             if (by_value := self._by_key.get(key)) is not None:
                 found = by_value[value.lower()]

@@ -86,6 +86,8 @@ MAX_REGISTRATIONS = 1_000_000
 MAX_SERVICES = 100_000
 # All registrations together, as their commands in the log.
 MAX_BYTES = 2 * 1024**3
+# A link gets a new copy only while the catalog is below this share of these three.
+LINKS_SHARE = 0.5
 # Expired registrations, which a heartbeat can revive.
 MAX_GONE = 100_000
 MAX_GONE_BYTES = 256 * 1024**2
@@ -136,6 +138,8 @@ MAX_PAST_POLICY_BYTES = 32 * 1024**2
 MAX_REASON_LENGTH = 200
 MAX_HISTORY = 100_000
 MAX_HISTORY_OF_SERVICE = 50
+# The services of other datacenters have a history of their own.
+MAX_REMOTE_HISTORY = 20_000
 # Events that are not in a shipped log yet: those of some seconds, while there is a
 # leader.
 MAX_EVENTS = 20_000
@@ -163,6 +167,7 @@ class Limits:
     policies: int = MAX_POLICIES
     past_policy_bytes: int = MAX_PAST_POLICY_BYTES
     history: int = MAX_HISTORY
+    remote_history: int = MAX_REMOTE_HISTORY
     history_of_service: int = MAX_HISTORY_OF_SERVICE
     events: int = MAX_EVENTS
     syncs: int = MAX_SYNCS

@@ -256,7 +256,7 @@ class CatalogMachine:
         Raises UnknownCommandError. Any other exception is the same on every replica.
         """
         decoded, state = decode(command), self._state
-        marks = failing_over.marks_of(state) if state.failovers.has_links else None
+        marks = failing_over.marks_of(state) if state.failovers.records else None
         handle = _HANDLERS.get(type(decoded))
         if handle is not None:
             outcome = handle(state, position, decoded)

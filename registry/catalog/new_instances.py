@@ -31,6 +31,7 @@ from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Slot, When
 from registry.catalog.state import State
 from registry.model import (
+    MARK,
     Check,
     Instance,
     NamedCheck,
@@ -109,7 +110,7 @@ def register_new(
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
     losses, elections = state.setbacks.losses.entries, state.elections.entries
-    may_fail_over = state.failovers.entries and state.failovers.sources
+    linked, failed_over = state.failovers.sources, state.failovers.entries
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -140,7 +141,8 @@ def register_new(
             or size_bytes > room_bytes
             or (blocked and host_value(host) in blocked)
             or (elections and name in elections)
-            or (may_fail_over and name.lower() in may_fail_over)
+            or MARK in service_id
+            or (linked and (MARK in name or (failed_over and name.lower() in linked)))
             or sent.exclusive
             or sent.schema > SCHEMA
             or canonical_host(host) != host

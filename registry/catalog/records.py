@@ -98,11 +98,12 @@ class Crowd:
     Invariant: ``_ranks`` holds the rank of each member. Its other entries are outdated.
     """
 
-    __slots__ = ("_ranks", "members")
+    __slots__ = ("_ranks", "healthy", "members")
 
     def __init__(self) -> None:
         # In the order in which they came.
         self.members: dict[InstanceKey, tuple[Slot, Instance]] = {}
+        self.healthy = 0
         self._ranks: list[_Rank] = []
 
     def put(self, slot: Slot, instance: Instance) -> Instance | None:
@@ -115,7 +116,17 @@ class Crowd:
             heapify(self._ranks)
         else:
             heappush(self._ranks, _rank(key, instance))
-        return None if former is None else former[1]
+        self.healthy += instance.status is Status.HEALTHY
+        if former is None:
+            return None
+        self.healthy -= former[1].status is Status.HEALTHY
+        return former[1]
+
+    def pop(self, key: InstanceKey) -> Instance:
+        """Remove an instance, and return it."""
+        _, instance = self.members.pop(key)
+        self.healthy -= instance.status is Status.HEALTHY
+        return instance
 
     def speaker(self) -> tuple[Slot, Instance]:
         """Return the instance that represents this address in lists."""
@@ -268,6 +279,14 @@ class Service(msgspec.Struct, gc=False):
     def lists_any(self) -> bool:
         """True if a caller without a filter gets an instance."""
         return self.healthy > self.cut_off or self.ejected > 0
+
+    def every(self) -> Iterator[Instance]:
+        """Yield all instances, also those that do not speak for their address."""
+        for key, speaker in self.shown.items():
+            if (crowd := self.crowds.get(key)) is None:
+                yield speaker
+            else:
+                yield from (instance for _, instance in crowd.members.values())
 
 
 def is_machine(key: InstanceKey) -> bool:

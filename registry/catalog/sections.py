@@ -217,7 +217,7 @@ def _load_election(state: State, item: tuple[ServiceName, Election]) -> None:
 def _load_transition(state: State, item: tuple[ServiceName, Transition]) -> None:
     name, transition = item
     shared = share_transition(transition, state.leases.get(transition.service_id))
-    state.history.add(ServiceName(sys.intern(name)), shared)
+    state.history_of(name).add(ServiceName(sys.intern(name)), shared)
 
 
 SECTIONS: tuple[Section[Any], ...] = (
@@ -421,6 +421,13 @@ SECTIONS: tuple[Section[Any], ...] = (
         load=_each(lambda state, item: state.policy_history.put(*item)),
     ),
     Section(
+        "remote_history",
+        tuple[ServiceName, Transition],
+        LINKS,
+        items=lambda state: state.remote_history.entries.values(),
+        load=_each(_load_transition),
+    ),
+    Section(
         "failovers",
         tuple[ServiceName, StoredFailover],
         LINKS,
@@ -448,5 +455,4 @@ def connect_sections(state: State) -> None:
         raise ValueError("a snapshot holds the state of an unknown registration")
     if not {*state.syncs.ids, *state.syncs.waiting.ids} <= state.syncs.records.keys():
         raise ValueError("a snapshot holds a copy without its sync")
-    state.failovers.relink(state.syncs.records)
-    state.failovers.is_relinked = False
+    state.failovers.load_links(state.syncs.records)

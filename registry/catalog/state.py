@@ -25,7 +25,7 @@ These maps decide everything, and a snapshot holds exactly them:
     claims    (name, tag)        -> since when it has a rival, or has no registration
     elections name               -> its leader, or its last one
     failovers name               -> the datacenter whose instances it lists
-    history   the last transitions of each service
+    history   the last transitions of each service; remote_history likewise
     events    those that may not be in a shipped log yet
 
 Everything else is derived from them (I8).
@@ -127,6 +127,7 @@ from registry.catalog.syncs import Syncs
 from registry.catalog.tombstones import Gone, GoneList, gone_of
 from registry.model import (
     COPY_MARK,
+    MARK,
     Drain,
     Instance,
     InstanceDescription,
@@ -186,6 +187,10 @@ class State:
         self.history = History(
             max_in_all=limits.history, max_of_service=limits.history_of_service
         )
+        # It is apart, so that another datacenter cannot push our own lines out.
+        self.remote_history = History(
+            max_in_all=limits.remote_history, max_of_service=limits.history_of_service
+        )
         self.setbacks = Setbacks(limits.setbacks, self.history)
         self.events = EventLog(max_events=limits.events)
         # It lacks remote instances: their private addresses may be ours, too.
@@ -216,6 +221,10 @@ class State:
         for name, election in list(self.elections.entries.items()):
             if election.end is None:
                 self.end_lead(name, LockEnd.RESTORED, When(index << POSITION_BITS, 0))
+
+    def history_of(self, name: str) -> History:
+        """Return the history that has the transitions of a service."""
+        return self.remote_history if MARK in name else self.history
 
     def slot(self, key: InstanceKey) -> Slot | None:
         """Return the slot of an instance, or of a machine's record."""
@@ -476,7 +485,8 @@ class State:
         status = self.slot_of(registration).status
         self.log_event(DEREGISTERED, registration, when, cause)
         lease = self.remove(service_id, when, cause)
-        self.ended.remember(gone_of(lease, status, cause, when))
+        if not is_remote(service_id):  # Its own datacenter keeps the tombstone.
+            self.ended.remember(gone_of(lease, status, cause, when))
 
     def begin_results(
         self,
@@ -815,7 +825,9 @@ class State:
                 return  # Readers see no change.
             was = before.status._value_
         service_id, now = after.registration.service_id, after.status._value_
-        transition = self.history.note(key, service_id, when, was, now, cause)
+        transition = self.history_of(key[0]).note(
+            key, service_id, when, was, now, cause
+        )
         self.follow_outage(service, transition, before)
         if was and was != now:
             self.events.add(STATUS, key[0], transition)
@@ -939,7 +951,7 @@ class State:
         if crowd is None:
             shown = self._vacate(service, key, when)
         else:
-            _, shown = crowd.members.pop(slot.instance_key)
+            shown = crowd.pop(slot.instance_key)
             self._speak(service, *crowd.speaker())
             if len(crowd.members) == 1:
                 del service.crowds[key]
@@ -953,7 +965,7 @@ class State:
             self.expectations.outlive(shown, when.position)
         if cause:
             was = shown.status._value_
-            line = self.history.note(key, service_id, when, was, "", cause)
+            line = self.history_of(key[0]).note(key, service_id, when, was, "", cause)
             self.follow_outage(service, line, shown, alive_ms)
         if was_last:
             self.outages.keep_contact(service.name, contact_in((shown,)))
@@ -1021,7 +1033,7 @@ class State:
             self.results, self.substitutes, self.annotated, self.machines, self.syncs,
             self.outages, self.callers, self.claims, self.setbacks, self.expectations,
             self.reservations, self.policy_history, self.elections, self.failovers,
-            self.remote_names,
+            self.remote_names, self.remote_history,
         )  # fmt: skip
         for index in indexes:
             index.discard(count)

@@ -10,6 +10,7 @@ from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.setbacks import Looks
 from registry.catalog.state import State
+from registry.remote_names import is_remote
 
 # So many look-ups that get nothing are a miss. A person who has a look makes fewer.
 LOOKS_OF_A_MISS = 4
@@ -20,6 +21,8 @@ LAPSED_AT_ONCE = 500
 def expect(state: State, position: int, command: Expect) -> Outcome:
     """Set or remove an operator's expectation. The service need not exist."""
     name, declared = command.name, state.expectations.by_operator
+    if is_remote(name):
+        return Outcome(Code.UNKNOWN_SERVICE_ID)
     may_have_been_empty = state.may_be_empty(name)
     if command.instances is None:
         if declared.pop(name, None) is None:

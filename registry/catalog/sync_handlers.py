@@ -22,7 +22,7 @@ from registry.catalog.records import Slot, When, key_of
 from registry.catalog.state import State
 from registry.catalog.syncs import SyncRecord
 from registry.model import InstanceDescription, ServiceId, Status
-from registry.remote_names import is_remote
+from registry.remote_names import datacenter_of, is_remote
 
 
 def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
@@ -41,7 +41,7 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
         term, step = former.term, former.step
     records[command.name] = SyncRecord(report, position, command.at_ms, term, step)
     if is_remote(command.name):
-        state.failovers.relink(records)
+        state.failovers.relink(command.name, records[command.name])
     return Outcome(Code.OK, term)
 
 
@@ -76,7 +76,8 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     report = record.report
     if record.term and state.rules.empty_syncs and not state.has_undrained_copy(name):
         report = replace(report, ended_empty=True)
-        if first := min(syncs.copies_of(name), default=None):
+        first = min(syncs.copies_of(name), default=None)
+        if first and not is_remote(name):  # Our drains do not reach a link's copies.
             copy = state.leases[first].registration
             drained = key_of(copy), copy.machine or (copy.host,)
             report = replace(report, ended_drained=(drained,))
@@ -84,12 +85,21 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     cause = cause_texts.sync_expired(name, record.report.ttl_seconds)
     if command.removes_record:
         cause = cause_texts.sync_removed(name)
-    ended = _end_some(state, syncs.all_of(name), when, cause)
+    ids = _first_of_link(state, name) if is_remote(name) else syncs.all_of(name)
+    ended = _end_some(state, ids, when, cause)
     if command.removes_record and not syncs.all_of(name):
         del syncs.records[name]
-        if is_remote(name):
-            state.failovers.relink(syncs.records)
+    if is_remote(name):
+        state.failovers.relink(name, syncs.records.get(name))
     return Outcome(Code.OK, ended)
+
+
+def _first_of_link(state: State, name: str) -> Iterable[ServiceId]:
+    """Return the copies that end next, without a look at each of very many."""
+    most = state.limits.copies_ended
+    names = nsmallest(most, state.syncs.services.get(name, ()))
+    every = (one for each in names for one in state.services[each].every())
+    return islice((one.registration.service_id for one in every), most)
 
 
 def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) -> int:
@@ -143,6 +153,22 @@ def is_by_holder(state: State, name: str, fence: Fence) -> bool:
     """True if a command with this fence may change the sync's copies."""
     record = state.syncs.records.get(name)
     return record is not None and record.admits(fence)
+
+
+def fits_its_sync(command: Register) -> bool:
+    """True if the name, the id and the sync of a copy have the same datacenter.
+
+    A link's copy must also have nothing that this cluster would judge or act on.
+    """
+    there = command.datacenter
+    if not there:
+        return not is_remote(command.name) and not is_remote(command.service_id)
+    is_judged = command.has_any_check or command.ttl_seconds or command.machine
+    return (
+        datacenter_of(command.name) == there == datacenter_of(command.service_id)
+        and command.is_separate
+        and not (is_judged or command.exclusive)
+    )
 
 
 def advance(state: State, name: str, fence: Fence) -> None:

@@ -19,6 +19,7 @@ callers include them: ``service``, ``counts``, ``names``, ``shown``, ``instance_
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from heapq import nlargest
 from itertools import islice, takewhile
 
 from registry.addresses import canonical_host
@@ -174,8 +175,15 @@ class Catalog:
 
     @property
     def registrations(self) -> int:
-        """How many registrations stand behind the instances."""
-        return len(self._state.leases) - len(self._state.machines.slots)
+        """How many registrations stand behind our own instances."""
+        others = len(self._state.machines.slots) + self.remote_copies
+        return len(self._state.leases) - others
+
+    @property
+    def remote_copies(self) -> int:
+        """How many copies all links keep."""
+        copies_of = self._state.syncs.copies_of
+        return sum([len(copies_of(link)) for link in self._state.failovers.records])
 
     def service(self, name: str) -> ServiceView | None:
         """Return the service; None if it has no instances."""
@@ -211,9 +219,8 @@ class Catalog:
 
     def datacenters(self) -> list[str]:
         """Return the datacenters that have a link, sorted."""
-        if not self._state.failovers.has_links:
-            return []
-        return sorted(filter(None, map(datacenter_of, self._state.syncs.names())))
+        links = self._state.failovers.records.items()
+        return sorted([datacenter_of(n) for n, one in links if not one.is_removed])
 
     def _stand_ins(self, key: Key) -> list[Instance]:
         failover = self._state.failovers.entries.get(key[0])
@@ -346,9 +353,9 @@ class Catalog:
         return self._state.instance(instance_key(lease.registration))
 
     def lists(self, name: str, service_id: str) -> bool:
-        """True if a service lists the instance of this registration, which lives."""
+        """True if a service lists this registration, which is ours and lives."""
         lease, instance = self.lease(service_id), self.instance(service_id)
-        if lease is None or instance is None or lease.expired:
+        if lease is None or instance is None or lease.expired or is_remote(name):
             return False
         is_own = lease.registration.name == name
         return is_own and is_listed(instance, is_panic=self.is_panic(name))
@@ -395,7 +402,12 @@ class Catalog:
     def count_at(self, key: Key) -> int:
         """Return how many instances a service has at an address."""
         if key not in self._state.slots:
-            return len(self._stand_ins(key))
+            failover = self._state.failovers.entries.get(key[0])
+            if failover is None or key not in failover.addresses:
+                return 0
+            source = self._state.services[failover.source]
+            copies = source.crowds.get((source.name, key[1], key[2]))
+            return 1 if copies is None else copies.healthy
         crowd = self._state.services[key[0]].crowds.get(key)
         return 1 if crowd is None else len(crowd.members)
 
@@ -720,18 +732,25 @@ class Catalog:
 
     def history(self, name: str) -> tuple[Transition, ...]:
         """Return the last transitions of a service's instances, oldest first."""
-        return self._state.history.of(ServiceName(name))
+        return self._state.history_of(name).of(ServiceName(name))
 
     def latest(
         self, count: int, names: Iterable[str] | None = None
     ) -> list[tuple[ServiceName, Transition]]:
         """Return the last transitions of all services, or of these, newest first."""
-        wanted = None if names is None else map(ServiceName, names)
-        return self._state.history.latest(count, wanted)
+        wanted = None if names is None else list(map(ServiceName, names))
+        lines = self._state.history.latest(count, wanted)
+        if remote := self._state.remote_history.latest(count, wanted):
+            return nlargest(count, lines + remote, key=lambda line: line[1].position)
+        return lines
 
     def historic_names(self) -> tuple[ServiceName, ...]:
         """Return the names of all services that have a history."""
-        return self._state.history.names()
+        return self._state.history.names() + self._state.remote_history.names()
+
+    def has_had_instances(self) -> bool:
+        """True if the history has a line about an instance of our own."""
+        return any(line.host for _, line in self._state.history.entries.values())
 
     def gone_lately(self) -> list[Gone]:
         """Return the registrations that ended last, a bounded number; a copy."""

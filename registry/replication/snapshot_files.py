@@ -87,7 +87,7 @@ class LoadedState:
             self.ledger.index,
             saved_at_ms,
             self.ledger.min_schema,
-            len(catalog.names()),
+            catalog.services,
             catalog.instances,
             catalog.registrations,
             len(store.pairs),

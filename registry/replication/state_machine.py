@@ -41,7 +41,7 @@ class ReplicatedCatalog(CatalogMachine):
     def records(self) -> int:
         """The number of registrations, keys, sessions and locks."""
         stored = self.keys.store.records + self.locks.store.records
-        return self.catalog.registrations + stored
+        return self.catalog.registrations + self.catalog.remote_copies + stored
 
     def apply_all(
         self, position: int, commands: list[bytes], answered: list[bytes]

@@ -50,7 +50,7 @@ class NewCluster:
         catalog = self._context.catalog
         if _UUID.fullmatch(unknown_id):
             return not (catalog.registration(unknown_id) or catalog.gone(unknown_id))
-        return not (catalog.registrations or catalog.historic_names())
+        return not (catalog.registrations or catalog.has_had_instances())
 
     def _note(self, client: str | None, kind: str, unknown_id: str = "") -> None:
         address = canonical_host(client or "")

@@ -165,6 +165,7 @@ BOUNDS = {
     "registrations, including": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "size of all": _size(limits.MAX_BYTES),
+    "share of these three": f"{limits.LINKS_SHARE:.0%}",
     "instances of one service": "none",
     "tags of one registration": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)})",
     "metadata of one registration": (
@@ -404,6 +405,7 @@ BOUNDS = {
     # History and logs
     "history of one service": f"{limits.MAX_HISTORY_OF_SERVICE} transitions",
     "history of all": f"{limits.MAX_HISTORY:,} transitions",
+    "history of other": f"{limits.MAX_REMOTE_HISTORY:,} transitions",
     "remembered registrations that have": f"{limits.MAX_GONE:,} "
     f"({_size(limits.MAX_GONE_BYTES)})",
     "remembered registrations that ended": f"{limits.MAX_ENDED:,} "

@@ -70,8 +70,8 @@ def read(sample: Path) -> list[History]:
 def content(chunks: Iterable[bytes]) -> list[Any]:
     """Return the chunks of a snapshot without the order of their fields.
 
-    Fields with an empty list or False are left out: a later version may write a new
-    one, which releases ignore.
+    Fields with an empty list or False are left out, and a sync's ``order`` of 0: a
+    later version may write a new field, which releases ignore.
     """
     return [_without_empty(msgspec.msgpack.decode(chunk)) for chunk in chunks]
 
@@ -81,7 +81,7 @@ def _without_empty(value: Any) -> Any:
         return {
             key: _without_empty(one)
             for key, one in value.items()
-            if one != [] and one is not False
+            if one != [] and one is not False and (key, one) != ("order", 0)
         }
     return list(map(_without_empty, value)) if isinstance(value, list) else value
 

@@ -11,6 +11,7 @@ import msgspec
 
 from registry.catalog import commands, outcomes, snapshot
 from registry.catalog.declarations import Contact
+from registry.catalog.failovers import StoredFailover
 from registry.catalog.lapsing import Term
 from registry.catalog.outcomes import Code
 from registry.catalog.policy import Policy, Route, Share, Subset
@@ -20,11 +21,12 @@ from registry.keys.commands import Operation, Transact, Verb
 from registry.keys.records import LockDelay, Pair, Session, Terms, Tie
 from registry.locks import commands as lock_commands
 from registry.locks.limits import elected_service
-from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck
+from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck, Status
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.services.versions import instance_rows
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants, key_invariants, lock_invariants
+from tests.support.random_links import remote_copy
 from tests.support.registrations import register_command
 
 FOLDER = Path(__file__).parent / "catalog_schema_12"
@@ -246,7 +248,29 @@ OF_LOCKS = (
         at_ms=AT_MS,
     ),
 )
-EVERY = (*BEFORE, *AFTER, *OF_KEYS, *OF_LOCKS)
+
+
+def _link(datacenter, order):
+    report = commands.SyncReport(
+        kind="datacenter", holder="a", ttl_seconds=60.0, failover=("f*",), order=order
+    )
+    name = f"@{datacenter}"
+    return commands.ReportSync(
+        schema=12, name=name, report=report, expected=0, at_ms=AT_MS
+    )
+
+
+LINKS_AT = LOCKS_AT + len(OF_LOCKS)
+NORTH, WEST = (_at(LINKS_AT), 1), (_at(LINKS_AT + 1), 1)
+OF_LINKS = (
+    _link("north", 2),
+    _link("west", 1),
+    remote_copy("far-1@north", "far", "10.0.0.1", NORTH),
+    remote_copy("far-1@west", "far", "10.0.0.1", WEST, tags=("leader", "v2")),
+    remote_copy("far-2@west", "far", "10.0.0.2", WEST, status=Status.DRAINING),
+    remote_copy("db-1@west", "db", USUAL["host"], WEST),
+)
+EVERY = (*BEFORE, *AFTER, *OF_KEYS, *OF_LOCKS, *OF_LINKS)
 
 
 def _read(path):
@@ -281,7 +305,8 @@ def test_the_commands_of_schema_12_keep_their_meaning():
     decoded = [
         *map(commands.decode, log[:first]),
         *map(key_commands.decode, log[first : first + LOCKS_AT]),
-        *map(lock_commands.decode, log[first + LOCKS_AT :]),
+        *map(lock_commands.decode, log[first + LOCKS_AT : first + LINKS_AT]),
+        *map(commands.decode, log[first + LINKS_AT :]),
     ]
 
     assert decoded == list(EVERY), (
@@ -431,6 +456,23 @@ def test_the_stored_locks_and_elections_keep_their_meaning():
     assert (db.service_id, db.since_ms, db.end) == ("db-1", AT_MS, None)
     assert (kept.service_id, kept.end) == ("copy-kept", "not_listed")
     assert "leader" in catalog.instance("db-1").registration.tags
+
+
+def test_the_stored_links_and_failovers_keep_their_meaning():
+    catalog = _restored(SNAPSHOT).catalog
+    (listed,) = catalog.service("far").listed
+
+    assert catalog.remote_names() == ("db@west", "far@north", "far@west")
+    assert list(catalog.failed_over()) == ["far"]
+    assert catalog.failover("far").stored() == StoredFailover(
+        "west", 0, _at(LINKS_AT + 3) >> 8
+    )
+    assert listed.registration.service_id == "far-1@west"
+    assert listed.registration.tags == ("v2",)
+    assert [line.after for line in catalog.history("far@west")] == [
+        "healthy",
+        "draining",
+    ]
 
 
 if __name__ == "__main__":

@@ -37,6 +37,7 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
         ("checks", 4),
         ("instances", 8),
         ("syncs", 3),
+        ("links", 1),
         ("outages", 8),
         ("lenient", 4),
         ("moving", 4),

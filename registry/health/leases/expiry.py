@@ -46,6 +46,7 @@ from registry.health.supervise import supervise
 from registry.model import CheckState, Drain, ServiceId, Status
 from registry.pacer import Lane
 from registry.ports import DutyObserver
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.readiness import EVICTIONS_HELD
 
@@ -410,7 +411,7 @@ class LeaseExpiry(Listener):
                 with suppress(RegistryError):  # The next round tries again.
                     while command := self._end_of_sync(name):
                         outcome = await self._context.propose(command, DEADLINE_S)
-                        ended = outcome.generation
+                        ended = 0 if is_remote(name) else outcome.generation
                         self._observer.observe_evictions("lease_expired", ended)
 
     def _end_of_sync(self, name: str) -> EndSync | None:

@@ -24,6 +24,7 @@ from registry.keys.commands import ExpireSessions
 from registry.keys.machine import KeysListener, KeysMachine
 from registry.keys.records import Session, Tie
 from registry.model import CheckState, Status
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 
 EACH_S = 0.05
@@ -42,7 +43,7 @@ def is_intact(catalog: Catalog, tie: Tie) -> bool:
     if tie.listed_in:
         return catalog.lists(tie.listed_in, tie.service_id)
     lease = catalog.lease(tie.service_id)
-    if lease is None or lease.expired:
+    if lease is None or lease.expired or is_remote(tie.service_id):
         return False
     registration, results = lease.registration, catalog.results(tie.service_id)
     slot = catalog.slot_of(registration)

@@ -27,6 +27,7 @@ from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
 from registry.catalog import (
     caller_handlers,
+    failing_over,
     handlers,
     machine,
     records,
@@ -36,6 +37,7 @@ from registry.catalog import (
 )
 from registry.catalog.commands import EndSync, Key, Outcomes
 from registry.catalog.elections import LockEnd
+from registry.catalog.failovers import Failovers
 from registry.catalog.history import History as CatalogHistory
 from registry.catalog.name_claims import NameClaims
 from registry.catalog.outcomes import Code
@@ -419,6 +421,22 @@ def _counts_no_looks() -> None:
     _replace(CallerReporter, "_write_looks", lambda _: asyncio.sleep(0))
 
 
+def _announces_no_stand_in() -> None:
+    """A catalog that begins and ends a failover without telling its listeners."""
+    _replace(failing_over, "_announce", lambda *_: None)
+
+
+def _keeps_the_first_order() -> None:
+    """A catalog that looks at a link only when it begins or ends."""
+    relink = Failovers.relink
+
+    def at_first(own: Failovers, name: str, record: Any) -> None:
+        if record is None or name not in own.records:
+            relink(own, name, record)
+
+    _replace(Failovers, "relink", at_first)
+
+
 def _forgets_relapses() -> None:
     """A catalog for which each start ends the trouble."""
     _replace(Setbacks, "follow_listed", lambda own, name, *_: own.looks.drop(name))
@@ -605,6 +623,8 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "lets-the-newest-speak": (_lets_the_newest_speak, "instances"),
     "admits-late-writes": (_admits_late_writes, "syncs"),
     "ends-syncs-by-wall-time": (_ends_syncs_by_wall_time, "syncs"),
+    "announces-no-stand-in": (_announces_no_stand_in, "links"),
+    "keeps-the-first-order": (_keeps_the_first_order, "links"),
     "counts-former-misses": (_counts_former_misses, "outages"),
     "pages-for-maintenance": (_pages_for_maintenance, "outages"),
     "pages-for-one-look": (_pages_for_one_look, "outages"),

@@ -25,6 +25,7 @@ from tests.programs.simulation.key_clients import KeyWorkload, draw_for_keys
 from tests.programs.simulation.key_replica import KeyReplica, SimKeysCatalog
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
+from tests.programs.simulation.link_clients import LinkWorkload
 from tests.programs.simulation.list_clients import LargeWorkload, ListWorkload
 from tests.programs.simulation.list_machine import ListMachine
 from tests.programs.simulation.lock_clients import LockWorkload
@@ -97,6 +98,12 @@ def sync_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_syncs)
 
 
+def link_stage() -> Stage:
+    """Make the stage of one run with duties, links and failovers."""
+    parts = LeaseStage(make_workload=LinkWorkload)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_keys)
+
+
 def outage_stage() -> Stage:
     """Make the stage of one run with duties, outages and callers."""
     parts = LeaseStage(make_workload=OutageWorkload)
@@ -141,6 +148,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "checks": check_stage,
     "instances": instance_stage,
     "syncs": sync_stage,
+    "links": link_stage,
     "outages": outage_stage,
     "lenient": lenient_stage,
     "moving": moving_stage,

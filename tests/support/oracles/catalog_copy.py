@@ -4,9 +4,11 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.machine import CatalogMachine, Listener
+from registry.catalog.records import instance_key
 from registry.catalog.views import is_listed, is_panic
 from registry.model import CheckState, Instance, ServiceName
 from tests.support.oracles.catalog_invariants import all_slots
+from tests.support.oracles.naive_failovers import stand_ins
 
 
 class CatalogCopy(Listener):
@@ -56,29 +58,45 @@ class CatalogCopy(Listener):
         state = self._machine.state
         found: dict[Key | ServiceName, object] = {}
         found.update(state.policies.items())
-        found.update({key: self._facts(key) for key in (*state.slots, *state.drains)})
+        keys = (*state.slots, *state.drains, *self._stand_ins())
+        found.update({key: self._facts(key) for key in keys})
         return found
+
+    def _stand_ins(self, name: str | None = None) -> dict[Key, list[Instance]]:
+        """Return those of one service, or of all."""
+        state = self._machine.state
+        return {
+            key: found
+            for each, failover in state.failovers.entries.items()
+            if name in (None, each)
+            for key, found in stand_ins(state, each, failover.datacenter).items()
+        }
 
     def _facts(self, key: Key) -> object:
         """Return what readers see, without what may change unannounced."""
         state = self._machine.state
         drain = state.drains.get(key)
         if key not in state.slots:
-            return drain and drain.position
+            found = self._stand_ins(key[0]).get(key)
+            return (drain and drain.position, found) if drain or found else None
         service = state.services[key[0]]
         crowd = service.crowds.get(key)
         others = crowd and {k: self._seen(m[1]) for k, m in crowd.members.items()}
         return self._seen(service.shown[key]), others
 
     def _all_instances(self) -> dict[InstanceKey, object]:
-        return {key: self._instance(key) for key in all_slots(self._machine.state)}
+        each = self._stand_ins().values()
+        more = [instance_key(one.registration) for found in each for one in found]
+        keys = (*all_slots(self._machine.state), *more)
+        return {key: self._instance(key) for key in keys}
 
     def _instance(self, key: InstanceKey) -> object:
         """Return one instance or record, with its own status; None if it is absent."""
         state = self._machine.state
         slot = state.slot(key)
         if slot is None:
-            return None
+            found = self._stand_ins(key[0]).get(key[:3], ())
+            return next((i for i in found if instance_key(i.registration) == key), None)
         if not key[0]:
             return slot, self._seen(state.machines.shown[key])
         service = state.services[key[0]]

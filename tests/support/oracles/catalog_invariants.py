@@ -14,6 +14,7 @@ from registry.addresses import canonical_host
 from registry.catalog.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
+from registry.catalog.history import History
 from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.lapsing import Lapsing, Term
 from registry.catalog.name_claims import claims_of
@@ -63,7 +64,8 @@ def check(state: State) -> None:
     _check_gone(state)
     _check_substitutes(state)
     _check_annotated(state)
-    _check_history(state)
+    _check_history(state, state.history, state.limits.history)
+    _check_history(state, state.remote_history, state.limits.remote_history)
     _check_addresses(state)
     _check_events(state)
 
@@ -380,6 +382,8 @@ def _check_services(state: State) -> None:
                 crowds[key] = tuple(instances.values())
                 members = service.crowds[key].members
                 _demand(found == members[speaker][1], "an outdated speaker", key)
+                healthy = sum(i.status is Status.HEALTHY for i in crowds[key])
+                _demand(service.crowds[key].healthy == healthy, "crowd miscounted", key)
                 for each, (slot, instance) in members.items():
                     _compare(service, slot, instance, instances[each])
         _check_index(state, service)
@@ -407,6 +411,9 @@ def _check_remote(state: State) -> None:
         "breaker": [key[0] for key in state.breakers],
         "maintenance": state.maintenance,
         "revival": state.gone.entries,
+        "tombstone": state.ended.entries,
+        "line in our history": state.history.names(),
+        "declaration": state.expectations.by_operator,
         "wait": state.syncs.waiting.leases,
         "claim": state.claims.counts,
         "outage": [name for name, _ in state.outages.items()],
@@ -562,6 +569,8 @@ def _check_counters(state: State) -> None:
         right = sum(len(s.shown) for s in services), sum(s.healthy for s in services)
         _demand(found == right, "healthy miscounted", found, right)
     _demand(catalog.services == len(own), "services miscounted")
+    copies = sum("@" in service_id for service_id in state.leases)
+    _demand(catalog.remote_copies == copies, "remote copies miscounted")
     for service in state.services.values():
         count = sum(i.status is Status.HEALTHY for i in service.shown.values())
         _demand(service.healthy == count, "healthy miscounted", service.name)
@@ -639,7 +648,7 @@ def _check_annotated(state: State) -> None:
     expected: dict[tuple[str, str], set[ServiceId]] = {}
     for service_id, lease in state.leases.items():
         for key, value in lease.registration.annotations:
-            if key in INDEXED:
+            if key in INDEXED and "@" not in service_id:
                 expected.setdefault((key, value.lower()), set()).add(service_id)
     _demand(len(state.annotated) == len(expected), "annotations miscounted")
     for pair, ids in expected.items():
@@ -654,25 +663,24 @@ def _check_substitutes(state: State) -> None:
     ):
         expected: dict[str, set[ServiceId]] = {}
         for service_id, entry in entries.items():
-            if wanted := stands_for(entry.registration):
+            if "@" not in service_id and (wanted := stands_for(entry.registration)):
                 expected.setdefault(wanted, set()).add(service_id)
         _demand(len(index) == len(expected), "substitutes miscounted")
         for wanted, ids in expected.items():
             _demand(set(index.ids.get(wanted, ())) == ids, "other substitutes", wanted)
 
 
-def _check_history(state: State) -> None:
-    history, limits = state.history, state.limits
+def _check_history(state: State, history: History, limit: int) -> None:
     expected: dict[ServiceName, list[Transition]] = {}
     for name, transition in history.entries.values():
         expected.setdefault(name, []).append(transition)
-    _demand(len(history) <= limits.history, "too long a history")
+    _demand(len(history) <= limit, "too long a history")
     positions = [transition.position for _, transition in history.entries.values()]
     _demand(positions == sorted(positions), "a history out of order")
     _demand(set(history.names()) == expected.keys(), "history of other services")
     for name, transitions in expected.items():
         _demand(history.of(name) == tuple(transitions), "history differs", name)
-        is_short = len(transitions) <= limits.history_of_service
+        is_short = len(transitions) <= state.limits.history_of_service
         _demand(is_short, "too long a history of one service", name)
 
 

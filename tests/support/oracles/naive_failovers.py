@@ -4,9 +4,10 @@ from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import EndCopies, EndSync, Key, Register
 from registry.catalog.state import State
-from registry.catalog.syncs import TAKE_OVER_S
+from registry.catalog.syncs import GONE_S, TAKE_OVER_S
+from registry.catalog.views import Catalog
 from registry.model import BreakerState, Instance, Status
 
 
@@ -27,6 +28,13 @@ def _lists_any(state: State, name: str) -> bool:
     )
 
 
+def _is_barred(state: State, name: str) -> bool:
+    return all(
+        any((bar.name, bar.tag) == (name, "") for bar in one.registration.bars)
+        for one in _instances(state, name)
+    )
+
+
 def stand_ins(state: State, name: str, datacenter: str) -> dict[Key, list[Instance]]:
     """Return what a service lists, by address, if it is failed over to a datacenter."""
     own = {(i.registration.host, i.registration.port) for i in _instances(state, name)}
@@ -42,24 +50,82 @@ def stand_ins(state: State, name: str, datacenter: str) -> dict[Key, list[Instan
 
 def failovers(state: State) -> dict[str, str]:
     """Return the services that must be failed over, each with its datacenter."""
-    links = sorted(
-        (one.report.source_age_s >= TAKE_OVER_S, one.report.order, sync[1:])
-        for sync, one in state.syncs.records.items()
-        if sync.startswith("@")
-    )
-    if not links:
+    records = {n[1:]: one for n, one in state.syncs.records.items() if n[0] == "@"}
+    if not records:
         return {}
-    listing = {name.lower() for name in state.services if _lists_any(state, name)}
+    reports_ms = [one.at_ms for one in records.values() if one.term]
+    links = sorted(
+        (
+            one.report.source_age_s >= TAKE_OVER_S or not one.term,
+            any(at_ms > one.at_ms + GONE_S * 1000 for at_ms in reports_ms),
+            one.report.order,
+            datacenter,
+        )
+        for datacenter, one in records.items()
+    )
+    listing = {name for name in state.services if _lists_any(state, name)}
+    spelled = {name.lower() for name in listing if not _is_barred(state, name)}
     found: dict[str, str] = {}
-    for _, _, datacenter in links:
-        patterns = state.syncs.records[f"@{datacenter}"].report.failover
+    for *_, datacenter in links:
+        patterns = records[datacenter].report.failover
         for source in state.services:
             name, _, there = source.partition("@")
             if (
                 there == datacenter
-                and name.lower() not in listing
+                and name not in listing
+                and name.lower() not in spelled
                 and any(fnmatchcase(name, pattern) for pattern in patterns)
                 and stand_ins(state, name, datacenter)
             ):
                 found.setdefault(name, datacenter)
     return found
+
+
+def misread(catalog: Catalog, state: State) -> list[object]:
+    """Return the keys at which a look-up differs from the stand-ins."""
+    wrong: list[object] = []
+    expected = failovers(state)
+    for source in catalog.remote_names():
+        name = source.partition("@")[0]
+        right = stand_ins(state, name, expected[name]) if name in expected else {}
+        for copy in _instances(state, source):
+            r = copy.registration
+            if (key := (name, r.host, r.port)) in state.slots:
+                continue
+            found = right.get(key, [])
+            newest = max(found, key=lambda i: i.registration.generation, default=None)
+            own = [i for i in found if i.registration.service_id == r.service_id]
+            if (
+                catalog.instances_at(key) != found
+                or catalog.count_at(key) != len(found)
+                or catalog.shown(key) != newest
+                or catalog.instance_at((*key, r.service_id)) != next(iter(own), None)
+            ):
+                wrong.append(key)
+        view = catalog.service(name)
+        if view and catalog.counts(name) != (len(view.instances), len(view.healthy)):
+            wrong.append(name)
+    return wrong
+
+
+def remote_copies(state: State) -> dict[str, object]:
+    """Return all that is stored of each copy of another datacenter."""
+    return {
+        one.registration.service_id: (one, state.leases[one.registration.service_id])
+        for name in state.services
+        if "@" in name
+        for one in _instances(state, name)
+    }
+
+
+def changed_by_others(
+    before: dict[str, object], after: dict[str, object], command: object
+) -> list[str]:
+    """Return the remote copies that a command has changed without being their link."""
+    link = None
+    if isinstance(command, Register) and command.copy is not None:
+        link = command.copy.sync
+    elif isinstance(command, EndCopies | EndSync):
+        link = command.name
+    changed = [one for one in before | after if before.get(one) != after.get(one)]
+    return [one for one in changed if one[one.index("@") :] != link]

@@ -34,6 +34,8 @@ class Takeovers:
         command, state = self._command, self._state
         if not isinstance(command, Register) or command.rights is None:
             return []
+        if command.datacenter:  # Its own datacenter guards its names.
+            return []
         lease = state.leases.get(command.service_id)
         if lease is None or lease.registration.generation != position:
             return []

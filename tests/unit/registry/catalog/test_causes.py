@@ -59,6 +59,8 @@ STORED = {
     'policy set by "ci": calls go to version v1': "policy",
     "lead taken by 10.0.0.1:80 with fence 512: db-1": "election",
     "lead ended: 10.0.0.1:80 has released it": "election",
+    "failed over to west": "failover",
+    "no longer failed over to west": "failover",
     "5 errors in a row": "breaker",
     "forced open: by hand": "breaker",
     "slow 60 % >= 50 % of 3 trial calls": "breaker",

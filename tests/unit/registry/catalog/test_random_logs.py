@@ -14,8 +14,14 @@ from registry.model import Status
 from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants, lock_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy, announced
+from tests.support.oracles.naive_failovers import (
+    changed_by_others,
+    misread,
+    remote_copies,
+)
 from tests.support.oracles.takeovers import Takeovers
 from tests.support.random_commands import LIMITS, RandomCommands
+from tests.support.random_links import LINK_LIMITS, WithLinks
 from tests.support.random_locks import WithLocks
 
 ENTRIES = 150
@@ -23,13 +29,17 @@ ENTRIES = 150
 
 def seen(catalog):
     """Return each service's index, and all that may only change with it."""
-    views = map(catalog.service, catalog.names())
+    views = map(catalog.service, (*catalog.names(), *catalog.remote_names()))
     return {v.name: (v.index, list(map(announced, v.every()))) for v in views}
 
 
 def own_slots(state):
     slots = catalog_invariants.all_slots(state)
-    return {key: slot for key, slot in slots.items() if key != slot.key}
+    return {
+        key: slot
+        for key, slot in slots.items()
+        if key != slot.key and "@" not in key[0]
+    }
 
 
 def named_by(command):
@@ -56,7 +66,9 @@ def assert_others_stay(command, before, after):
 
 def assert_readers_agree(catalog, state):
     for name in catalog.names():
-        assert (catalog.state_of(name) == "up") == bool(catalog.service(name).listed)
+        is_up = catalog.state_of(name) == "up" or catalog.failover(name) is not None
+        assert is_up == bool(catalog.service(name).listed)
+    assert misread(catalog, state) == []
     for key, slot in catalog_invariants.all_slots(state).items():
         if key[0]:
             instance = catalog.instance(slot.ids[0])
@@ -66,13 +78,13 @@ def assert_readers_agree(catalog, state):
                 assert catalog.shown(slot.key).status is Status.HEALTHY
 
 
-def run(seed, make_commands=RandomCommands):
+def run(seed, make_commands=RandomCommands, limits=LIMITS, early=70):
     random = Random(seed)
-    machines = batched, single, restored = [AgreedMachine(LIMITS) for _ in range(3)]
+    machines = batched, single, restored = [AgreedMachine(limits) for _ in range(3)]
     copies = [CatalogCopy(machine) for machine in machines]
     commands = make_commands(single, random)
     upgrades = {1: 5, random.randrange(1, 40): 8, random.randrange(1, 70): 10}
-    upgrades[random.randrange(1, 70)] = SCHEMA
+    upgrades[random.randrange(1, early)] = SCHEMA
     schema = 0
     for index in range(1, ENTRIES):
         schema = max(schema, upgrades.get(index, 0))
@@ -84,8 +96,10 @@ def run(seed, make_commands=RandomCommands):
             command, before = commands.draw(schema), own_slots(single.state)
             entry.append(msgspec.msgpack.encode(command))
             takeovers = Takeovers(single.state, command)
+            remote = remote_copies(single.state)
             outcomes.append(single.apply((index << 8) + place, entry[-1]))
             assert takeovers.found((index << 8) + place) == []
+            assert changed_by_others(remote, remote_copies(single.state), command) == []
             catalog_invariants.check(single.state)
             lock_invariants.check(single)
             assert_others_stay(command, before, own_slots(single.state))
@@ -96,8 +110,12 @@ def run(seed, make_commands=RandomCommands):
         for machine, copy in zip(machines, copies, strict=True):
             machine.applied(index)
             assert copy.missed() == []
-        for name, (service_index, instances) in seen(single.catalog).items():
+        now = seen(single.catalog)
+        for name, (service_index, instances) in now.items():
             assert service_index == index or instances == was[name][1]
+            assert service_index >= was.get(name, (0,))[0]
+        for name in was.keys() - now.keys():
+            assert single.catalog.service_index(name) == index
         chunks = list(single.snapshot())
         assert list(batched.snapshot()) == list(restored.snapshot()) == chunks
         if random.random() < 0.1:
@@ -121,3 +139,12 @@ def test_replicas_agree_and_keep_every_invariant(seed):
 @pytest.mark.parametrize("seed", range(2))
 def test_replicas_agree_on_locks_and_elections(seed):
     run(seed, WithLocks)
+
+
+class WithLinksAndLocks(WithLinks, WithLocks):
+    pass
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_replicas_agree_on_links_and_failovers(seed):
+    run(seed, (WithLinks, WithLinksAndLocks)[seed % 2], LINK_LIMITS, early=15)
