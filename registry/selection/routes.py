@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from registry.catalog.elections import LEADER
 from registry.catalog.policy import Route, Subset, attribute_name
+from registry.remote_names import is_remote
 
 # Splits are exact to a thousandth of a percent.
 _POINTS = 100_000
@@ -79,6 +80,14 @@ def asks_for_leader(tags: Iterable[str]) -> bool:
     hide the leader. A service's own tag ``leader`` may mark one instance per route.
     """
     return any(part.strip() == LEADER for tag in tags for part in tag.split(","))
+
+
+def may_fail_over(other: str, tags: Iterable[str]) -> bool:
+    """True if a call with these tags may go to a service in a policy's ``failover``.
+
+    Another datacenter has a leader of its own, which must not get the calls for ours.
+    """
+    return not (is_remote(other) and asks_for_leader(tags))
 
 
 def _row(number: int, route: Route) -> _Row:

@@ -108,7 +108,7 @@ from registry.protocols.xds import (
 )
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
-from registry.routing.outcomes import attribution, pending
+from registry.routing.outcomes import attribution, pending, stand_ins
 from registry.routing.picks import leases, permit_exchange
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
@@ -390,6 +390,8 @@ BOUNDS = {
     "versions of a service in a": f"{counter.MAX_VERSIONS}",
     "instances of a service in a": f"{counter.MAX_INSTANCES:,}",
     "instances whose counts": f"{counter.MAX_PENDING:,}",
+    "former stand-ins": f"{stand_ins.MAX_FORMER:,}, each for "
+    f"{stand_ins.REPORTED_WITHIN_S:g} s",
     "ended instances that": f"{attribution.MAX_ENDED:,}",
     "expired picks": f"{ENDED_KEPT:,}",
     "instances in `/traffic`": f"{SHOWN_INSTANCES:,}",

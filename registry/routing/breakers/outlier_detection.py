@@ -30,7 +30,7 @@ from registry.catalog.policy import BreakerMode, BreakerSettings
 from registry.errors import RegistryError
 from registry.health.leases.deadlines import Deadlines
 from registry.health.supervise import supervise
-from registry.model import BreakerState
+from registry.model import BreakerState, Instance
 from registry.pacer import SLICE
 from registry.ports import ClusterView
 from registry.replication.context import ReplicaContext
@@ -304,7 +304,7 @@ class _Leadership:
 
     def _follow(self, key: Key) -> None:
         """Take over an instance's record and policy from the catalog."""
-        instance, judged = self._catalog.shown(key), self._instances.get(key)
+        instance, judged = self._own(key), self._instances.get(key)
         if instance is None:
             self._forget(key)
             return
@@ -322,8 +322,15 @@ class _Leadership:
             self._put(judged)
             self._ready[key] = None
 
-    def _add(self, key: Key) -> Judged | None:
+    def _own(self, key: Key) -> Instance | None:
+        """A stand-in may have the address of an instance that has ended here."""
         instance = self._catalog.shown(key)
+        return (
+            None if instance is None or instance.registration.datacenter else instance
+        )
+
+    def _add(self, key: Key) -> Judged | None:
+        instance = self._own(key)
         if instance is None:
             return None
         now_s, settings = self._clock.now_s(), self._settings(key)
@@ -423,7 +430,7 @@ class _Leadership:
 
     def _fence(self, key: Key) -> tuple[int, int] | None:
         """Return the generation and epoch that a transition must name."""
-        instance = self._catalog.shown(key)
+        instance = self._own(key)
         if instance is None:
             return None
         return instance.registration.generation, instance.epoch

@@ -3,6 +3,8 @@
 The instance may have ended since: the failed calls to a version that crashes must count
 for that version. Reports mostly name an address, and tombstones are stored by id. So
 the newest tombstones are indexed by address, but only when a report needs one.
+
+Calls to another datacenter count for no version: they say nothing about ours.
 """
 
 from collections import OrderedDict
@@ -13,6 +15,7 @@ from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance
 from registry.ports import Clock
+from registry.remote_names import is_remote
 
 # The addresses whose last registration is known.
 MAX_ENDED = 10_000
@@ -38,6 +41,8 @@ class Attribution:
 
     def of_id(self, service: str, service_id: str) -> Called | None:
         """Return what was called by this id; None if the service has had no such id."""
+        if is_remote(service_id):
+            return None
         present = self._catalog.instance(service_id)
         one = present.registration if present else self._catalog.last_holder(service_id)
         return (key_of(one), one.version) if one and one.name == service else None
@@ -52,6 +57,8 @@ class Attribution:
         if present is None:
             ended = self._ended_at(service, name)
             return self.of_id(service, name) or (ended[0] if ended else None)
+        if present.registration.datacenter:
+            return None
         one, began_ms = present.registration, self._clock.wall_ms() - latency_ms
         if latency_ms and began_ms < one.registered_at_ms:
             ended = self._ended_at(service, name)
@@ -69,6 +76,8 @@ class Attribution:
     def _index_tombstones(self) -> None:
         for gone in self._catalog.gone_after(self._index, MAX_AT_ONCE):
             one = gone.registration
+            if one.datacenter:
+                continue
             key = (one.name, canonical_host(one.host), one.port)
             self._ended[key] = (key_of(one), one.version), gone.at_ms
             self._ended.move_to_end(key)

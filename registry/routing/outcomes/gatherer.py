@@ -34,7 +34,7 @@ from registry.routing.outcomes.counting import (
 )
 from registry.routing.outcomes.local_skips import LocalSkips
 from registry.routing.outcomes.pending import PendingOutcomes
-from registry.routing.picks.leases import PickLease, PickLeases
+from registry.routing.picks.leases import REMOTE_EPOCH, PickLease, PickLeases, epoch_of
 
 SEND_EACH_S = 0.25
 # How long to wait beyond the deadline. The consensus answers before that, and knows
@@ -118,7 +118,7 @@ class OutcomeGatherer(Listener):
         """
         self.settle()
         instance = self._catalog.shown(key)
-        if instance is not None and epoch == instance.epoch and calls(counts):
+        if instance is not None and epoch == epoch_of(instance) and calls(counts):
             self.add_at(self._clock.now_s(), self.target(instance), reporter, counts)
 
     def add_leased(self, lease: PickLease, reporter: str, counts: Counts) -> None:
@@ -136,7 +136,7 @@ class OutcomeGatherer(Listener):
         is_on = is_judged(settings, is_enabled=self._is_enabled)
         is_counted = is_on and state not in NOT_COUNTED
         known = (is_counted, state in ON_TRIAL, instance.registration.version)
-        return Target(key, instance.epoch, settings, *known)
+        return Target(key, epoch_of(instance), settings, *known)
 
     def add_at(
         self, now_s: float, target: Target, reporter: str, counts: Counts
@@ -146,6 +146,8 @@ class OutcomeGatherer(Listener):
             return
         key, epoch, settings = target.key, target.epoch, target.settings
         self._skips.add(key, epoch, counts, settings, now_s)
+        if epoch == REMOTE_EPOCH:
+            return  # The leader judges only our own instances.
         due_s = self._pending.due_s
         self._pending.add(
             key,
@@ -170,7 +172,7 @@ class OutcomeGatherer(Listener):
             return False
         self.settle()
         instance = self._catalog.shown(key)
-        epoch = 0 if instance is None else instance.epoch
+        epoch = 0 if instance is None else epoch_of(instance)
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
 
     def restored(self) -> None:
@@ -283,7 +285,7 @@ class OutcomeGatherer(Listener):
         changed, self._changed = self._changed, set()
         for key in changed:
             instance = self._catalog.shown(key)
-            epoch = None if instance is None else instance.epoch
+            epoch = None if instance is None else epoch_of(instance)
             if self._pending.epoch(key) != epoch:
                 self._pending.drop(key)
             if instance is None:

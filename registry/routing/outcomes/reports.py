@@ -11,7 +11,8 @@ reports to all replicas, whether a breaker changes.
 
 For the traffic of a service (rate, errors, latency), a call counts at the replica that
 got its report, whatever has become of its instance, lease or breaker. So it does for
-its version and its instance, if ``attribution`` finds them.
+its version and its instance, if ``attribution`` finds them. A call to another
+datacenter counts only as traffic, and for this replica's skips.
 
 The most common report, one success of a named instance, has a short way. A replica
 wakes up for each with cold caches, so it answers at once and counts many in a row.
@@ -25,13 +26,14 @@ from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
-from registry.addresses import split_host_port
+from registry.addresses import canonical_host, split_host_port
 from registry.catalog.commands import Counts, InstanceKey, PickReport
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
 from registry.catalog.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
-from registry.model import Breaker, BreakerState, Instance
+from registry.model import Breaker, BreakerState, Instance, ServiceName
+from registry.remote_names import plain_name
 from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.attribution import Attribution, Called
 from registry.routing.outcomes.counting import (
@@ -43,7 +45,8 @@ from registry.routing.outcomes.counting import (
     fails,
 )
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
-from registry.routing.picks.leases import ENDED_KEPT, PickLeases
+from registry.routing.outcomes.stand_ins import StandIns
+from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
 from registry.services.versions.counter import CallCounter
 
 CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
@@ -91,6 +94,11 @@ class Report:
     # The latencies of some of the counted calls.
     sample_ms: tuple[float, ...] = ()
 
+    @property
+    def took_ms(self) -> float:
+        """The time from the start of the first call to the end of the last."""
+        return self.window_ms + max(self.sample_ms, default=self.latency_ms)
+
 
 @dataclass(frozen=True, slots=True)
 class ReportAnswer:
@@ -132,6 +140,7 @@ class Reports(Listener):
         self._gatherer = gatherer
         self._counter = counter
         self._attribution = Attribution(context.catalog, context.clock)
+        self._stand_ins = StandIns(context.catalog, context.clock)
         # The last picks in the traffic. The leases know only those that they ended.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
         self._with_successes: OrderedDict[tuple[str, Hashable], None] = OrderedDict()
@@ -143,6 +152,7 @@ class Reports(Listener):
         self._targets_room = 0
         gatherer.settle = self.settle
         context.listen(self)
+        context.listen(self._stand_ins)
 
     def report(
         self,
@@ -170,7 +180,11 @@ class Reports(Listener):
                 if self._add_success(*call, reporter, add_traffic):
                     answers["accepted"] += 1
                     continue
-            named = None if pick else self._instance(report.service, report.instance)
+            named = (
+                None
+                if pick
+                else self._instance(report.service, report.instance, report)
+            )
             # First, as the lease of the pick is about to end.
             if add_traffic is not None and not self._leases.was_ended(pick):
                 self._count_traffic(report, add_traffic, named)
@@ -230,9 +244,11 @@ class Reports(Listener):
         return True
 
     def _find_target(self, service: str, name: str) -> Target | None:
-        """Return an instance whose breaker is closed, and remember it."""
+        """Return one of our instances whose breaker is closed, and remember it."""
         instance = self._instance(service, name)
-        if instance is None or (instance.breaker and instance.breaker.state != _CLOSED):
+        if instance is None or instance.registration.datacenter:
+            return None
+        if instance.breaker and instance.breaker.state != _CLOSED:
             return None
         if not self._targets or not self._targets_room:
             self._targets, self._targets_room = {}, MAX_TARGETS
@@ -299,7 +315,7 @@ class Reports(Listener):
         if report.pick:
             if (lease := self._leases.lease_of(report.pick)) is not None:
                 return self._attribution.of_id(service, lease.service_id)
-            named = self._instance(service, report.instance)
+            named = self._instance(service, report.instance, report)
         latency_ms = report.latency_ms
         return self._attribution.of_name(service, report.instance, named, latency_ms)
 
@@ -341,8 +357,8 @@ class Reports(Listener):
             return self._without_lease(report, others)
         counts = self._counts(report, self._gatherer.settings(lease.key[0]))
         instance = self._catalog.shown(lease.key)
-        if instance is None or lease.epoch != instance.epoch:
-            return "ignored"
+        if instance is None or lease.epoch != epoch_of(instance):
+            return "accepted" if lease.epoch == REMOTE_EPOCH else "ignored"
         self._gatherer.add_leased(lease, reporter, counts)
         return "ignored" if _is_cut_off(instance) else "accepted"
 
@@ -386,15 +402,28 @@ class Reports(Listener):
             return "ignored"
         key = key_of(instance.registration)
         counts = self._counts(report, self._gatherer.settings(key[0]))
-        self._gatherer.add(key, instance.epoch, reporter, counts)
+        self._gatherer.add(key, epoch_of(instance), reporter, counts)
         return "accepted"
 
-    def _instance(self, service: str, instance: str) -> Instance | None:
-        shown = self._catalog.instance(instance)
-        if shown is not None and shown.registration.name == service:
-            return shown
-        place = split_host_port(instance)
-        keys = () if place is None else self._catalog.keys_of(service, *place)
+    def _instance(
+        self, service: str, name: str, report: Report | None = None
+    ) -> Instance | None:
+        """Return the instance with an id or an address; it may be a former stand-in."""
+        if (shown := self._catalog.instance(name)) is not None:
+            one = shown.registration
+            if one.name == service:
+                return shown
+            if plain_name(one.name) == service:
+                key = (ServiceName(service), one.host, one.port, one.service_id)
+                return self._catalog.instance_at(key) or shown
+        if (place := split_host_port(name)) is None:
+            return None
+        if self._stand_ins:
+            address = (ServiceName(service), canonical_host(place[0]), place[1])
+            took_ms = report.took_ms if report else 0.0
+            if stand_in := self._stand_ins.called_at(address, took_ms):
+                return stand_in
+        keys = self._catalog.keys_of(service, *place)
         return self._catalog.shown(keys[0]) if keys else None
 
     @staticmethod

@@ -15,12 +15,21 @@ from dataclasses import dataclass
 
 from registry.catalog.commands import Key
 from registry.errors import Overloaded
+from registry.model import Instance
 
 MAX_LEASES = 100_000
 # Ids of reported calls to remember, and as many expired leases.
 ENDED_KEPT = 10_000
 # Entries of ended leases that may stay in the heap, beside one for each lease.
 SLACK = 1_000
+# An instance of another datacenter has no breaker. With an epoch that no breaker has,
+# its calls never count for one of our instances at the same address.
+REMOTE_EPOCH = -1
+
+
+def epoch_of(instance: Instance) -> int:
+    """Return the epoch that the calls to an instance count for."""
+    return REMOTE_EPOCH if instance.registration.datacenter else instance.epoch
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +41,7 @@ class PickLease:
     pick: str
     key: Key
     service_id: str
-    # The epoch of the instance's breaker at the time of the pick.
+    # The instance's ``epoch_of`` at the time of the pick.
     epoch: int
     # Whether it is a trial call to a half-open instance.
     is_permit: bool

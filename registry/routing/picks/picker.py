@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import msgspec
 
-from registry.addresses import split_host_port
+from registry.addresses import canonical_host, split_host_port
 from registry.balancing import POLICIES
 from registry.catalog.commands import Key
 from registry.catalog.policy import ZoneUse, attribute_name
@@ -24,10 +24,11 @@ from registry.errors import (
     Overloaded,
     UnknownService,
 )
-from registry.model import Instance
+from registry.model import Instance, ServiceName
+from registry.remote_names import plain_name
 from registry.replication.context import ReplicaContext
 from registry.routing.picks.explain import IN_WORDS, reasons, verdicts
-from registry.routing.picks.leases import PickLease, PickLeases
+from registry.routing.picks.leases import PickLease, PickLeases, epoch_of
 from registry.routing.picks.pools import Pools
 from registry.routing.picks.request import Picked, PickRequest
 from registry.routing.picks.slow_start import SlowStart
@@ -40,6 +41,7 @@ from registry.selection.routes import (
     Part,
     Parts,
     asks_for_leader,
+    may_fail_over,
     subset_of,
     trial_parts,
 )
@@ -231,6 +233,8 @@ class Picker:
     def _fail_over(self, wanted: PickRequest) -> Choice:
         """Choose from another service, or raise why there is no instance."""
         for other in self._catalog.policy_in_force(wanted.name).failover:
+            if not may_fail_over(other, wanted.filters.tags):
+                continue
             choice = self._choose(other, wanted, is_failover=True)
             if choice is not None:
                 return choice
@@ -268,10 +272,16 @@ class Picker:
         for text in instances:
             registration = self._catalog.registration(text)
             place = split_host_port(text)
-            if registration is not None and registration.name == name:
+            if registration and name in (
+                registration.name,
+                plain_name(registration.name),
+            ):
                 place = registration.host, registration.port
             if place is not None:
-                addresses.update(map(address_of, self._catalog.keys_of(name, *place)))
+                # A stand-in is not stored, and has the canonical text of its host.
+                stand_in = ServiceName(name), canonical_host(place[0]), place[1]
+                keys = self._catalog.keys_of(name, *place) or [stand_in]
+                addresses.update(map(address_of, keys))
         return frozenset(addresses)
 
     def _picked(self, choice: Choice, wanted: PickRequest) -> Picked:
@@ -322,7 +332,7 @@ class Picker:
         return self._leases.begin(
             key_of(instance.registration),
             instance.registration.service_id,
-            instance.epoch,
+            epoch_of(instance),
             is_permit=is_permit,
             lease_s=lease_s,
             now_s=now_s,

@@ -12,7 +12,7 @@ from itertools import compress
 import orjson
 
 from registry.errors import InvalidField, NotPermitted
-from registry.fields import NAME
+from registry.fields import ANY_NAME
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import JSON_TYPE, Reply
 from registry.http.callers import client_of
@@ -155,4 +155,4 @@ def _is_permitted(request: Request, service: str | None) -> bool:
     if service is None:
         return may(request, Right.REPORT, EVERY)
     # An invalid name belongs to no service, so its report will be counted as unknown.
-    return NAME.fullmatch(service) is None or may(request, Right.REPORT, service)
+    return ANY_NAME.fullmatch(service) is None or may(request, Right.REPORT, service)

@@ -73,7 +73,7 @@ class RouteApi(Endpoints):
 
     @handles("GET /route/{service_name}")
     async def route(self, request: Request) -> Answer:
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         query = request.query
         wanted = route_options.by_query(name, query)
         consistency = _consistency(request)
@@ -118,7 +118,7 @@ class RouteApi(Endpoints):
     @handles("POST /route/{service_name}/trial")
     async def trial(self, request: Request) -> web.Response:
         """For clients that pick from a list. Without a permit the answer is empty."""
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         instances = route_options.ON_TRIAL.read(request.query) or ()
         await self._context.reach()
         lease = self._context.picker.permit_ahead(name, instances)
@@ -243,6 +243,8 @@ def _fields(instance: Instance) -> dict[str, object]:
         "breaker": state.value,
     }
     fields |= labels_of(registration)
+    if datacenter := registration.datacenter:
+        fields["datacenter"] = datacenter
     if registration.tags:
         fields["tags"] = registration.tags
     if registration.metadata:
@@ -258,6 +260,8 @@ def _verdict(verdict: Verdict) -> dict[str, object]:
         "port": registration.port,
         "kept": not verdict.reason,
     }
+    if datacenter := registration.datacenter:
+        fields["datacenter"] = datacenter
     if verdict.reason:
         fields["reason"] = verdict.reason
     else:

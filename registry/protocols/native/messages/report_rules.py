@@ -42,6 +42,7 @@ from registry.http.reading.json_body import (
 )
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import MAX_WARNINGS, Warn, ignore
+from registry.remote_names import MAX_SUFFIX_LENGTH
 from registry.routing.outcomes.counting import CallOutcome
 from registry.routing.outcomes.reports import Report
 
@@ -106,7 +107,7 @@ _OUTCOME = Kind(
 _BY_NAME: Table = (
     Field(
         "service",
-        _word(limits.MAX_NAME_LENGTH),
+        _word(limits.MAX_NAME_LENGTH + MAX_SUFFIX_LENGTH),
         is_required=True,
         other_words=("service_name", "name"),
     ),

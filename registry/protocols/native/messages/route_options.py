@@ -11,8 +11,8 @@ from registry.balancing import POLICIES
 from registry.catalog import limits
 from registry.errors import InvalidField, RegistryError
 from registry.fields import (
+    ANY_SERVICE,
     FLAG,
-    SERVICE,
     Field,
     Kind,
     Reading,
@@ -37,7 +37,12 @@ from registry.labels import (
     PLAIN_NAMES,
     ZONE,
 )
-from registry.protocols.native.messages.parameters import IGNORED, NAME, Option, Query
+from registry.protocols.native.messages.parameters import (
+    ANY_NAME,
+    IGNORED,
+    Option,
+    Query,
+)
 from registry.routing.picks.request import MAX_PICKED, PickRequest
 from registry.services.discovery import EVERY, InstanceFilter, as_text
 
@@ -106,7 +111,7 @@ def _string(value: object, field: str) -> str:
 def _service(value: object, field: str, _: object) -> str:
     if not isinstance(value, str):
         raise invalid(field, "must be the name of a service")
-    return NAME.check(value)
+    return ANY_NAME.check(value)
 
 
 _SCALAR = {"anyOf": [{"type": t} for t in ("string", "integer", "number", "boolean")]}
@@ -195,7 +200,7 @@ _IN_QUERY = reordered(
     OPTIONS, "key", "zone", "version", "policy", "n", "lease_ms", "lease", "explain"
 )
 
-_SERVICE = Field("service", Kind(_service, SERVICE.schema), is_required=True)
+_SERVICE = Field("service", Kind(_service, ANY_SERVICE.schema), is_required=True)
 _FIELDS = tuple(Field(o.key or o.name, o.kind, unset=o.unset) for o in OPTIONS)
 # Wrong keys of the metadata are refused before a wrong version, wrong values after it.
 _METADATA_KEYS = Field("metadata", _map({}, limits.MAX_METADATA_KEYS, keys_only=True))

@@ -524,6 +524,7 @@ class PickedInstance(Struct, kw_only=True):
     metadata: dict[str, MetadataValue] | UnsetType = UNSET
     effective_weight: float | UnsetType = UNSET
     inflight: int | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
 
 
 class Candidate(Struct, kw_only=True):
@@ -535,6 +536,7 @@ class Candidate(Struct, kw_only=True):
     kept: bool
     reason: str | UnsetType = UNSET
     effective_weight: float | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
 
 
 class Picked(Struct, kw_only=True):

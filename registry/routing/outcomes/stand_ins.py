@@ -1,0 +1,62 @@
+"""Remembers the stand-ins of failovers, for the reports that name only an address.
+
+Datacenters may use the same private addresses. A report can arrive after the failover
+has ended, when one of our own instances has the address of the stand-in that was
+called. The failures of that call must not count against our instance.
+"""
+
+import math
+from collections import OrderedDict
+
+from registry.catalog.commands import Key
+from registry.catalog.machine import Listener
+from registry.catalog.views import Catalog
+from registry.model import Instance
+from registry.ports import Clock
+
+# A report arrives within this time of its call's end. The library collects for 5 s.
+REPORTED_WITHIN_S = 15.0
+# The stand-ins that are remembered after their end.
+MAX_FORMER = 20_000
+
+
+class StandIns(Listener):
+    """One for each replica."""
+
+    def __init__(self, catalog: Catalog, clock: Clock) -> None:
+        self._catalog = catalog
+        self._clock = clock
+        self._present: dict[Key, Instance] = {}
+        # Each with the time of its end, oldest first.
+        self._former: OrderedDict[Key, tuple[Instance, float]] = OrderedDict()
+        self.restored()
+
+    def __bool__(self) -> bool:
+        return bool(self._present or self._former)
+
+    def called_at(self, key: Key, took_ms: float) -> Instance | None:
+        """Return the stand-in that a call to this address may have reached."""
+        if (present := self._present.get(key)) is not None:
+            return present
+        former, ended_s = self._former.get(key, (None, -math.inf))
+        began_s = self._clock.now_s() - REPORTED_WITHIN_S - took_ms / 1_000
+        return former if began_s < ended_s else None
+
+    def restored(self) -> None:
+        failovers = filter(
+            None, map(self._catalog.failover, self._catalog.failed_over())
+        )
+        self.changed([*self._present, *(k for one in failovers for k in one.addresses)])
+
+    def changed(self, keys: list[Key]) -> None:
+        if not self._present and not self._catalog.failed_over():
+            return  # The usual case. This runs for each registration.
+        for key in keys:
+            shown = self._catalog.shown(key) if self._catalog.failover(key[0]) else None
+            if shown is not None and shown.registration.datacenter:
+                self._present[key] = shown
+                self._former.pop(key, None)
+            elif key in self._present:
+                self._former[key] = self._present.pop(key), self._clock.now_s()
+                if len(self._former) > MAX_FORMER:
+                    self._former.popitem(last=False)
