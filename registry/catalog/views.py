@@ -188,6 +188,17 @@ class Catalog:
         self._views_built = service.view_number = self._views_built + 1
         return build(service, self._state)
 
+    def own_service(self, name: str) -> ServiceView | None:
+        """Like ``service``, but without any instance of another datacenter."""
+        service = self._state.services.get(ServiceName(name))
+        if service is None or is_remote(name):
+            return None
+        view = self.service(name)
+        if view is None or name not in self._state.failovers.entries:
+            return view
+        crowds = {key: view.crowds[key] for key in service.crowds}
+        return view_of(view.name, view.index, tuple(service.shown.values()), crowds)
+
     def _empty(self, name: str) -> Service | None:
         """Return what holds the index and view of a service with only stand-ins."""
         failover = self._state.failovers.entries.get(ServiceName(name))
@@ -597,7 +608,7 @@ class Catalog:
         """Return what is stored of a service. Users get the state from ``verdict``."""
         if (outage := outage_of(self._state, ServiceName(name))) is not None:
             return outage.state
-        return ServiceState.UP if name in self._state.services else ServiceState.UNKNOWN
+        return ServiceState.UP if self.counts(name)[0] else ServiceState.UNKNOWN
 
     def missed_outage(self, name: str, index: int) -> Outage | None:
         """Return the present outage if a look-up at ``index`` counts as its miss."""

@@ -18,8 +18,10 @@ from registry.errors import (
     OutcomeUnknown,
     PolicyChanged,
     TooManyPolicies,
+    UpgradePending,
 )
 from registry.model import ServiceName
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.routing.policies.rules import read
 
@@ -78,8 +80,14 @@ class Policies:
     ) -> PolicyWritten:
         """Replace the expected policy of a service; None returns to the default.
 
-        Raises PolicyChanged, or TooManyPolicies.
+        Raises PolicyChanged, TooManyPolicies, or UpgradePending.
         """
+        is_linked = policy is not None and any(map(is_remote, policy.failover))
+        if is_linked and not self._proposals.agreed_rules().links:
+            raise UpgradePending(
+                "a failover to another datacenter works after `registry upgrade"
+                " finalize`"
+            )
         at_ms = self._clock.wall_ms()
         command = SetPolicy(
             name=name,

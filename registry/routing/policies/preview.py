@@ -16,6 +16,7 @@ from registry.catalog.policy_texts import (
     routes_of,
     subset_text,
 )
+from registry.remote_names import datacenter_of
 from registry.routing.policies import wording
 from registry.selection.shares import RouteShares
 from registry.selection.steps import is_in
@@ -161,7 +162,12 @@ class Previewer:
 
     def _unknown_failovers(self) -> Iterator[str]:
         for other in self._policy.failover:
-            if self._catalog.service_record(other) is None:
+            if self._catalog.counts(other)[0]:
+                continue
+            there = datacenter_of(other)
+            if there and there not in self._catalog.datacenters():
+                yield f"The failover service {other} is empty: {there} has no link."
+            else:
                 yield f"No instance of the failover service {other} is registered."
 
 

@@ -29,8 +29,8 @@ from registry.catalog.policy import (
     attribute_name,
 )
 from registry.fields import (
+    ANY_SERVICE,
     FLAG,
-    SERVICE,
     Field,
     Kind,
     number,
@@ -192,7 +192,6 @@ _ON = once_each(
     ),
     MAX_WORDS,
 )
-_SERVICE = SERVICE.saying(limits.NAME_RULE)
 _SUBSET = struct(
     Subset,
     Field("version", _text(limits.MAX_LABEL_LENGTH)),
@@ -261,7 +260,7 @@ _POLICY = struct(
     Field("breaker", _BREAKER),
     Field("retry", _RETRY),
     Field("routes", many(_ROUTE, MAX_ROUTES)),
-    Field("failover", once_each(_SERVICE, MAX_FAILOVER)),
+    Field("failover", once_each(ANY_SERVICE, MAX_FAILOVER)),
     conflicts=_of_policy,
 )
 SCHEMA = _POLICY.schema

@@ -2,6 +2,7 @@
 
 A version that comes later gets its share of the calls, and a split that has no
 instances to keep apart is removed. The leader touches no split that people wrote.
+Only our own instances count, so a failover neither changes a split nor ends it.
 """
 
 import asyncio
@@ -22,7 +23,7 @@ def planner_of(context: ReplicaContext, name: str, strategy: str) -> Planner:
     """Return the planner for a service as it is now. Raises CanaryRefused."""
     catalog = context.catalog
     policy, release = catalog.policy_in_force(name), catalog.release(name)
-    return Planner(name, catalog.service(name), policy, release, strategy)
+    return Planner(name, catalog.own_service(name), policy, release, strategy)
 
 
 class SplitKeeper:

@@ -21,6 +21,7 @@ from registry.catalog.cause_kinds import (
 from registry.catalog.cause_wording import without_codes
 from registry.catalog.commands import Dependency, DependencyKey
 from registry.catalog.outages import Reason, ServiceState
+from registry.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE, Finding, finding
 from registry.services.callers.naming import Naming
@@ -310,6 +311,8 @@ class Dependencies:
         """Return when an unknown name was last asked for, or 0 if that is long ago."""
         if self._verdict(name).health is not HealthState.UNKNOWN:
             return 0
+        if (there := datacenter_of(name)) and there in self._catalog.datacenters():
+            return 0  # Only that datacenter knows whether it has had such a service.
         at_ms = max(map(self._seen_ms, self._of(name)), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
         return at_ms if is_shown else 0

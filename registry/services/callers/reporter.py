@@ -32,7 +32,7 @@ from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.outages import Outage, Reason, ServiceState
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
-from registry.fields import NAME
+from registry.fields import ANY_NAME
 from registry.model import ServiceName
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
@@ -213,7 +213,7 @@ class CallerReporter:
     def _see(self, key: DependencyKey, way: str, address: str) -> None:
         if (seen := self._seen.get(key)) is None:
             if key not in self._catalog.callers.entries:
-                if key[0] != EVERYTHING and not NAME.fullmatch(key[0]):
+                if key[0] != EVERYTHING and not ANY_NAME.fullmatch(key[0]):
                     return
                 if len(self._seen) >= MAX_DEPENDENCIES:
                     self._lookups.dropped += 1

@@ -4,10 +4,11 @@ A search of a large catalog takes seconds, and the list of outages must not wait
 """
 
 import asyncio
-from collections.abc import Collection, Hashable
+from collections.abc import Collection, Hashable, Iterable
 from itertools import chain
 
 from registry.cache import Cache
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.services.machines import Sees
 from registry.services.nearest import nearest_names
@@ -49,11 +50,17 @@ class Suggestions:
             await asyncio.wait(running, timeout=WAIT_S)
         return [self._results.get(key, (None, 0.0))[0] for key in keys]
 
+    def _candidates(self, name: str) -> Iterable[str]:
+        """Our own ``shop`` is no correction of ``shop@west``, nor the reverse."""
+        if is_remote(name):
+            return self._catalog.remote_names()
+        return chain(self._catalog.names(), list(self._catalog.outages.down))
+
     async def _search(self, key: _Key, sees: Sees) -> None:
         try:
             async with self._one_at_a_time:
                 began_s = self._now_s()
-                known = chain(self._catalog.names(), list(self._catalog.outages.down))
+                known = self._candidates(key[1])
                 found = await nearest_names(key[1], filter(sees, known), 1, self._lane)
             kept_s = min(MAX_KEPT_S, KEPT_FACTOR * (self._now_s() - began_s))
             result = found[0] if found else None, self._now_s() + kept_s

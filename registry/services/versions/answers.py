@@ -128,7 +128,7 @@ class Versions:
     def versions(self, name: str) -> list[VersionTraffic]:
         """Return the versions that have an instance or calls, and the canary."""
         catalog, now_ms = self._catalog, self._clock.wall_ms()
-        view, policy = catalog.service(name), catalog.policy_in_force(name)
+        view, policy = catalog.own_service(name), catalog.policy_in_force(name)
         every = Counter(i.registration.version for i in view.instances) if view else {}
         listed = Counter(i.registration.version for i in view.listed) if view else {}
         shares = shares_of(view, policy, self._strategy)

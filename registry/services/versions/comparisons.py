@@ -292,7 +292,7 @@ class Comparisons(Listener):
             return {canary}
         is_back = release is not None and release.phase is ReleasePhase.ROLLED_BACK
         new = {canary} if canary and is_back else set()
-        view, since_ms = catalog.service(name), dict[str, int]()
+        view, since_ms = catalog.own_service(name), dict[str, int]()
         for one in view.instances if view else ():
             version, at_ms = one.registration.version, began_ms(one)
             since_ms[version] = min(at_ms, since_ms.get(version, at_ms))

@@ -20,6 +20,7 @@ from registry.catalog.commands import Key, NoteVersions, ServiceCounts
 from registry.catalog.machine import Listener
 from registry.catalog.setbacks import began_ms
 from registry.catalog.views import is_listed, is_panic
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
 from registry.services.callers.latencies import short
@@ -216,7 +217,8 @@ class LastHour(Listener):
     async def _present(self, name: str) -> dict[str, _Present]:
         """Count the instances of a service, without building its view."""
         found: dict[str, _Present] = {}
-        if (service := self._catalog.service_record(name)) is None:
+        service = self._catalog.service_record(name)
+        if service is None or is_remote(name):
             return found
         # An instance that registers again has a new time, also with the same version.
         is_known = any(v.first_ms for v in self._services.get(name, {}).values())

@@ -15,12 +15,13 @@ from registry.http.answers import INDEX_HEADER, json_response
 from registry.http.guard import may, permit
 from registry.http.warnings import warn
 from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints.policies import own_name
 from registry.protocols.native.endpoints.policy_conditions import (
     author_of,
     expected_of,
 )
 from registry.protocols.native.endpoints.traffic import traffic_answer
-from registry.protocols.native.messages import orders, parameters
+from registry.protocols.native.messages import orders
 from registry.routing.policies.policies import NONE, WHATEVER
 from registry.routing.releases.keeper import planner_of
 from registry.routing.releases.plans import Plan, Planner
@@ -56,13 +57,13 @@ class CanaryApi(Endpoints):
 
     async def _body(self, request: web.Request) -> bytes:
         # The answer, and a refusal, tell of the service's versions.
-        permit(request, Right.DISCOVER, parameters.NAME.read(request))
+        permit(request, Right.DISCOVER, own_name(request))
         return await self._context.read_body(request)
 
     async def _step(
         self, request: web.Request, make: Callable[[Planner, int], Plan | None]
     ) -> web.Response:
-        context, name = self._context, parameters.NAME.read(request)
+        context, name = self._context, own_name(request)
         catalog, deadline_s = context.catalog, context.deadline_s()
         expected = await expected_of(context, request, name, deadline_s)
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)

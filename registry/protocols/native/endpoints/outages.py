@@ -65,7 +65,7 @@ class OutagesApi(Endpoints):
 
     @handles("GET /services/{service_name}/callers")
     async def callers(self, request: web.Request) -> web.Response:
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         headers = await self._reach(options.consistency(request.rel_url))
         found = await self._of(request).of_service(name)
         if found.state is ServiceState.UNKNOWN:

@@ -16,7 +16,13 @@ from aiohttp import web
 from registry.catalog.name_claims import WITH_PORT
 from registry.catalog.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
-from registry.errors import InvalidPolicy, NotPermitted, PolicyChanged, UpgradePending
+from registry.errors import (
+    InvalidField,
+    InvalidPolicy,
+    NotPermitted,
+    PolicyChanged,
+    UpgradePending,
+)
 from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -36,6 +42,7 @@ from registry.protocols.native.endpoints.policy_conditions import (
 )
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.render import timestamp
+from registry.remote_names import is_remote, plain_name
 from registry.routing.policies.document import full
 from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
@@ -54,7 +61,7 @@ class PolicyApi(Endpoints):
     @handles("GET /services/{service_name}/policy")
     async def get(self, request: web.Request) -> web.Response:
         """Its own policy, or the defaults."""
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         record = self._context.policies.get(name)
@@ -69,7 +76,7 @@ class PolicyApi(Endpoints):
     @handles("PUT /services/{service_name}/policy")
     async def put(self, request: web.Request) -> web.Response:
         """``If-Match`` is optional."""
-        name = parameters.NAME.read(request)
+        name = own_name(request)
         body = await self._context.read_body(request)
         fields = json_object(body)
         policy, position = _taken(fields, name)
@@ -96,7 +103,7 @@ class PolicyApi(Endpoints):
     @handles("DELETE /services/{service_name}/policy")
     async def delete(self, request: web.Request) -> web.Response:
         """May be repeated."""
-        name = parameters.NAME.read(request)
+        name = own_name(request)
         deadline_s = self._context.deadline_s()
         expected = await expected_of(self._context, request, name, deadline_s)
         written = await self._context.policies.delete(
@@ -109,7 +116,7 @@ class PolicyApi(Endpoints):
     @handles("POST /services/{service_name}/policy/preview")
     async def preview(self, request: web.Request) -> web.Response:
         """Writes nothing, so every reader of the service may ask."""
-        context, name = self._context, parameters.NAME.read(request)
+        context, name = self._context, own_name(request)
         _, consistency = options.services_options(request.rel_url)
         policy, _ = _taken(json_object(await context.read_body(request)), name)
         # The answer says whether these services have instances.
@@ -122,7 +129,7 @@ class PolicyApi(Endpoints):
 
     @handles("GET /services/{service_name}/policy/history")
     async def history(self, request: web.Request) -> web.Response:
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         return self._history(request, name, age_headers(provenance))
@@ -130,7 +137,7 @@ class PolicyApi(Endpoints):
     @handles("POST /services/{service_name}/policy/undo")
     async def undo(self, request: web.Request) -> web.Response:
         """May be repeated: it names the policy to bring back, not a number of steps."""
-        context, name = self._context, parameters.NAME.read(request)
+        context, name = self._context, own_name(request)
         permit(request, Right.DISCOVER, name)  # The answer is the history.
         body = await context.read_body(request)
         to, latest = orders.policy_undo(body, partial(warn, request))
@@ -190,6 +197,18 @@ class PolicyApi(Endpoints):
         if cluster_id:
             headers["ETag"] = etag(cluster_id, position)
         return headers
+
+
+def own_name(request: web.Request) -> ServiceName:
+    """Return the service whose policy a request would change. Raises InvalidField."""
+    name = parameters.ANY_NAME.read(request)
+    if is_remote(name):
+        raise InvalidField(
+            f"{name} belongs to another datacenter, and cannot have a policy or a"
+            f" canary here; a link's failover follows the policy of {plain_name(name)}",
+            field="service_name",
+        )
+    return name
 
 
 def _taken(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:

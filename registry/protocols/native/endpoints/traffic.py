@@ -27,7 +27,7 @@ class TrafficApi(Endpoints):
 
     @handles("GET /services/{service_name}/traffic")
     async def traffic(self, request: web.Request) -> web.Response:
-        context, name = self._context, parameters.NAME.read(request)
+        context, name = self._context, parameters.ANY_NAME.read(request)
         limit = options.TRAFFIC_INSTANCES.read(request.query)
         headers = await self._reach(request)
         limit = SHOWN_INSTANCES if limit is None else limit
@@ -36,7 +36,7 @@ class TrafficApi(Endpoints):
 
     @handles("GET /services/{service_name}/traffic/history")
     async def history(self, request: web.Request) -> web.Response:
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
         found = await self._context.versions.last_hour.of(name)
         return json_response(_encode(found), headers)
