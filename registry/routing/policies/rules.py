@@ -192,6 +192,7 @@ _ON = once_each(
     ),
     MAX_WORDS,
 )
+_SERVICE = ANY_SERVICE.saying(f"{limits.NAME_RULE}, and @DATACENTER may follow")
 _SUBSET = struct(
     Subset,
     Field("version", _text(limits.MAX_LABEL_LENGTH)),
@@ -260,7 +261,7 @@ _POLICY = struct(
     Field("breaker", _BREAKER),
     Field("retry", _RETRY),
     Field("routes", many(_ROUTE, MAX_ROUTES)),
-    Field("failover", once_each(ANY_SERVICE, MAX_FAILOVER)),
+    Field("failover", once_each(_SERVICE, MAX_FAILOVER)),
     conflicts=_of_policy,
 )
 SCHEMA = _POLICY.schema
