@@ -33,8 +33,7 @@ from registry.client.asking.queries import (
 from registry.client.asking.transport import HttpTransport
 from registry.client.authorities import tls_context
 from registry.client.calling.calls import Calls, Choice
-from registry.client.calling.picking import key_of
-from registry.client.calling.reporter import Reporter
+from registry.client.calling.reporter import Reporter, name_of
 from registry.client.calling.trials import Trials
 from registry.client.credentials import Authorization
 from registry.client.errors import ClientClosed, UnknownServiceId
@@ -440,7 +439,7 @@ class AsyncRegistry:
         """
         body = {
             "service": pick.service,
-            "instance": key_of(pick.instance),
+            "instance": name_of(pick.instance),
             "outcome": outcome,
             "latency_ms": latency_ms,
         }

@@ -44,6 +44,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     last_heartbeat: str = ""
     # Why it has this status; empty in a view.
     cause: str = ""
+    # The linked datacenter that it runs in; empty: ours.
+    datacenter: str = ""
 
     @property
     def address(self) -> str:

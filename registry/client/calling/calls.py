@@ -19,14 +19,15 @@ from registry.client.calling.outcomes import (
     outcome_of,
     outcome_of_status,
 )
-from registry.client.calling.picking import BY_POLICY, Headers, Tags, key_of
-from registry.client.calling.reporter import NO_INSTANCE, Reporter
+from registry.client.calling.picking import BY_POLICY, Headers, Tags
+from registry.client.calling.reporter import NO_INSTANCE, Reporter, name_of
 from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
 from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
+from registry.remote_names import datacenter_of
 
 # A call that takes longer counts as slow. The registry has the same default.
 SLOW_S = 2.0
@@ -159,6 +160,8 @@ class Calls:
         except Refused as error:
             if error.status == NOT_PERMITTED and not wanted.is_exact:
                 error.add_note(CASE_NOTE)
+            if wanted.hint:
+                error.add_note(wanted.hint)
             _remember(self._refused, wanted, error)
             raise
         self._refused.pop(wanted, None)
@@ -188,7 +191,7 @@ class Calls:
         meant: dict[str, str] = {}
 
         async def read(after: str, limit: int) -> tuple[list[str], bool]:
-            page = await self._source.services(after, limit)
+            page = await self._source.services(after, limit, datacenter_of(wanted.name))
             meant.update({s.service_name: s.barred_by for s in page.services})
             return [one.service_name for one in page.services], bool(page.next)
 
@@ -248,7 +251,11 @@ class Calls:
                 self._trials.ended(view, permit, outcome, took_s, is_slow=is_slow)
             else:
                 self._reporter.count(
-                    view.name, key_of(instance), outcome, took_s=took_s, is_slow=is_slow
+                    view.name,
+                    name_of(instance),
+                    outcome,
+                    took_s=took_s,
+                    is_slow=is_slow,
                 )
 
     def _pick(

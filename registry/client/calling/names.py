@@ -9,6 +9,7 @@ instead of reading all of them:
     |<- one page ->|                 |<- one page ->|
 
 Tags follow the name, as in ``registry://db;tag=leader/``. No name has a semicolon.
+A plain ``@`` ends the login, so ``shop@west`` is written ``registry://shop%40west/``.
 """
 
 import re
@@ -17,6 +18,7 @@ from dataclasses import dataclass, field
 from urllib.parse import unquote
 
 from registry.client.errors import InvalidRequest
+from registry.remote_names import is_remote
 
 # Two pages are normal: one for each letter case of the first letter.
 PAGE, MAX_PAGES = 100, 20
@@ -37,13 +39,15 @@ class UrlName:
     has_port: bool = field(default=False, repr=False)
     # They do not change which service is meant, so they are no part of a cache's key.
     tags: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    # What the caller may have meant, if there is no such service.
+    hint: str = field(default="", repr=False, compare=False)
 
 
-def url_name(host: str, *, keeps_case: bool = False) -> UrlName:
+def url_name(host: str, *, keeps_case: bool = False, login: str = "") -> UrlName:
     """Parse the part of a URL that names the service.
 
     A quoted letter keeps its case in every HTTP library. Raises InvalidRequest if there
-    is no name, or if anything but tags follows it.
+    is no name, or if anything but tags follows it. ``login`` precedes the name.
 
     >>> url_name("orderservice")
     UrlName(name='orderservice', is_exact=False)
@@ -61,7 +65,15 @@ def url_name(host: str, *, keeps_case: bool = False) -> UrlName:
     has_letter = any(unquote(sign).isalpha() for sign in _QUOTED.findall(host))
     name, _, port = host.rpartition(":")
     has_port = bool(name) and port.isdigit()
-    return UrlName(unquote(host), keeps_case or has_letter, has_port, tags)
+    if has_port and is_remote(unquote(name)):  # No datacenter has a colon.
+        host, has_port = name, False
+    hint = ""
+    if login and ":" not in login:  # The hint leaves the login out: it may be a token.
+        hint = (
+            "a plain @ in a URL ends the login; for a service of the datacenter"
+            f" {host}, write registry://NAME%40{host}/"
+        )
+    return UrlName(unquote(host), keeps_case or has_letter, has_port, tags, hint)
 
 
 def _tag_in(option: str) -> str:
@@ -83,7 +95,8 @@ def quoted(name: str) -> str:
     # One quoted letter is enough to say that the case counts.
     kept_by = [sign for sign in letters if sign.isupper()] or letters[:1]
     return "".join(
-        f"%{ord(sign):02X}" if sign in kept_by or sign == ":" else sign for sign in name
+        f"%{ord(sign):02X}" if sign in kept_by or sign in ":@" else sign
+        for sign in name
     )
 
 

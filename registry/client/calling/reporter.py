@@ -16,7 +16,9 @@ import msgspec
 
 from registry.client.asking.asker import Asker
 from registry.client.calling.outcomes import SUCCESS
+from registry.client.calling.picking import key_of
 from registry.client.errors import RegistryError
+from registry.client.instance import Instance
 
 # A report is due this long after the first call, or after an instance's failure.
 SUCCESS_S = 5.0
@@ -43,6 +45,14 @@ CLOSE_S = 2.0
 # Not the shared generator, which the program may have seeded for its own use.
 _random = random.Random()
 _log = logging.getLogger("registry.client")
+
+
+def name_of(instance: Instance) -> str:
+    """Return what a report calls an instance.
+
+    The address of a remote instance may be that of one of ours, but its id is not.
+    """
+    return instance.service_id if instance.datacenter else key_of(instance)
 
 
 class Counts(msgspec.Struct, omit_defaults=True):

@@ -171,8 +171,9 @@ class ServiceSession:
             return None
         # yarl has written the name in lower case.
         is_parsed = isinstance(url, URL)
-        name = url_name(found[2], keeps_case=not is_parsed)
-        return _Target(name, found[1] or "", found[3], is_encoded=is_parsed)
+        login = found[1] or ""
+        name = url_name(found[2], keeps_case=not is_parsed, login=login)
+        return _Target(name, login, found[3], is_encoded=is_parsed)
 
     @asynccontextmanager
     async def _sent(
@@ -200,6 +201,7 @@ class ServiceSession:
             answer_s=_least(timeout.total, timeout.sock_read),
             has_stream=has_stream,
             tags=target.name.tags,
+            hint=target.name.hint,
         )
         # As in the other libraries, a URL with tags has cookies of its own.
         owner = ";".join((view.name, *target.name.tags))

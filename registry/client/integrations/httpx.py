@@ -166,7 +166,9 @@ class _Body(httpx.SyncByteStream):
 
 def _name(request: httpx.Request) -> UrlName:
     # Include what httpx takes for a port, as service names may contain a colon.
-    return url_name(request.url.netloc.decode("ascii"))
+    return url_name(
+        request.url.netloc.decode("ascii"), login=request.url.userinfo.decode("ascii")
+    )
 
 
 def _attempts(
@@ -183,6 +185,7 @@ def _attempts(
         answer_s=timeout.get("read"),
         has_stream=not isinstance(request.stream, httpx.ByteStream),
         tags=name.tags,
+        hint=name.hint,
     )
 
 

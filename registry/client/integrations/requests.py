@@ -111,7 +111,7 @@ class RegistryAdapter(BaseAdapter):
             raise requests.exceptions.InvalidSchema(
                 f'mount a RegistryAdapter only at "{SCHEME}://"'
             )
-        name = url_name(url[2], keeps_case=True)
+        name = url_name(url[2], keeps_case=True, login=url[1] or "")
         calls, view = self._registry.found(name)
         connect_s, read_s, total_s = _seconds(timeout)
         body = b"" if request.body is None else request.body
@@ -128,6 +128,7 @@ class RegistryAdapter(BaseAdapter):
             answer_s=read_s,
             has_stream=has_stream,
             tags=name.tags,
+            hint=name.hint,
         ) as attempts:
             while True:
                 there = self._addressed(request, view.name, attempts.call)

@@ -101,13 +101,15 @@ class Attempts:
         answer_s: float | None,
         has_stream: bool = False,
         tags: Tags = (),
+        hint: str = "",
     ) -> None:
         """``headers`` ignore letter case. ``has_stream``: the body is readable once.
 
-        ``options`` have passed ``checked``. ``tags`` are those in the URL.
+        ``options`` have passed ``checked``. ``tags`` and ``hint`` are the URL's.
         """
         self._calls = calls
         self._view = view
+        self._hint = hint
         self._retry = view.retry
         retry = view.retry if _sets_rules(view.retry) else None
         self._tried: list[str] = []
@@ -150,7 +152,12 @@ class Attempts:
         return HAND_OVER_S if self._connect_s is None else self._connect_s / 2
 
     def _begin(self, wait_s: float) -> Self:
-        self._pick(wait_s)
+        try:
+            self._pick(wait_s)
+        except NoInstance as error:
+            if not self._hint or self._view.instances:
+                raise
+            raise NoInstance(f"{error}; {self._hint}", code=error.code) from None
         if self._retry:
             self._view.retry_budget.deposit(self._retry.budget_pct)
         return self

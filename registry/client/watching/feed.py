@@ -32,6 +32,7 @@ from registry.client.watching.listing import Listing, listed_in
 from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
+from registry.remote_names import is_remote
 
 # A working replica sends something every 15 s.
 SILENCE_S = 40.0
@@ -322,7 +323,8 @@ class Feed:
     def _path(self) -> str:
         options = [("service", name) for name in sorted(self._views)]
         if len(options) > MAX_NAMED or len(urlencode(options)) > MAX_NAMED_CHARS:
-            options = []
+            # A stream without names has remote services only if it asks for them.
+            options = [("datacenter", "*")] if any(map(is_remote, self._views)) else []
         if self._min_index and not self._mirror.last_id:
             options.append(("min_index", str(self._min_index)))
         return f"/events?{urlencode(options)}"

@@ -122,9 +122,13 @@ class ViewSource:
             answer = await self._asker.read(service_path(name))
         return decoded(answer, InstanceList).instances
 
-    async def services(self, after: str, limit: int) -> ServicePage:
-        """Return the services whose names follow ``after``."""
+    async def services(
+        self, after: str, limit: int, datacenter: str = ""
+    ) -> ServicePage:
+        """Return the services whose names follow ``after``; by default, our own."""
         query = f"?after={quote(after, safe='')}&limit={limit}"
+        if datacenter:
+            query += f"&datacenter={quote(datacenter, safe='')}"
         return decoded(await self._asker.read(f"/services{query}"), ServicePage)
 
     async def close(self) -> None:

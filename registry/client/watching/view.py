@@ -29,6 +29,7 @@ from registry.client.errors import NoInstance
 from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing
 from registry.model import Status
+from registry.selection.routes import may_fail_over
 from registry.selection.steps import has_tags
 
 # A replica sends a sign of life every 15 s.
@@ -272,7 +273,7 @@ class View:
                 return self, self._picker.pick(
                     self.instances, policy, key, zone, exclude, time.monotonic()
                 )
-            views = standbys = self.standbys
+            views = standbys = self._standbys_for(tags)
         # An instance that has failed, and then an excluded one, is better than none.
         for left_out in (exclude, ()) if exclude else ((),):
             for avoids in (True, False):
@@ -334,11 +335,14 @@ class View:
         if self.policy is None and not tags:
             return len(without(self.instances, exclude) if exclude else self.instances)
         count = 0
-        for view in (self, *self.standbys):
+        for view in (self, *self._standbys_for(tags)):
             with view._lock:
                 router = view._router or view._new_router()
                 count += router.count(zone, exclude, headers, attributes, tags)
         return count
+
+    def _standbys_for(self, tags: Tags) -> tuple["View", ...]:
+        return tuple([one for one in self.standbys if may_fail_over(one.name, tags)])
 
     def _new_router(self) -> Router:
         routing = Routing(DEFAULT, self._entries)
@@ -357,6 +361,8 @@ class View:
         known = {view.name for view in self.standbys}
         for name in policy.failover:
             why = "has none either" if name in known else "cannot be read; see the log"
+            if not may_fail_over(name, tags):
+                why = "is in another datacenter, which has a leader of its own"
             text += f"; its failover {name} {why}"
         return text
 
