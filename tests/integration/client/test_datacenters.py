@@ -53,7 +53,7 @@ async def test_callers_reach_the_west_and_come_back():
         await until(lambda: places(shop) == places(remote) == [(3, "west")])
         assert await at.ports() == {3: 1}
         for name in ("shop", "shop@west"):
-            (listed,) = await at.client.instances(name)
+            (listed,) = await at.client.discover(name)
             picked = (await at.client.route(name)).instance
             assert listed.datacenter == picked.datacenter == "west"
 
