@@ -2,7 +2,7 @@
 
 A version that comes later gets its share of the calls, and a split that has no
 instances to keep apart is removed. The leader touches no split that people wrote.
-Only our own instances count, so a failover neither changes a split nor ends it.
+Only our own instances count, and the split stays while a service is failed over.
 """
 
 import asyncio
@@ -76,6 +76,10 @@ class SplitKeeper:
         return now_s - self._needless_since_s.get(name, now_s) >= NEEDLESS_S
 
     def _plan(self, name: ServiceName) -> Plan | None:
+        if self._catalog.failover(name) is not None:
+            # The other datacenter may still run a version that is retired here.
+            self._needless_since_s.pop(name, None)
+            return None
         try:
             planner = planner_of(self._context, name, self._strategy)
             if not planner.is_needless():

@@ -234,6 +234,13 @@ async def test_a_failover_neither_changes_a_release_nor_strands_its_calls(monkey
         versions = (await at.get("/services/shop/traffic"))["versions"]
         assert [(one["version"], one["listed"]) for one in versions] == [("v2", 0)]
 
+        await at.send("POST", f"{CANARY}/abort")
+        await at.west.put("10.1.0.2", version="v1")
+        await at.west.put("10.1.0.3", version="v2")
+        for _ in range(2):
+            await leader.look()
+        assert await hosts(at) == {"10.1.0.2"}
+
 
 async def test_callers_of_the_west_are_noted_and_miss_nothing():
     async with linked() as at:
