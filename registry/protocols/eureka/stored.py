@@ -116,7 +116,7 @@ def short_id_of(registration: Registration) -> str:
     """Return the id that 0.2.0 gave a registration; empty if it still has that id."""
     for key, value in registration.annotations:
         # Few have an alias, and the others need not be decoded.
-        if key == ANNOTATION and '"alias":' in value:
+        if key == ANNOTATION and '"alias":' in value and not registration.datacenter:
             said = _DECODER.decode(value)
             is_amazons = said.data_center_name == "Amazon"
             former = said.alias if is_amazons else said.host_name

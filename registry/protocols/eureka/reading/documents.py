@@ -167,8 +167,8 @@ def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, An
     optional = {
         "appGroupName": said.app_group_name,
         **{field: redact_url(url) for field, url in said.urls.items()},
-        "vipAddress": said.vip_address,
-        "secureVipAddress": said.secure_vip_address,
+        "vipAddress": entry.names.vips,
+        "secureVipAddress": entry.names.secure_vips,
         "asgName": said.asg_name,
     }
     duration_s = said.duration_s or ceil(registration.ttl_seconds)
@@ -176,7 +176,7 @@ def _fields(entry: Mirrored, heartbeat_ms: int, overridden: str) -> dict[str, An
     return {
         "instanceId": said.instance_id,
         "hostName": said.host_name,
-        "app": said.app,
+        "app": entry.names.identity[0],
         "ipAddr": said.ip_address or registration.host,
         **({"sid": said.sid} if said.sid else {}),
         "status": entry.status.value,

@@ -11,10 +11,10 @@ from registry.model import Instance, Registration, Status
 from registry.protocols.eureka.stored import (
     EurekaStatus,
     Original,
-    identity_of,
     original_of,
     override_of,
 )
+from registry.remote_names import plain_name, remote_name
 from registry.services.discovery import as_text
 
 # The application and the id.
@@ -57,6 +57,8 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     alias: str = ""
     # A service of another token that had the application's name first; usually empty.
     senior: str = ""
+    # Where a link has copied it from; empty: it is ours.
+    datacenter: str = ""
 
     def is_shown_to(self, may_read: Callable[[str], bool]) -> bool:
         """True if a client with these rights gets the instance."""
@@ -106,6 +108,7 @@ def entry_of(
         said.secure_vip_address,
         said.alias,
         _seniors(registration).get(said.app.lower(), "") if registration.bars else "",
+        registration.datacenter,
     )
     status = EurekaStatus.OUT_OF_SERVICE if is_spare else _status(sighting, said.status)
     return Mirrored(sighting, names, status, changed_s)
@@ -113,16 +116,19 @@ def entry_of(
 
 def described(registration: Registration) -> Original:
     """Return what its client said, or would have said if it were one of Eureka's."""
-    original = original_of(registration)
+    if registration.datacenter:
+        original = _said_at_source(registration)
+    else:
+        original = original_of(registration)
     if original is not None:
         return _without_barred_vips(original, registration)
-    app, instance_id = identity_of(registration)
+    name = plain_name(registration.name)
     host, port = registration.host.strip("[]"), registration.port
     # Spring Cloud Consul marks TLS like this.
     is_secure = as_text(registration.metadata.get("secure", "")) == "true"
     return Original(
-        app=app,
-        instance_id=instance_id,
+        app=name.upper(),
+        instance_id=registration.service_id,
         # Clients put it into URLs as it is.
         host_name=f"[{host}]" if ":" in host else host,
         ip_address=host,
@@ -130,9 +136,21 @@ def described(registration: Registration) -> Original:
         is_port_enabled=not is_secure,
         secure_port=port if is_secure else 443,
         is_secure_port_enabled=is_secure,
-        vip_address=registration.name,
-        secure_vip_address=registration.name,
+        vip_address=name,
+        secure_vip_address=name,
     )
+
+
+def _said_at_source(copy: Registration) -> Original | None:
+    """Ids repeat between datacenters, and clients keep one instance for each id."""
+    try:
+        said = original_of(copy)
+    except msgspec.DecodeError:
+        return None  # The source may run another version.
+    if said is None:
+        return None
+    instance_id = remote_name(said.instance_id, copy.datacenter)
+    return msgspec.structs.replace(said, instance_id=instance_id, alias="")
 
 
 def _seniors(registration: Registration) -> dict[str, str]:

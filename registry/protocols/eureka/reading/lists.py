@@ -68,26 +68,31 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
     gone: dict[Identity, Mirrored] = {}
-    vacated = set()
     for part in parts((yield from _deleted(state, may_read))):
         gone.update([(entry.names.identity, entry) for entry in part])
-        vacated.update([entry.names.address for entry in part])
         yield
-    runs: dict[str, tuple[list[Mirrored], ...]] = {}
+    # Each with whether it is new to all clients.
+    changed: list[tuple[Mirrored, bool]] = []
     for part in parts(shown):
         for entry in part:
-            names = entry.names
-            was_gone = gone.pop(names.identity, None) is not None
+            was_gone = gone.pop(entry.names.identity, None) is not None
             if was_gone or not state.is_complete or entry.changed_s >= state.since_s:
-                added, modified, _, last = _runs_of(runs, entry)
-                if names.address in vacated:
-                    last.append(entry)
-                else:
-                    (added if entry.is_new and not was_gone else modified).append(entry)
+                changed.append((entry, entry.is_new and not was_gone))
         yield
+    runs: dict[str, tuple[list[Mirrored], ...]] = {}
+    vacated: set[tuple[str, Address]] = set()
     for part in parts(list(gone.values())):
         for entry in part:
             _runs_of(runs, entry)[2].append(entry)
+            vacated.add((entry.names.identity[0], entry.names.address))
+        yield
+    for some in parts(changed):
+        for entry, is_new in some:
+            added, modified, _, last = _runs_of(runs, entry)
+            if (entry.names.identity[0], entry.names.address) in vacated:
+                last.append(entry)
+            else:
+                (added if is_new else modified).append(entry)
         yield
     actions = (Action.ADDED, Action.MODIFIED, Action.DELETED, Action.MODIFIED)
     applications = ((app, list(zip(actions, runs[app], strict=True))) for app in runs)
@@ -137,13 +142,15 @@ def parts(items: Sequence[T]) -> Iterator[Sequence[T]]:
     return (items[start : start + STEP] for start in range(0, len(items), STEP))
 
 
-def rank_of(entry: Mirrored) -> tuple[bool, int]:
+def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
     """Rank instances with one identity: clients get only the highest.
 
-    That is the newest one, unless it came second to a service of another token.
+    That is the newest one, unless it is of another datacenter, or came second to a
+    service of another token.
     """
     registration = entry.sighting.instance.registration
-    return not stands_for(registration), registration.generation
+    is_ours = not entry.names.datacenter
+    return is_ours, not stands_for(registration), registration.generation
 
 
 def _shown(

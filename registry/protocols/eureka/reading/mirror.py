@@ -3,11 +3,14 @@
 The mirror is idle until the first read. From then on it sees every state of every
 instance, even a state that lasts for a single entry of the log: a client may have got
 that state from another replica.
+
+It has the stand-ins of the services that are failed over. No id finds them, and they do
+without each application and VIP address under which one of our instances is listed.
 """
 
 import asyncio
-from collections import OrderedDict, deque
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections import Counter, OrderedDict, deque
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
@@ -16,9 +19,10 @@ from math import inf
 from msgspec.structs import replace
 
 from registry.catalog.commands import InstanceKey
+from registry.catalog.failovers import FAILED_OVER
 from registry.catalog.machine import Listener
 from registry.catalog.name_claims import barred_by
-from registry.catalog.records import is_machine, key_of
+from registry.catalog.records import instance_key, is_machine, key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.pacer import Pacer
@@ -30,6 +34,7 @@ from registry.protocols.eureka.reading.entries import (
     entry_of,
     sighting_at,
 )
+from registry.remote_names import datacenter_of, is_remote, plain_name, remote_name
 
 # How long a change stays in the delta, as in Netflix's server.
 DELTA_S = 180.0
@@ -94,10 +99,15 @@ class Mirror(Listener):
         # have none. As in DNS, those without a weight are a reserve.
         self._weighted: dict[str, int] = {}
         self._reserves: dict[str, set[InstanceKey]] = {}
+        # How many of our own instances are listed under an application or VIP address.
+        self._served: Counter[Term] = Counter()
+        # The stand-ins, by the terms that they have at their source.
+        self._stand_ins: dict[Term, set[InstanceKey]] = {}
         # The work that is left, in the order in which it is done.
         self._waiting: deque[tuple[InstanceKey, Sighting | None]] = deque()
         self._scan: Iterator[None] | None = None
-        self._reserves_due: set[InstanceKey] = set()
+        # The entries that depend on others which have changed.
+        self._due: set[InstanceKey] = set()
         self._has_work = asyncio.Event()
         self._is_settled = asyncio.Event()
         self.is_settled = self._is_settled.is_set
@@ -150,7 +160,7 @@ class Mirror(Listener):
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         if not self._is_used:
             return
-        distinct = [key for key in dict.fromkeys(keys) if not is_machine(key)]
+        distinct = [key for key in dict.fromkeys(keys) if self._follows(key)]
         if not distinct:
             return
         catalog = self._catalog
@@ -187,8 +197,8 @@ class Mirror(Listener):
             elif self._scan is not None:
                 if next(self._scan, True):
                     self._scan = None
-            elif self._reserves_due:
-                key = self._reserves_due.pop()
+            elif self._due:
+                key = self._due.pop()
                 if (entry := self._entries.get(key)) is not None:
                     self._put(key, entry.sighting, self._clock.now_s())
             else:
@@ -198,31 +208,66 @@ class Mirror(Listener):
         self._is_settled.clear()
         self._has_work.set()
 
+    def _follows(self, key: InstanceKey) -> bool:
+        return not (is_machine(key) or is_remote(key[0]))
+
+    def _keys(self) -> Iterator[InstanceKey]:
+        yield from self._catalog.instance_keys()
+        yield from self._remote_keys()
+
+    def _remote_keys(self) -> Iterator[InstanceKey]:
+        for key in filter(self._follows, self._catalog.remote_keys()):
+            instances = self._catalog.instances_at(key)
+            yield from [instance_key(each.registration) for each in instances]
+
     def _read_catalog(self) -> Iterator[None]:
         catalog = self._catalog
         for key in list(self._entries):
-            if catalog.slot(key) is None:
+            if catalog.instance_at(key) is None:
                 self._put(key, None, self._clock.now_s())
             yield
-        for key in (key for key in catalog.instance_keys() if not is_machine(key)):
+        for key in filter(self._follows, self._keys()):
             sighting = sighting_at(catalog, key)
             self._put(key, sighting, self._changed_s(sighting))
             self._version = max(self._version, catalog.service_index(key[0]))
             yield
-        # Only eureka-js-client needs former deletions: it never reads everything again.
-        after_ms = self._clock.wall_ms() - RECALLED_MS
-        for name in catalog.historic_names():
+        yield from self._recall_deletions()
+
+    def _recall_deletions(self) -> Iterator[None]:
+        """Only eureka-js-client needs these: it never reads everything again."""
+        catalog, after_ms = self._catalog, self._clock.wall_ms() - RECALLED_MS
+        failed_over = set(catalog.failed_over())
+        # Our own services come first, as their history tells of their failovers.
+        for name in sorted(catalog.historic_names(), key=is_remote):
+            if is_remote(name) and plain_name(name) not in failed_over:
+                continue
             for line in catalog.history(name):
-                if line.port and not line.after and line.at_ms > after_ms:
-                    self._delete(entry_of(self._departed(name, line), -inf))
+                if line.at_ms > after_ms and line.before == FAILED_OVER:
+                    failed_over.add(name)
+                elif line.at_ms > after_ms and line.port and not line.after:
+                    self._recall(self._departed(name, line))
                 yield
+        for name in catalog.remote_names():
+            view = catalog.service(name) if plain_name(name) in failed_over else None
+            for copy in view.every() if view else ():
+                self._recall(copy)
+                yield
+
+    def _recall(self, instance: Instance) -> None:
+        """Note a deletion. A copy counts as the stand-in that it may have been."""
+        names = (entry := entry_of(Sighting(instance), -inf)).names
+        if is_remote(names.service):
+            service = plain_name(names.service)
+            there = datacenter_of(names.service)
+            entry.names = replace(names, service=service, datacenter=there)
+        self._delete(entry)
 
     def _changed_s(self, sighting: Sighting | None) -> float:
         """Guess when an instance changed, by another clock. No client depends on it."""
         age_ms = self._clock.wall_ms() - sighting.changed_ms if sighting else 0
         return self._clock.now_s() - max(0, age_ms) / 1000
 
-    def _departed(self, name: ServiceName, line: Transition) -> Sighting:
+    def _departed(self, name: ServiceName, line: Transition) -> Instance:
         gone = self._catalog.gone(line.service_id)
         if gone and key_of(gone.registration) == (name, line.host, line.port):
             registration = gone.registration
@@ -236,7 +281,7 @@ class Mirror(Listener):
                 registered_at_ms=line.at_ms,
                 ttl_seconds=0,
             )
-        return Sighting(Instance(registration, Status.UNHEALTHY, line.cause, 0, 1))
+        return Instance(registration, Status.UNHEALTHY, line.cause, 0, 1)
 
     def _put(
         self, key: InstanceKey, sighting: Sighting | None, changed_s: float
@@ -250,12 +295,16 @@ class Mirror(Listener):
         had_weighted = {group: group in self._weighted for group in groups}
         if former is not None:
             self._count(key, former, -1)
+            if former.names.datacenter:
+                self._forget_stand_in(key, former)
         entry = None
         if sighting is not None:
             is_spare = _is_reserve(sighting) and _group_of(sighting) in self._weighted
             entry = entry_of(sighting, changed_s, is_spare=is_spare)
             entry.is_new = former is None and self._scan is None
             entry.revision = self._revision
+            if entry.names.datacenter:
+                self._admit_stand_in(key, entry)
             self._count(key, entry, 1)
             self._add(key, entry)
         if former is not None:
@@ -264,20 +313,63 @@ class Mirror(Listener):
             self._delete(former)
         for group, had in had_weighted.items():
             if had != (group in self._weighted):
-                self._reserves_due.update(self._reserves.get(group, ()))
+                self._due.update(self._reserves.get(group, ()))
 
     def _add(self, key: InstanceKey, entry: Mirrored) -> None:
         self._entries[key] = entry
-        for term in _terms(entry.names):
+        called = _called_terms(entry.names)
+        for term in called | _id_terms(entry.names):
             self._found.setdefault(term, {})[entry.revision] = entry
+        self._count_served(entry, called, 1)
 
     def _remove(self, key: InstanceKey, entry: Mirrored) -> None:
         if self._entries[key] is entry:
             del self._entries[key]
-        for term in _terms(entry.names):
+        called = _called_terms(entry.names)
+        for term in called | _id_terms(entry.names):
             del self._found[term][entry.revision]
             if not self._found[term]:
                 del self._found[term]
+        self._count_served(entry, called, -1)
+
+    def _count_served(
+        self, entry: Mirrored, terms: Iterable[Term], change: int
+    ) -> None:
+        if not entry.sighting.is_listed or entry.names.datacenter or entry.names.senior:
+            return
+        for term in terms:
+            before = self._served.pop(term, 0)
+            if after := before + change:
+                self._served[term] = after
+            if not (before and after):
+                self._due.update(self._stand_ins.get(term, ()))
+
+    def _admit_stand_in(self, key: InstanceKey, entry: Mirrored) -> None:
+        """Take the names from a new entry under which our own instances are listed."""
+        names, served = entry.names, self._served
+        for term in _called_terms(names):
+            self._stand_ins.setdefault(term, set()).add(key)
+
+        def free(by: By, vips: str) -> str:
+            words = vips.split(",")
+            return ",".join(w for w in words if term_of(by, w.strip()) not in served)
+
+        app, instance_id = names.identity
+        if term_of(By.APP, app) in served:
+            # It needs an application, or the callers of its other names would lose it.
+            app = remote_name(app, names.datacenter).upper()
+        entry.names = replace(
+            names,
+            identity=(app, instance_id),
+            vips=free(By.VIP, names.vips),
+            secure_vips=free(By.SECURE_VIP, names.secure_vips),
+        )
+
+    def _forget_stand_in(self, key: InstanceKey, entry: Mirrored) -> None:
+        for term in _called_terms(entry_of(entry.sighting, entry.changed_s).names):
+            self._stand_ins[term].remove(key)
+            if not self._stand_ins[term]:
+                del self._stand_ins[term]
 
     def _count(self, key: InstanceKey, entry: Mirrored, change: int) -> None:
         """Count an entry as weighted or as a reserve (1), or no longer (-1)."""
@@ -309,11 +401,13 @@ def term_of(by: By, text: str) -> Term:
     return f"{by}:{text.upper()}"
 
 
-def _terms(names: Names) -> set[Term]:
-    app, instance_id = names.identity
-    terms = {term_of(By.APP, app), term_of(By.ID, instance_id)}
-    if names.alias:
-        terms.add(term_of(By.ID, names.alias))
+def _id_terms(names: Names) -> set[Term]:
+    ids = () if names.datacenter else (names.identity[1], names.alias)
+    return {term_of(By.ID, each) for each in ids if each}
+
+
+def _called_terms(names: Names) -> set[Term]:
+    terms = {term_of(By.APP, names.identity[0])}
     for by, vips in ((By.VIP, names.vips), (By.SECURE_VIP, names.secure_vips)):
         terms.update([term_of(by, vip.strip()) for vip in vips.split(",") if vip])
     return terms

@@ -50,6 +50,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import annotations_for
 from registry.protocols.writes import BaseWriter, Rights, repeated
+from registry.remote_names import is_remote
 from registry.services.discovery import as_text
 
 # For this long after a registration, a request with an older stamp counts as delayed.
@@ -307,7 +308,8 @@ class Writer(BaseWriter):
         return holders[0].service_id if holders else self.scope.id_for(self.wanted)
 
     def _is_meant(self, registration: Registration) -> bool:
-        return stored.identity_of(registration) == self._identity
+        is_ours = not registration.datacenter
+        return is_ours and stored.identity_of(registration) == self._identity
 
     def _refuse_if_foreign(self) -> None:
         """Raise NotPermitted for an instance that exists, in a foreign application.
@@ -352,7 +354,10 @@ class Writer(BaseWriter):
 
     def _unknown(self) -> UnknownServiceId:
         app, instance_id = map(shown, self._identity)
-        return UnknownServiceId(f"the application {app} has no instance {instance_id}")
+        detail = f"the application {app} has no instance {instance_id}"
+        if is_remote(self._identity[1]):
+            detail += " here, and only a link changes those of another datacenter"
+        return UnknownServiceId(detail)
 
     async def catch_up(self) -> None:
         await super().catch_up()

@@ -139,7 +139,7 @@ async def test_split_by_id_deletes_no_instance() -> None:
         items = [Separation(each.service_id, each.generation, ()) for each in found]
         world.driver.apply(Separate(items=tuple(items), at_ms=0))
         delta = await replica.read(DELTA)
-        assert actions(delta) == ["MODIFIED a route", "MODIFIED b route"]
+        assert actions(delta) == ["ADDED a route", "MODIFIED b route"]
         assert delta["apps__hashcode"] == "UP_2_"
 
 
