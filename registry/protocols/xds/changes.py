@@ -1,7 +1,7 @@
 """Follows the catalog, and says whose resources a change may concern.
 
 A service's resources depend on its instances, their addresses, its policy, and the
-services of its failover.
+services of its failover. Those of other datacenters, and stand-ins, count like ours.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.name_claims import PORT
 from registry.catalog.records import PolicyRecord
+from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY
 from registry.model import ServiceName
 from registry.protocols.catalog_scan import CatalogScan
@@ -33,6 +34,8 @@ class Changes(Listener):
         self._scan = CatalogScan[str](self._read_name, context.pacer.lane("xDS names"))
         # What ``holder_of`` has returned for the barred services.
         self._holders: dict[str, str] = {}
+        # The services that are failed over, and whose names end like a port.
+        self._with_port: set[str] = set()
         self._policies: dict[str, PolicyRecord] = {}
         # For each service, the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
@@ -79,8 +82,21 @@ class Changes(Listener):
         return self.holder_of(first)
 
     def holder_of(self, name: str) -> str:
-        """Return a service, or the one that had its name first if it is barred."""
-        return self._catalog.senior_of_target(name) or name
+        """Return a service, or the one that takes the calls for its name.
+
+        That is the senior of a barred service. And ``shop:80`` means our ``shop``, as
+        it does without a link, if that name exists here only by a failover.
+        """
+        catalog = self._catalog
+        if _may_yield(catalog, name) and not self._is_ours(name):
+            bare = PORT.sub("", name)
+            others = (bare, *self._spellings.of(bare.lower()))
+            name = next(filter(self._is_ours, others), name)
+        return catalog.senior_of_target(name) or name
+
+    def _is_ours(self, name: str) -> bool:
+        catalog = self._catalog
+        return bool(catalog.service_record(name) or catalog.policy(name))
 
     def policy_changed(self, name: ServiceName) -> None:
         if self._is_used:
@@ -106,6 +122,7 @@ class Changes(Listener):
         self._names = self._catalog.names()
         self._spellings = Spellings(self._catalog)
         self._holders.clear()
+        self._with_port.clear()
         self._scan.begin(self._names)
         counts = self._catalog.counts
         self._moved = {name: at for name, at in self._moved.items() if counts(name)[0]}
@@ -113,9 +130,16 @@ class Changes(Listener):
             self._follow_policy(name)
 
     def _read_name(self, name: str) -> None:
-        self._spellings.follow(name)
+        self._follow_name(name)
         if (holder := self.holder_of(name)) != name:
             self._holders.setdefault(name, holder)
+
+    def _follow_name(self, name: str) -> None:
+        self._spellings.follow(name)
+        if _may_yield(self._catalog, name):
+            self._with_port.add(name)
+        else:
+            self._with_port.discard(name)
 
     def _hosts_moved(self, keys: list[Key]) -> None:
         if self._is_used:
@@ -130,7 +154,7 @@ class Changes(Listener):
 
     def _note(self, services: set[str]) -> None:
         for name in services:
-            self._spellings.follow(name)
+            self._follow_name(name)
             if not self._catalog.counts(name)[0]:
                 self._moved.pop(name, None)
         if self._pending is not None:
@@ -149,7 +173,7 @@ class Changes(Listener):
         has_new_policy = [self._follow_policy(name) for name in services]
         names, former = self._catalog.names(), self._names
         concerned = services.union(*[self._dependents.get(s, ()) for s in services])
-        holders = {self._follow_holder(name) for name in services} - {""}
+        holders = set(map(self._follow_holder, services | self._with_port)) - {""}
         if any(has_new_policy) or has_other_clusters or names is not former or holders:
             self._names = names
             self.outline += 1
@@ -183,3 +207,7 @@ class Changes(Listener):
             for other in record.policy.failover:
                 self._dependents.setdefault(other, set()).add(name)
         return True
+
+
+def _may_yield(catalog: Catalog, name: str) -> bool:
+    return catalog.failover(name) is not None and PORT.search(name) is not None
