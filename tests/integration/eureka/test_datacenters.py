@@ -14,6 +14,7 @@ from tests.integration.eureka.reading.replicas import instances_of
 from tests.support.api.eureka import instance_body, running_eureka
 from tests.support.api.harness import Harness
 from tests.support.api.links import Link
+from tests.support.api.tokens import by, gate_of
 
 # Both datacenters have an instance with this id.
 ID = "host:shop:8080"
@@ -190,3 +191,56 @@ async def test_no_id_reaches_a_remote_instance(app: str) -> None:
         assert await read(api, "apps") == before
         await register(api)
         assert await listed(api) == [HERE]
+
+
+async def test_regions_add_the_instances_of_linked_datacenters() -> None:
+    async with running_eureka() as api:
+        await register(api)
+        asking, others = Callers(api, "?regions=mars,WEST"), Callers(api)
+        # The repeated reads are cached, and must notice the link.
+        for _ in range(3):
+            assert await asking.call() == [HERE]
+        west, north = await Link(api).report(), await Link(api, "north").report()
+        first = await copy(west)
+        await copy(north, "10.2.0.1")
+        assert await asking.call() == [HERE, THERE]
+        assert await others.call() == [HERE]
+        assert len(await listed(api, "apps?regions=north,west")) == 3
+        for path in ("apps?regions=mars", "apps?regions=", "vips/shop?regions=west"):
+            assert await listed(api, path) == [HERE]
+
+        before = await read(api, "apps/delta")
+        await west.put("10.1.0.2", name="cart")
+        await copy(west, item={"trouble": "a drain", "status": "draining"})
+        assert await asking.call() == [HERE, "10.1.0.2"]
+        assert sorted(asking.java.apps) == ["CART", "SHOP"]
+        assert asking.java.apps["SHOP"][f"{ID}@west"]["status"] == "OUT_OF_SERVICE"
+        await west.remove(first)
+        assert await asking.call() == [HERE, "10.1.0.2"]
+        assert list(asking.java.apps["SHOP"]) == [ID]
+        assert await read(api, "apps/delta") == before
+
+
+async def test_regions_and_a_failover_show_an_instance_once() -> None:
+    async with running_eureka() as api:
+        await register(api)
+        await copy(await Link(api).report(failover=["*"]))
+        callers = Callers(api, "?regions=west")
+        assert await callers.call() == [HERE, THERE]
+        await cancel(api)
+        assert await callers.call() == [THERE]
+        await register(api, vipAddress="other")
+        assert await callers.call() == [HERE, THERE]
+        await register(api)
+        assert await callers.call() == [HERE, THERE]
+
+
+async def test_token_gets_the_remote_instances_of_its_services() -> None:
+    async with running_eureka(gate=gate_of("guest", "ops")) as api:
+        west = await Link(api, headers=by("ops")).report(failover=["*"])
+        await copy(west)
+        await west.put("10.1.0.2", name="cafe")
+        for path in ("apps", "apps?regions=west", "apps/delta?regions=west"):
+            found = await read(api, path, by("guest"))
+            assert hosts(instances_of(found)) == ["10.1.0.2"]
+            assert found["apps__hashcode"] == "UP_1_"

@@ -13,7 +13,12 @@ from registry.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.eureka.reading import documents
 from registry.protocols.eureka.reading.documents import Format
-from registry.protocols.eureka.reading.lists import ApplicationList, MayRead, Steps
+from registry.protocols.eureka.reading.lists import (
+    ApplicationList,
+    MayRead,
+    Steps,
+    with_regions,
+)
 from registry.protocols.eureka.reading.mirror import By, Mirror, State, Term
 
 MAX_KEPT_BYTES = 256 * 1024**2
@@ -47,6 +52,8 @@ class Query:
     readable: tuple[str, ...] | None
     form: Format
     is_gzip: bool
+    # The datacenters whose services are listed, too. Each has a link.
+    regions: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +71,11 @@ class RenderedList:
 class Answers:
     """Renders each list in a task of its own, for which all its clients wait."""
 
-    def __init__(self, mirror: Mirror, clock: Clock, pacer: Pacer) -> None:
+    def __init__(
+        self, mirror: Mirror, remote: Mirror, clock: Clock, pacer: Pacer
+    ) -> None:
         self._mirror = mirror
+        self._remote = remote
         self._clock = clock
         self._kept: Cache[Query, RenderedList] = Cache(
             MAX_KEPT_BYTES, overhead=ENTRY_BYTES
@@ -79,7 +89,7 @@ class Answers:
 
         Raises Overloaded.
         """
-        await self._mirror.settle()
+        await self._settle(query)
         stamp, asked_s = self._stamp(query), self._clock.now_s()
 
         def serves(answer: RenderedList) -> bool:
@@ -98,7 +108,7 @@ class Answers:
 
     def version(self, query: Query) -> Hashable:
         """Return a value that changes with an answer; None: the mirror is behind."""
-        return self._stamp(query) if self._mirror.is_settled() else None
+        return self._stamp(query) if self._is_settled(query) else None
 
     def current(self, query: Query) -> RenderedList | None:
         """Return the answer as of now, if it is rendered already."""
@@ -110,8 +120,21 @@ class Answers:
         for task in self._renderings.values():
             task.cancel()
 
+    def _is_settled(self, query: Query) -> bool:
+        if query.regions and not self._remote.is_settled():
+            return False
+        return self._mirror.is_settled()
+
+    async def _settle(self, query: Query) -> None:
+        while not self._is_settled(query):
+            await self._mirror.settle()
+            if query.regions:
+                await self._remote.settle()
+
     def _stamp(self, query: Query) -> Hashable:
         stamp = self._mirror.stamp(query.term)
+        if query.regions:
+            stamp = stamp, self._remote.stamp(None), self._remote.is_complete
         if not query.is_delta:
             return stamp
         return stamp, self._mirror.is_complete, self._clock.now_s() // DELTA_STEP_S
@@ -127,7 +150,7 @@ class Answers:
 
     async def _make(self, query: Query) -> RenderedList:
         try:
-            if self._mirror.size(query.term) > LARGE:
+            if self._size(query) > LARGE:
                 async with self._large:
                     answer = await self._render(query)
             else:
@@ -137,27 +160,37 @@ class Answers:
         self._kept.put(query, answer, sum(map(len, answer.pieces or ())))
         return answer
 
+    def _size(self, query: Query) -> int:
+        copies = self._remote.size(None) if query.regions else 0
+        return self._mirror.size(query.term) + copies
+
     async def _render(self, query: Query) -> RenderedList:
         mirror = self._mirror
-        await mirror.settle()
+        await self._settle(query)
         stamp, taken_s = self._stamp(query), self._clock.now_s()
+        is_large = self._size(query) > LARGE
+        remote = self._remote.state() if query.regions else None
         if query.term is None:
             state = mirror.state()
         else:
             state = State(mirror.find(query.term), NO_VERSION)
         pieces: list[bytes] = []
         await self._lane.pause()  # Many renderings may have waited for the mirror.
-        async for _ in self._lane.paced(_steps(query, state, pieces)):
+        async for _ in self._lane.paced(_steps(query, state, remote, pieces)):
             pass
         if pieces and query.is_gzip:
             is_small = sum(map(len, pieces)) < THREAD_FROM_BYTES
             pieces = (
                 _gzip(pieces) if is_small else await asyncio.to_thread(_gzip, pieces)
             )
-        return RenderedList(pieces or None, stamp, taken_s, len(state.entries) > LARGE)
+        return RenderedList(pieces or None, stamp, taken_s, is_large)
 
 
-def _steps(query: Query, state: State, pieces: list[bytes]) -> Iterator[None]:
+def _steps(
+    query: Query, state: State, remote: State | None, pieces: list[bytes]
+) -> Iterator[None]:
+    if remote is not None:
+        state = yield from with_regions(state, remote, query.regions)
     listing = yield from query.select(state, _may_read(query.readable))
     if query.term is None or not query.term.startswith(By.APP):
         texts = documents.applications_document(query.form, listing)

@@ -14,7 +14,7 @@ from registry.protocols.eureka.stored import (
     original_of,
     override_of,
 )
-from registry.remote_names import plain_name, remote_name
+from registry.remote_names import is_remote, plain_name, remote_name
 from registry.services.discovery import as_text
 
 # The application and the id.
@@ -59,6 +59,11 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     senior: str = ""
     # Where a link has copied it from; empty: it is ours.
     datacenter: str = ""
+
+    @property
+    def is_stand_in(self) -> bool:
+        """True if it is a copy under the name of a service that is failed over."""
+        return bool(self.datacenter) and not is_remote(self.service)
 
     def is_shown_to(self, may_read: Callable[[str], bool]) -> bool:
         """True if a client with these rights gets the instance."""

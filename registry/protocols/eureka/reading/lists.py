@@ -4,7 +4,7 @@ Each function is a generator that yields wherever other tasks may get their turn
 """
 
 from collections import Counter
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain
@@ -45,6 +45,30 @@ class ApplicationList:
     hashcode: str
     # Each is put together when it is rendered, which spares the garbage collector.
     applications: Iterator[Application]
+
+
+def with_regions(ours: State, remote: State, regions: Collection[str]) -> Steps[State]:
+    """Add the copies of some datacenters. They replace the stand-ins from there."""
+
+    def joined(
+        own: Sequence[Mirrored], copies: Sequence[Mirrored]
+    ) -> Steps[list[Mirrored]]:
+        found: list[Mirrored] = []
+        for part in parts(own):
+            found += [each for each in part if each.names.datacenter not in regions]
+            yield
+        for part in parts(copies):
+            found += [each for each in part if each.names.datacenter in regions]
+            yield
+        return found
+
+    return State(
+        (yield from joined(ours.entries, remote.entries)),
+        max(ours.version, remote.version),
+        (yield from joined(ours.deleted, remote.deleted)),
+        ours.since_s,
+        ours.is_complete and remote.is_complete,
+    )
 
 
 def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:

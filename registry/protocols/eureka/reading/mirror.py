@@ -295,7 +295,7 @@ class Mirror(Listener):
         had_weighted = {group: group in self._weighted for group in groups}
         if former is not None:
             self._count(key, former, -1)
-            if former.names.datacenter:
+            if former.names.is_stand_in:
                 self._forget_stand_in(key, former)
         entry = None
         if sighting is not None:
@@ -303,7 +303,7 @@ class Mirror(Listener):
             entry = entry_of(sighting, changed_s, is_spare=is_spare)
             entry.is_new = former is None and self._scan is None
             entry.revision = self._revision
-            if entry.names.datacenter:
+            if entry.names.is_stand_in:
                 self._admit_stand_in(key, entry)
             self._count(key, entry, 1)
             self._add(key, entry)
@@ -394,6 +394,22 @@ class Mirror(Listener):
             if len(deleted) > self._max_deleted or oldest.changed_s < now_s - DELTA_S:
                 del deleted[oldest.names]
                 self._known_since_s = max(self._known_since_s, oldest.changed_s)
+
+
+class RemoteMirror(Mirror):
+    """Follows the services of other datacenters, for clients that ask for regions.
+
+    It is a mirror of its own, so that their changes cost the other clients nothing.
+    """
+
+    def _follows(self, key: InstanceKey) -> bool:
+        return is_remote(key[0])
+
+    def _keys(self) -> Iterator[InstanceKey]:
+        return self._remote_keys()
+
+    def _recall_deletions(self) -> Iterator[None]:
+        return iter(())  # eureka-js-client knows no regions.
 
 
 def term_of(by: By, text: str) -> Term:

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Hashable, Iterable
 from dataclasses import replace
 from functools import partial
 
@@ -21,7 +21,7 @@ from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.reading import documents, lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON, XML, Format
-from registry.protocols.eureka.reading.mirror import By, Mirror, term_of
+from registry.protocols.eureka.reading.mirror import By, Mirror, RemoteMirror, term_of
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
 from registry.services.callers.lookups import BY_EUREKA, READ
@@ -42,8 +42,12 @@ class Reads:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._mirror = Mirror(context.catalog, context.clock, context.pacer)
-        self._answers = Answers(self._mirror, context.clock, context.pacer)
+        self._remote = RemoteMirror(context.catalog, context.clock, context.pacer)
+        self._answers = Answers(
+            self._mirror, self._remote, context.clock, context.pacer
+        )
         context.listen(self._mirror)
+        context.listen(self._remote)
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers, without the prefix."""
@@ -65,7 +69,9 @@ class Reads:
     async def run(self) -> None:
         """Follow the catalog from the first read on, until cancelled."""
         try:
-            await self._mirror.run()
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._mirror.run())
+                group.create_task(self._remote.run())
         finally:
             self._answers.close()
 
@@ -107,14 +113,14 @@ class Reads:
 
     async def _all(self, request: Request) -> Reply:
         note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
-        return await self._list(_query(request))
+        return await self._list(replace(_query(request), regions=_regions(request)))
 
     async def _delta(self, request: Request) -> Reply:
         # Java's clients poll one server until it fails, wherever their heartbeats go.
         # A client that asks for a delta has a list, and keeps it if all servers fail.
         refuse_if_cut_off(self._context.discovery, DELTAS_WITHOUT_LEADER_S)
         note(self._context.lookups, request, READ + BY_EUREKA, EVERYTHING)
-        query = _query(request)
+        query = replace(_query(request), regions=_regions(request))
         # Only eureka-js-client asks like this. Its delta is right for others, too.
         is_js = query.form is JSON and "User-Agent" not in request.headers
         select = lists.replacing_delta if is_js else lists.delta
@@ -136,15 +142,27 @@ class Reads:
         return await self._list(replace(_query(request), term=term), name)
 
     async def _list(self, query: Query, name: str = "") -> Reply:
-        answer = await self._answers.get(query)
+        answer = await self._answers.get(self._linked(query))
         if answer.pieces is None:
             raise _not_found(By.APP, name)
-        reply, version = _reply(query, answer.pieces), self._answers.version
+        reply, version = _reply(query, answer.pieces), self._version
         reply.source = Source(query, partial(version, query), partial(self._now, query))
         return reply
 
+    def _linked(self, query: Query) -> Query:
+        """Drop the regions without a link. A cached read must do so each time."""
+        if not query.regions:
+            return query
+        known = query.regions.intersection(self._context.catalog.datacenters())
+        return replace(query, regions=known)
+
+    def _version(self, query: Query) -> Hashable:
+        linked = self._linked(query)
+        version = self._answers.version(linked)
+        return version if version is None else (version, linked.regions)
+
     def _now(self, query: Query) -> Reply | None:
-        answer = self._answers.current(query)
+        answer = self._answers.current(self._linked(query))
         return _reply(query, answer.pieces) if answer and answer.pieces else None
 
     async def _instance(self, request: Request) -> Reply:
@@ -188,6 +206,11 @@ def _query(request: Request) -> Query:
         readable = grant.services.get(Right.DISCOVER, ())
     is_gzip = _GZIP.search(request.headers.get("Accept-Encoding", "")) is not None
     return Query(lists.whole, False, None, readable, _form(request), is_gzip)
+
+
+def _regions(request: Request) -> frozenset[str]:
+    words = request.query.get("regions", "").lower().split(",")
+    return frozenset(filter(None, map(str.strip, words)))
 
 
 def _not_found(by: By, text: str) -> NotFound:

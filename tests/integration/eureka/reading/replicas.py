@@ -13,7 +13,7 @@ from registry.pacer import Pacer
 from registry.protocols.eureka.reading import lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON
-from registry.protocols.eureka.reading.mirror import MAX_DELETED, Mirror
+from registry.protocols.eureka.reading.mirror import MAX_DELETED, Mirror, RemoteMirror
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.fakes.clock import FakeClock, stepping_pacer
 
@@ -23,9 +23,11 @@ JS_DELTA = replace(DELTA, select=lists.replacing_delta)
 
 
 class Replica:
-    def __init__(self, mirror: Mirror, clock: FakeClock, pacer: Pacer) -> None:
+    def __init__(
+        self, mirror: Mirror, remote: Mirror, clock: FakeClock, pacer: Pacer
+    ) -> None:
         self.mirror = mirror
-        self.answers = Answers(mirror, clock, pacer)
+        self.answers = Answers(mirror, remote, clock, pacer)
 
     async def read(self, query: Query) -> Any:
         pieces = (await self.answers.get(query)).pieces
@@ -44,9 +46,11 @@ class Cluster:
     def replica(self, max_deleted: int = MAX_DELETED) -> Replica:
         pacer = stepping_pacer()
         mirror = Mirror(self.catalog, self.clock, pacer, max_deleted)
-        self.machine.listen(mirror)
-        self.tasks.append(asyncio.create_task(mirror.run()))
-        return Replica(mirror, self.clock, pacer)
+        remote = RemoteMirror(self.catalog, self.clock, pacer, max_deleted)
+        for each in (mirror, remote):
+            self.machine.listen(each)
+            self.tasks.append(asyncio.create_task(each.run()))
+        return Replica(mirror, remote, self.clock, pacer)
 
     def register(self, own: str, name: str, host: str, **more: Any) -> None:
         self.driver.register(own, name, host, 80, at_ms=self.clock.wall_ms(), **more)
