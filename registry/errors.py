@@ -39,6 +39,7 @@
     +- SyncHeld               409  only the process that holds a sync changes its copies
     +- SyncNameTaken          409  the name belongs to the sync of another source
     +- SelfRegistered         409  the instance has registered itself: it needs no copy
+    +- RemoteInstance         409  only its link changes another datacenter's instance
     +- ServiceIdTaken         409  the id belongs to a service of another name
     +- AmbiguousId            409  the short id fits several registrations
     +- RegistrationChanged    409  the registration changed since it was read
@@ -389,6 +390,15 @@ class SelfRegistered(RegistryError):
     status = 409
     code = "self_registered"
     title = "The instance has registered itself"
+    retry_safe = True
+
+
+class RemoteInstance(RegistryError):
+    """The instance is a link's copy, also if it stands in for a service here."""
+
+    status = 409
+    code = "remote_instance"
+    title = "The instance belongs to another datacenter"
     retry_safe = True
 
 
