@@ -79,7 +79,7 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.remote_names import datacenter_of, is_remote
+from registry.remote_names import datacenter_of, is_remote, link_name
 
 
 def is_panic(service: Service) -> bool:
@@ -214,6 +214,11 @@ class Catalog:
         if not self._state.failovers.has_links:
             return []
         return sorted(filter(None, map(datacenter_of, self._state.syncs.names())))
+
+    def has_link(self, datacenter: str) -> bool:
+        """True if this is one of ``datacenters``."""
+        record = self._state.syncs.records.get(link_name(datacenter))
+        return record is not None and not record.is_removed
 
     def _stand_ins(self, key: Key) -> list[Instance]:
         failover = self._state.failovers.entries.get(key[0])

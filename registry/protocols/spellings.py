@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from registry.catalog.name_claims import SPELLING
 from registry.catalog.views import Catalog
 from registry.fields import NAME
+from registry.remote_names import is_remote, plain_name
 
 
 def absent(
@@ -34,7 +35,10 @@ class Spellings:
         self._capitalized: dict[str, tuple[str, ...]] = {}
 
     def of(self, lower: str) -> tuple[str, ...]:
-        """Return the services that have this name in lower case."""
+        """Return the services that have this name in lower case; also `shop@west`."""
+        if is_remote(lower):
+            found = self._catalog.remote_spellings(plain_name(lower))
+            return tuple(sorted(name for name in found if name.lower() == lower))
         others = self._capitalized.get(lower, ())
         return (lower, *others) if self._catalog.counts(lower)[0] else others
 
@@ -46,7 +50,7 @@ class Spellings:
     def follow(self, name: str) -> None:
         """Update the spellings after a service may have appeared or disappeared."""
         lower = name.lower()
-        if name == lower:
+        if name == lower or is_remote(name):
             return
         known = set(self._capitalized.pop(lower, ())) - {name}
         if self._catalog.counts(name)[0]:

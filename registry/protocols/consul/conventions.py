@@ -6,6 +6,7 @@ from dataclasses import replace
 import orjson
 from aiohttp import web
 
+from registry.catalog.views import Catalog
 from registry.errors import (
     InvalidField,
     MethodNotAllowed,
@@ -34,6 +35,10 @@ INDEX_HEADER = "X-Consul-Index"
 _DATACENTER = ("dc", "datacenter")
 _PARTS = ("ns", "partition", "peer", "sameness-group")
 _PLACES = frozenset(_DATACENTER + _PARTS)
+NOT_COPIED = (
+    "its services can only be read here, under catalog/ and health/. Writes, keys,"
+    " sessions and agents are not copied: ask the registry of that datacenter"
+)
 
 # The features that this registry lacks, by the first part of their paths.
 _NOT_OFFERED = {
@@ -59,19 +64,36 @@ def authorization(request: Request) -> str | None:
     return None if sent.lower() in ("", "bearer") else sent
 
 
-def in_datacenter(route: Route, datacenter: str) -> Route:
-    """Return a route that refuses other datacenters, namespaces and partitions."""
+def other_datacenter(request: Request, own: str) -> tuple[str, str]:
+    """Return the option that names another datacenter, and its value; or two ''."""
+    for option in _DATACENTER:
+        if (asked := request.query.get(option, "")).lower() not in ("", own):
+            return option, asked
+    return "", ""
+
+
+def no_path(option: str, asked: str, own: str, catalog: Catalog) -> InvalidField:
+    """Return the error for a request that another datacenter would have to answer."""
+    why = f"this registry is {own} (SERVICE_REGISTRY_CONSUL_DATACENTER)"
+    if catalog.has_link(asked.lower()):
+        why = NOT_COPIED
+    return InvalidField(f"No path to datacenter {shown(asked)}: {why}", field=option)
+
+
+def in_datacenter(
+    route: Route, own: str, catalog: Catalog, *, reads_links: bool = False
+) -> Route:
+    """Return a route that refuses other datacenters, namespaces and partitions.
+
+    With ``reads_links``, the route's handler judges the datacenter.
+    """
 
     def handle(request: Request) -> Awaitable[Answer]:
         if _PLACES.isdisjoint(query := request.query):
             return route.handler(request)
-        for option in _DATACENTER:
-            if (asked := query.get(option, "")).lower() not in ("", datacenter):
-                raise InvalidField(
-                    f"No path to datacenter {shown(asked)}: this registry is"
-                    f" {datacenter} (SERVICE_REGISTRY_CONSUL_DATACENTER)",
-                    field=option,
-                )
+        option, asked = other_datacenter(request, own)
+        if asked and not reads_links:
+            raise no_path(option, asked, own, catalog)
         for option in _PARTS:
             allowed = ("", "default", "*") if option in ("ns", "partition") else ("",)
             if query.get(option, "") not in allowed:

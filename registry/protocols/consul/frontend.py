@@ -1,5 +1,7 @@
 """Wires the parts of Consul's HTTP API."""
 
+from functools import partial
+
 from aiohttp import web
 
 from registry.errors import RegistryError, UnknownToken
@@ -34,14 +36,18 @@ class ConsulFrontend(Frontend):
         cluster = ClusterPaths(context)
         catalog = CatalogPaths(context, self._queries, cluster.replicas)
         writes = Writes(context, cluster.replicas)
-        parts = (catalog, AgentPaths(context), cluster, writes)
-        datacenter = context.config.consul.datacenter
+        own = [*AgentPaths(context).routes(), *cluster.routes(), *writes.routes()]
+        placed = partial(
+            conventions.in_datacenter,
+            own=context.config.consul.datacenter,
+            catalog=context.catalog,
+        )
         missing = MissingFeatures(context)
         routes = [
-            missing.without_peers(conventions.in_datacenter(route, datacenter))
-            for part in parts
-            for route in part.routes()
+            missing.without_peers(placed(route, reads_links=True))
+            for route in catalog.routes()
         ]
+        routes += map(placed, own)
         return Mount(
             prefix=conventions.PREFIX,
             routes=routes + KeyPaths(context, missing).routes() + missing.routes(),

@@ -85,6 +85,7 @@ class KeyPaths:
                         is_fast=True,
                     ),
                     context.config.consul.datacenter,
+                    context.catalog,
                 )
             )
             for method, path, handler, priority in table

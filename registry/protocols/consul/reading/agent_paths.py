@@ -270,7 +270,7 @@ class AgentPaths:
         seen = self._scope(request, Right.DISCOVER)
         async for service_id in self._lane.paced(ids):
             found = seen.exact(service_id)
-            if found is None or only not in ("", found.name):
+            if found is None or found.datacenter or only not in ("", found.name):
                 continue
             if not client.has_own_agent or client.owns(found):
                 yield found

@@ -19,6 +19,7 @@ from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, CoveredServices
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
+from registry.remote_names import is_remote
 from registry.services.callers.lookups import BY_CONSUL
 
 MAX_FOLLOWERS = 10_000
@@ -37,7 +38,12 @@ class Callers:
         self._followers: Cache[_Caller, float] = Cache(MAX_FOLLOWERS)
 
     def note(self, request: Request, way: str, query: Query) -> None:
-        """Note a read. Those of nodes, and of a service's checks, lead to no call."""
+        """Note a read. Those of nodes, and of a service's checks, lead to no call.
+
+        A read of another datacenter leads to no call of our own services.
+        """
+        if query.is_remote or is_remote(query.service):
+            return
         lookups, listing = self._context.lookups, query.listing
         way += BY_CONSUL
         is_go = request.headers.get("User-Agent", "").startswith(_GO_AGENTS)

@@ -25,7 +25,7 @@ from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.http.watchers import HAS_WAITED
-from registry.protocols.consul import nodes
+from registry.protocols.consul import conventions, nodes
 from registry.protocols.consul.conventions import contact_headers, query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.callers import Callers
@@ -84,13 +84,14 @@ class CatalogPaths:
         self._replicas = replicas
         self._context = context
         self._catalog = context.catalog
+        self._datacenter = context.config.consul.datacenter
         self._cache = cache
         self._callers = Callers(context, cache.covered)
         self._contact = lambda: contact_headers(context.view())
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
-        routes = []
+        routes = [Route("GET", "/v1/catalog/datacenters", self._datacenters, KNOWN)]
         for path, listing in _PATHS.items():
             is_named = "{service_name}" in path
             # Lists of all services are cached, and gateways need them: none is refused.
@@ -99,11 +100,25 @@ class CatalogPaths:
             routes.append(Route("GET", path, read, *access, is_fast=True))
         return routes
 
+    async def _datacenters(self, request: Request) -> Answer:
+        """Clients test their connection with it, so it does not wait to catch up."""
+        self._require_link(request)
+        names = dict.fromkeys((self._datacenter, *self._catalog.datacenters()))
+        return conventions.json_response(request, list(names))
+
+    def _require_link(self, request: Request) -> None:
+        """Refuse a datacenter that is neither ours nor linked."""
+        option, asked = conventions.other_datacenter(request, self._datacenter)
+        if asked and not self._catalog.has_link(asked.lower()):
+            raise conventions.no_path(option, asked, self._datacenter, self._catalog)
+
     async def _read(self, listing: AnswerShape, request: Request) -> Answer:
         query, blocking = self._query(listing, request), options.blocking(request)
         max_stale_s = options.duration_s(request, "max_stale") or inf
         is_consistent = await self._reach(request, max_stale_s)
         known = await self._confirmed(request, blocking.index)
+        if query.is_remote:  # Only a replica that has caught up knows the links.
+            self._require_link(request)
         with self._cache.using(query) as live:
             answer = await self._cache.answer(live)
             self._callers.note(request, WATCH if blocking.index else READ, live.query)
@@ -113,7 +128,7 @@ class CatalogPaths:
                     change = partial(self._cache.change, live, known)
                     return Held((live, known), change, wait_s)
                 answer = replace(answer, index=known)
-            if listing is queries.NODES:
+            if listing is queries.NODES and not query.is_remote:
                 answer = self._with_own_node(request, live, answer)
         reply = self._reply(answer, "consistent" if is_consistent else "stale")
         # Nodes depend on the client's address, and on the members of the cluster.
@@ -121,8 +136,15 @@ class CatalogPaths:
         is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
         if is_common and is_local and blocking.index < answer.index:
             render = partial(self._reply_now, live)
-            reply.source = Source(live.query, live.version, render, None, self._contact)
+            version = (
+                partial(self._if_linked, live) if query.is_remote else live.version
+            )
+            reply.source = Source(live.query, version, render, None, self._contact)
         return reply
+
+    def _if_linked(self, live: LiveQuery) -> object:
+        """Like ``live.version``. An empty answer does not change when its link ends."""
+        return live.version() if self._catalog.has_link(live.query.datacenter) else None
 
     def _reply_now(self, live: LiveQuery) -> Reply | None:
         answer = self._cache.answer_now(live)
@@ -136,6 +158,9 @@ class CatalogPaths:
     def _of_node(self, query: Query, request: Request) -> Query:
         """Aim a query at the node in the path, which `agent/self` may have named."""
         node, own = request.match_info["node"].lower(), self._own_node(request)
+        if query.is_remote:
+            may_be_id = bool(_NODE_ID.fullmatch(node))
+            return structs.replace(query, node=node, is_by_id=may_be_id)
         agents = tuple(
             (name, host)
             for name, host in (*self._replicas(), (own, own))
@@ -173,9 +198,10 @@ class CatalogPaths:
             )
         is_health = listing is queries.HEALTH_SERVICE
         has_tags = is_health or listing is queries.CATALOG_SERVICE
+        there = conventions.other_datacenter(request, self._datacenter)[1].lower()
         query = Query(
             listing,
-            self._context.config.consul.datacenter,
+            there or self._datacenter,
             service=path.get("service_name", ""),
             tags=options.tags(request) if has_tags else frozenset(),
             node_meta=options.node_meta(request),
@@ -184,7 +210,8 @@ class CatalogPaths:
             filter=options.filter_of(request, listing.fields),
             is_pretty="pretty" in request.query,
             readable=options.readable(request),
-            agents=self._replicas() if listing is queries.NODES else (),
+            agents=self._replicas() if listing is queries.NODES and not there else (),
+            is_remote=bool(there),
         )
         return self._of_node(query, request) if "node" in path else query
 

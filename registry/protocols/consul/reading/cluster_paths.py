@@ -38,7 +38,6 @@ class ClusterPaths:
             # Health checks of clients, such as Spring's, send no token with this one.
             ("/v1/status/leader", self._leader, OPEN),
             ("/v1/status/peers", self._peers, KNOWN),
-            ("/v1/catalog/datacenters", lambda _: [self._datacenter], KNOWN),
         )
         return [
             Route("GET", path, partial(self._read, document), rule)

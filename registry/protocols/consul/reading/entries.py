@@ -7,7 +7,7 @@ from registry.catalog.commands import InstanceKey
 from registry.catalog.records import POSITION_BITS, instance_key, is_machine
 from registry.catalog.views import Catalog, is_listed
 from registry.model import NO_SERVICE, Drain, Instance, Registration, ServiceId, Status
-from registry.protocols.consul import annotations, nodes
+from registry.protocols.consul import annotations, nodes, remote
 
 
 class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
@@ -116,6 +116,9 @@ def keys_on(catalog: Catalog, node: str) -> list[InstanceKey]:
 def _entry(catalog: Catalog, instance: Instance) -> ServiceEntry:
     registration = instance.registration
     records = catalog.machine_records_over(registration)
+    if registration.datacenter:
+        seen = remote.as_seen(registration)
+        instance = msgspec.structs.replace(instance, registration=seen)
     return ServiceEntry(
         instance,
         catalog.maintenance(registration.service_id),

@@ -39,6 +39,7 @@ from registry.protocols.consul.reading.entries import (
     keys_on,
 )
 from registry.protocols.consul.reading.queries import Place, Query
+from registry.remote_names import datacenter_of
 
 # Consul's clients take 0 for an error. The log's first entry is never a command.
 FIRST_INDEX = 1
@@ -215,21 +216,28 @@ class LiveQuery:
 
     def _load_services(self) -> Steps:
         catalog = self._catalog
-        for name in catalog.names() if self.names is None else self.names:
+        for name in self._all_names() if self.names is None else self.names:
             self._ceiling = max(self._ceiling, catalog.service_index(name))
             view = catalog.service(name) if self.query.may_see(name) else None
             instances = () if view is None else view.every()
             yield from self._load_keys(instance_key(i.registration) for i in instances)
             yield None
-        records = catalog.machine_records() if self.query.listing.has_machines else ()
-        yield from self._load_keys(instance_key(r.registration) for r in records)
+        if self.query.listing.has_machines and not self.query.is_remote:
+            records = catalog.machine_records()
+            yield from self._load_keys(instance_key(r.registration) for r in records)
+
+    def _all_names(self) -> Iterable[str]:
+        if not self.query.is_remote:
+            return self._catalog.names()
+        names, there = self._catalog.remote_names(), self.query.datacenter
+        return (name for name in names if datacenter_of(name) == there)
 
     def _load_keys(self, keys: Iterable[InstanceKey]) -> Steps:
         for key in keys:
             yield from self._items.put(key, entry_at(self._catalog, key))
 
     def _raise_ceiling(self) -> int:
-        catalog, name = self._catalog, self.query.service
+        catalog, name = self._catalog, self.query.stored_name
         own = catalog.service_index(name)
         if self.query.listing.has_machines:
             own = (

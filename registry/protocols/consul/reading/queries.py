@@ -21,6 +21,7 @@ from registry.protocols.consul.reading.documents import Document
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.filtering.expressions import Filter
+from registry.remote_names import remote_name
 from registry.services.machines import is_within
 
 # An item's place in the answer. Of several items with one place, one is shown.
@@ -75,11 +76,20 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     replica: tuple[str, str] | None = None
     # True if ``node`` may be the ID of a node.
     is_by_id: bool = False
+    # True if ``datacenter`` is a linked one, and not ours.
+    is_remote: bool = False
+
+    @property
+    def stored_name(self) -> str:
+        """The catalog's name for ``service``; without one, `@west` or empty."""
+        if self.is_remote:
+            return remote_name(self.service, self.datacenter)
+        return self.service
 
     @property
     def only_node(self) -> str:
         """The node that all of its instances are on; empty if that is not known."""
-        return "" if self.replica or self.is_by_id else self.node
+        return "" if self.replica or self.is_by_id or self.is_remote else self.node
 
     def may_see(self, name: str) -> bool:
         """Return True if the client may discover a service."""
@@ -97,6 +107,9 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         """
         registration = entry.instance.registration
         if self.node and not self._is_on_node(entry):
+            return False
+        is_stand_in = registration.datacenter and not self.is_remote
+        if is_stand_in and (self.node or self.listing is NODES):
             return False
         if self.tags and not self.tags <= {tag.lower() for tag in registration.tags}:
             return False

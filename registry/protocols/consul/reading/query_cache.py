@@ -28,6 +28,7 @@ from registry.protocols.consul.reading.live_query import (
 )
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.spellings import Spellings
+from registry.remote_names import datacenter_of, is_remote, link_name
 
 # The services that one name may stand for.
 MAX_SPELLINGS = 100
@@ -39,7 +40,7 @@ SWEEP_EACH_S = 30.0
 # A query up to this size is answered even if the memory for queries is used up.
 SMALL_BYTES = 16 * 1024
 
-# What queries are about: a service or a node, in lower case.
+# What queries are about: a service, a link or a node, in lower case.
 _Scope = tuple[str, str]
 _ALL: _Scope = ("", "")
 
@@ -70,9 +71,11 @@ class CoveredServices:
         These are the visible services with its name, in any letter case. Before schema
         9 the exact name hides the others, as it does at replicas of 0.2.0.
         """
-        name = query.service
-        if not name:
+        name = query.stored_name
+        if not query.service:
             return None
+        if is_remote(query.service):  # Consul's clients name a datacenter by `dc`.
+            return ()
         if (
             not self._catalog.rules.consul_merged_reads
             and self._catalog.counts(name)[0]
@@ -221,7 +224,11 @@ class QueryCache(Listener):
 
     def _scopes_of(self, key: InstanceKey) -> list[_Scope]:
         """Return the scopes with a query that an instance or a record may concern."""
-        concerned = {(key[0].lower(), ""), _ALL, *self._nodes_of(key)}
+        concerned = {(key[0].lower(), "")}
+        if is_remote(key[0]):
+            concerned.add((link_name(datacenter_of(key[0])), ""))
+        else:
+            concerned.update((_ALL, *self._nodes_of(key)))
         return [scope for scope in concerned if scope in self._scopes]
 
     def _nodes_of(self, key: InstanceKey) -> list[_Scope]:
@@ -231,7 +238,7 @@ class QueryCache(Listener):
         names = [self._node_of.pop(key, "")]
         catalog = self._catalog
         instance = catalog.instance_or_machine(key)
-        if instance is not None:
+        if instance is not None and not instance.registration.datacenter:
             names.append(annotations.node_name(instance.registration).lower())
             if names[-1] in self._nodes:
                 self._node_of[key] = names[-1]
@@ -301,7 +308,7 @@ class QueryCache(Listener):
         self._schedule(live)
 
     def _add(self, query: Query) -> LiveQuery:
-        bounds, scope = self._bounds, (query.service.lower(), query.only_node)
+        bounds, scope = self._bounds, _scope_of(query)
         if len(others := self._scopes.get(scope, {})) >= bounds.of_scope:
             unused = (other for other in others if not self._queries.is_in_use(other))
             self._make_room(unused, f"{bounds.of_scope} different queries like this")
@@ -331,7 +338,7 @@ class QueryCache(Listener):
     def _dropped(self, query: Query, live: LiveQuery) -> None:
         live.drop()
         self._busy.pop(live, None)
-        scope = (query.service.lower(), query.only_node)
+        scope = _scope_of(query)
         del self._scopes[scope][query]
         if not self._scopes[scope]:
             del self._scopes[scope]
@@ -379,6 +386,10 @@ class QueryCache(Listener):
         if is_full and live.size_bytes > max(before, SMALL_BYTES):
             self._fail(live, _too_large())
         return has_woken_many
+
+
+def _scope_of(query: Query) -> _Scope:
+    return query.stored_name.lower(), query.only_node
 
 
 def _too_large() -> Overloaded:

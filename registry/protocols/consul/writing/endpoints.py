@@ -18,7 +18,8 @@ from registry.http.reading import explanations, parse
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
-from registry.protocols.consul.conventions import PREFIX
+from registry.protocols.consul import remote
+from registry.protocols.consul.conventions import NOT_COPIED, PREFIX
 from registry.protocols.consul.writing import (
     changes,
     check_writes,
@@ -130,6 +131,7 @@ class Writes:
         try:
             await write(sent)
         except UnknownServiceId:
+            remote.refuse_id(self._context.catalog, sent, _may_see(request))
             covers = partial(may, request, Right.REGISTER)
             meant = await self._context.short_ids.meant(sent, covers)
             if not meant or meant == sent:
@@ -155,6 +157,7 @@ class Writes:
                 f"{shown(node)} is a replica: use `registry member remove`",
                 field="node",
             )
+        remote.refuse_node(self._context.catalog, node, _may_see(request))
         await leaving.leave(self._writer(request, node))
         return Reply()
 
@@ -215,6 +218,8 @@ class Writes:
                 sender_of(request, self._context.clock.now_s()),
             )
         except UnknownCheck:
+            consul_id = finding.check_id.removeprefix(checks.ID_PREFIX)
+            remote.refuse_id(self._context.catalog, consul_id, _may_see(request))
             self._context.new_cluster.note_heartbeat(request.remote, finding.check_id)
             raise
         return Reply()
@@ -245,6 +250,7 @@ class Writes:
         self._warn_of_unread(body)
         if consul_id and check_id:
             body.changed("CheckID", "has no effect beside ServiceID")
+        remote.refuse_node(self._context.catalog, node, _may_see(request))
         # A replica's node also shows what is at its host, so ids are searched there.
         hosts = [
             host for name, host in self._replicas() if name.lower() == node.lower()
@@ -266,6 +272,8 @@ class Writes:
         own = self._context.config.consul.datacenter
         if (asked := body.free_text("Datacenter")).lower() not in ("", own):
             rule = f"is {shown(asked)}, but this registry is {own}"
+            if self._context.catalog.has_link(asked.lower()):
+                rule = f"is {shown(asked)}: {NOT_COPIED}"
             raise body.invalid("Datacenter", rule)
         return body
 
@@ -284,6 +292,10 @@ class Writes:
 
     async def _body(self, request: Request, judge: _Judge) -> Document:
         return _judged(request, await self._context.read_body(request), judge)
+
+
+def _may_see(request: Request) -> Callable[[str], bool]:
+    return partial(may, request, Right.DISCOVER)
 
 
 def _judged(request: Request, sent: bytes, judge: _Judge) -> Document:

@@ -1,0 +1,75 @@
+"""How Consul's clients see the instances of other datacenters. Pure.
+
+With ``?dc=west`` a copy has the name, the id and the node that it has in the west.
+
+A stand-in is listed among our own instances, and gateways join checks and services by
+node and id. Under its own names, it would share the failure or the maintenance of a
+namesake here. So its node and its id end in ``.west``, as Consul's members do in the
+WAN. Rejected: ``@west``. Templates name HAProxy's servers after nodes and ids, and
+HAProxy does not start with such a name.
+"""
+
+from collections.abc import Callable, Iterator
+
+from msgspec.structs import replace
+
+from registry.catalog.views import Catalog
+from registry.errors import RemoteInstance
+from registry.model import Registration
+from registry.protocols.consul import annotations, nodes
+from registry.protocols.plain_errors import shown
+from registry.remote_names import is_remote, plain_name
+
+
+def as_seen(registration: Registration) -> Registration:
+    """Return a copy or a stand-in with the names that Consul's clients get."""
+    ending = "" if is_remote(registration.name) else f".{registration.datacenter}"
+    said = dict(registration.annotations)
+    consul_id = said.get(annotations.ID) or plain_name(registration.service_id)
+    said[annotations.ID] = consul_id + ending
+    said[annotations.NODE] = annotations.node_name(registration) + ending
+    name = plain_name(registration.name)
+    return replace(registration, name=name, annotations=tuple(said.items()))
+
+
+def refuse_id(catalog: Catalog, consul_id: str, may_see: Callable[[str], bool]) -> None:
+    """Raise RemoteInstance if an id that is none of ours names a remote instance."""
+    copy = catalog.registration(consul_id) if is_remote(consul_id) else None
+    if copy is not None and may_see(copy.name):
+        raise _refusal(consul_id, copy)
+    for each in _stand_ins(catalog, consul_id, may_see):
+        if annotations.consul_id(each) == consul_id:
+            raise _refusal(consul_id, each)
+
+
+def refuse_node(catalog: Catalog, node: str, may_see: Callable[[str], bool]) -> None:
+    """Raise RemoteInstance if only stand-ins are on this node."""
+    for each in _stand_ins(catalog, node.lower(), may_see):
+        if annotations.node_name(each).lower() == node.lower():
+            if nodes.is_known(catalog, node):
+                return
+            raise _refusal(node, each)
+
+
+def _stand_ins(
+    catalog: Catalog, name: str, may_see: Callable[[str], bool]
+) -> Iterator[Registration]:
+    """Yield those that may have an id or a node with this name, ``as_seen``."""
+    base, _, there = name.rpartition(".")
+    if not (base and catalog.has_link(there)):
+        return
+    base = base.lower()
+    for service in filter(may_see, catalog.failed_over()):
+        view = catalog.service(service)
+        for instance in () if view is None else view.every():
+            each = instance.registration
+            own = annotations.consul_id(each), annotations.node_name(each)
+            if each.datacenter == there and base in f"{own[0]} {own[1]}".lower():
+                yield as_seen(each)
+
+
+def _refusal(name: str, copy: Registration) -> RemoteInstance:
+    return RemoteInstance(
+        f"{shown(name)} is in the datacenter {copy.datacenter}, and only its link"
+        " changes it here: ask the registry of that datacenter"
+    )
