@@ -106,6 +106,12 @@ class NameClaims:
         rivals = self._rivals(ServiceName(name), tag)
         return [claim[0] for claim in sorted(rivals, key=self._seniority)]
 
+    def is_free_for(self, name: str, tag: str) -> bool:
+        """True if stand-ins, which claim nothing, may answer to a claim's name."""
+        rivals = self._rivals(ServiceName(name), tag)
+        is_used = any(self.is_registered(*rival) for rival in rivals)
+        return not (is_used or self.seniors_of(name, tag))
+
     def spellings_of(self, name: str) -> list[ServiceName]:
         """Return the services with a registration that has this name in any case."""
         claims = self._claims(name.lower(), SPELLING)
@@ -283,6 +289,11 @@ def _count_down(counter: Counter[K], key: K) -> None:
 def dns_name(name: str, tag: str) -> str:
     """Return the name of a claim in front of ``.service``."""
     return name.lower() if tag == WHOLE else f"{tag}.{name.lower()}"
+
+
+def possible_rivals(name: str, tag: str) -> list[str]:
+    """Return the services, in lower case, that can have a rival of this claim."""
+    return [reading[0] for reading in _readings(name, tag)]
 
 
 def _readings(name: str, tag: str) -> list[tuple[str, str]]:

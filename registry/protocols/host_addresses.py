@@ -8,6 +8,8 @@ All protocols of a replica share one object. It is idle until one of them calls 
 no name server is asked unless a protocol needs addresses.
 
 Where DNS is served, names in its zone go to ``own_zone`` instead of a name server.
+In the host of a remote instance, such a name means a node or a service of that
+datacenter. So readers first get the name to ask for from ``name_of``.
 
 There is one entry for each host name in the catalog, whose limits bound them.
 """
@@ -30,6 +32,7 @@ from registry.health.probes.causes import NAME_NOT_FOUND, NotReached
 from registry.health.probes.resolver import Resolver
 from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
+from registry.remote_names import remote_name
 
 # The pause between two rounds of look-ups.
 REFRESH_S = 1.0
@@ -120,6 +123,8 @@ class HostAddresses(Listener):
         self._make_resolver = make_resolver
         self._refresh_s = refresh_s
         self._hosts: dict[str, _Host] = {}
+        # The addresses whose ``name_of`` is not their host.
+        self._renamed: dict[Key, str] = {}
         # Names to look up before their next round.
         self._urgent: OrderedDict[str, None] = OrderedDict()
         self._has_urgent = asyncio.Event()
@@ -150,6 +155,13 @@ class HostAddresses(Listener):
             "registry_host_names": len(self._hosts),
             "registry_host_names_unresolved": self.failing,
         }
+
+    def name_of(self, host: str, datacenter: str) -> str:
+        """Return the name under which the host of a datacenter's instance is known."""
+        if datacenter and self.own_zone is not None:
+            there = remote_name(host, datacenter)
+            return there if self.own_zone.has(there) else host
+        return host
 
     def failure_of(self, host: str) -> str:
         """Return why the last look-up of a host failed; empty if none did."""
@@ -202,7 +214,7 @@ class HostAddresses(Listener):
             return
         former = [key for host in self._hosts.values() for key in host.instances]
         # The scan begins at the end.
-        self._scan.begin(former + self._catalog.keys())
+        self._scan.begin(former + self._catalog.keys() + self._catalog.remote_keys())
 
     async def run(self) -> None:
         """Look names up, until cancelled."""
@@ -224,15 +236,18 @@ class HostAddresses(Listener):
             self._drop_if_unused(name, host)
 
     def _follow(self, key: Key) -> None:
-        name = key[1]
-        if packed_address(name) is not None:
+        if packed_address(key[1]) is not None:
             return
-        if self._catalog.count_at(key):
+        former, name = self._renamed.pop(key, key[1]), ""
+        if (instance := self._catalog.shown(key)) is not None:
+            name = self.name_of(key[1], instance.registration.datacenter)
+            if name != key[1]:
+                self._renamed[key] = name
             # A container that registers again often has a new address.
             self._look_up_soon(name).instances.add(key)
-        elif (host := self._hosts.get(name)) is not None:
+        if former != name and (host := self._hosts.get(former)) is not None:
             host.instances.discard(key)
-            self._drop_if_unused(name, host)
+            self._drop_if_unused(former, host)
 
     def _look_up_soon(self, name: str) -> _Host:
         host = self._hosts.get(name)

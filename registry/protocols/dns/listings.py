@@ -205,11 +205,14 @@ class Listings:
     def _render(self, listed: list[Registration], kind: int) -> ServiceRecords:
         found: list[tuple[Registration, Addresses]] = []
         named: dict[str, Addresses | None] = {}
+        numeric: set[str] = set()
         for each in listed:
             if (address := packed_address(each.host)) is not None:
                 found.append((each, (address,)))
+                numeric.add(each.host)
                 continue
-            addresses = named[each.host] = self._hosts.of(each.host)
+            host = self._hosts.name_of(each.host, each.datacenter)
+            addresses = named[host] = self._hosts.of(host)
             if addresses is not None:
                 found.append((each, addresses))
         if kind == SRV:
@@ -217,7 +220,7 @@ class Listings:
         else:
             records = self._addresses((each for _, each in found), kind)
         is_unknown = len(found) < len(listed) and not any(each for _, each in found)
-        hosts = nsmallest(MAX_FOLLOWED, {each.host for each in listed})
+        hosts = nsmallest(MAX_FOLLOWED, numeric.union(named))
         return ServiceRecords(
             records,
             is_unknown,

@@ -22,7 +22,9 @@ from registry.pacer import Pacer
 from registry.ports import MemberView
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
+from registry.protocols.dns.service_names import stored_name
 from registry.protocols.host_addresses import HostAddresses, packed_address
+from registry.remote_names import is_remote
 
 # Annotations that Consul's API writes. They are stored in the log, and never change.
 _NODE = "consul.node"
@@ -54,6 +56,8 @@ class Node(NamedTuple):
     name: str
     # IP addresses or host names.
     hosts: tuple[str, ...]
+    # The linked datacenter that it is in; empty: ours.
+    there: str = ""
 
 
 def dns_name(host: str) -> str:
@@ -70,18 +74,20 @@ class NodeNames:
         # A text is the host of an instance that says no more about its node.
         self._by_key: dict[InstanceKey, Node | str] = {}
         self._plain: Counter[str] = Counter()
-        self._described: dict[str, Counter[Node]] = {}
+        # By name and datacenter.
+        self._described: dict[tuple[str, str], Counter[Node]] = {}
         self._replicas: set[Node] = set()
+        # A node of the west is `NAME@west` here.
         self.dotted = DottedNames()
         self.scan = CatalogScan(self._visit, pacer.lane("DNS names"))
         # Each callback gets the name of a node that may have come, moved or gone.
         self.on_change: list[Callable[[str], None]] = []
 
-    def hosts_of(self, name: str) -> tuple[str, ...]:
+    def hosts_of(self, name: str, there: str = "") -> tuple[str, ...]:
         """Return the IP addresses or host names of a node; none if it is unknown."""
         name = host_value(name)
-        nodes = list(self._described.get(name, ()))
-        if name in self._plain:
+        nodes = list(self._described.get((name, there), ()))
+        if not there and name in self._plain:
             nodes.append(Node(Rank.INSTANCE, name, (name,)))
         return min(nodes).hosts if nodes else ()
 
@@ -90,13 +96,15 @@ class NodeNames:
         catalog = self._catalog
         records = [instance_key(r.registration) for r in catalog.machine_records()]
         # The scan begins at the end, so hosts that stay keep their addresses.
-        self.scan.begin([*self._by_key, *catalog.keys(), *records])
+        self.scan.begin(
+            [*self._by_key, *catalog.keys(), *catalog.remote_keys(), *records]
+        )
 
     def follow(self, key: InstanceKey) -> None:
         """Note that an instance or a record may have come, changed or gone."""
         catalog = self._catalog
         found = catalog.instance_or_machine(key)
-        node = None if found is None else _node_of(found.registration)
+        node = None if found is None else self._node_at(key, found.registration)
         former = self._by_key.get(key)
         if node == former:
             return
@@ -107,6 +115,16 @@ class NodeNames:
             self.count(node, 1)
         if former is not None:
             self.count(former, -1)
+
+    def _node_at(
+        self, key: InstanceKey, registration: Registration
+    ) -> Node | str | None:
+        if not (there := registration.datacenter):
+            return _node_of(registration)
+        if not is_remote(key[0]):  # A stand-in is on no node of ours.
+            return None
+        name, address = _name_and_address(registration)
+        return Node(Rank.INSTANCE, name, (self._hosts.name_of(address, there),), there)
 
     def follow_replicas(self, members: Iterable[MemberView]) -> None:
         """Each replica is a node, too."""
@@ -122,16 +140,17 @@ class NodeNames:
     def count(self, node: Node | str, change: int) -> None:
         """Add a description of a node (1), or take it back (-1)."""
         if isinstance(node, str):
-            name = node
+            name, there = node, ""
             _add(self._plain, name, change)
         else:
-            name = node.name
-            _add(self._described.setdefault(name, Counter()), node, change)
-            if not self._described[name]:
-                del self._described[name]
+            name, there = node.name, node.there
+            _add(self._described.setdefault((name, there), Counter()), node, change)
+            if not self._described[name, there]:
+                del self._described[name, there]
             for host in node.hosts:
                 self._hosts.count_node(host, change)
-        self.dotted.update(name, exists=name in self._plain or name in self._described)
+        exists = (name, there) in self._described or (not there and name in self._plain)
+        self.dotted.update(stored_name(name, there), exists=exists)
         for notify in self.on_change:
             notify(name)
 
@@ -148,15 +167,22 @@ def _add(counts: Counter[_T], key: _T, change: int) -> None:
         del counts[key]
 
 
+def _name_and_address(instance: Registration) -> tuple[str, str]:
+    said, host = dict(instance.annotations), instance.host
+    return dns_name(said.get(_NODE) or host), said.get(_NODE_ADDRESS) or host
+
+
 def _node_of(registration: Registration) -> Node | str:
-    annotations, host = dict(registration.annotations), registration.host
+    host = registration.host
     if not registration.is_machine:
-        name = dns_name(annotations.get(_NODE) or host)
-        address = annotations.get(_NODE_ADDRESS) or host
+        name, address = _name_and_address(registration)
         if name == address == host:
             return host
         return Node(Rank.INSTANCE, name, (address,))
-    name = dns_name(registration.machine[0])
+    name, annotations = (
+        dns_name(registration.machine[0]),
+        dict(registration.annotations),
+    )
     if not host or _NODE not in annotations:
         return Node(Rank.OTHER_RECORD, name, (host or name,))
     rank = Rank.RECORD_FOR_ALL if EVERY in registration.tags else Rank.RECORD_FOR_SOME

@@ -18,6 +18,7 @@ from registry.protocols.dns.listings import MAX_FOLLOWED
 from registry.protocols.dns.node_names import dns_name
 from registry.protocols.dns.zone import Zone
 from registry.protocols.host_addresses import HostAddresses, packed_address
+from registry.remote_names import datacenter_of, plain_name
 
 NOT_IN_CATALOG = "it leads to no address in the catalog"
 _POLL_S = 0.05
@@ -89,7 +90,8 @@ class OwnHosts:
         unknown: list[str] = []
         for name in way:  # It grows meanwhile.
             if (labels := self._zone.own_labels(name)) is not None:
-                way += [each for each in self._zone.hosts_at(labels) if each not in way]
+                hosts = self._zone.hosts_at(labels, datacenter_of(name))
+                way += [each for each in hosts if each not in way]
                 del way[1 + MAX_FOLLOWED :]
             elif (addresses := self._hosts.of(name)) is not None:
                 found.update(addresses)
@@ -116,4 +118,4 @@ class OwnHosts:
 
 
 def _labels_of(name: str) -> list[str]:
-    return [label.lstrip("_") for label in dns_name(name).split(".")]
+    return [label.lstrip("_") for label in dns_name(plain_name(name)).split(".")]

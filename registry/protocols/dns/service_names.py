@@ -3,12 +3,13 @@
 from collections.abc import Callable, Iterator, Sequence
 from string import ascii_lowercase, digits
 
-from registry.catalog.name_claims import is_claimed
+from registry.catalog.name_claims import is_claimed, possible_rivals
 from registry.catalog.views import Catalog
 from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
 from registry.protocols.spellings import Spellings, vanished_as
+from registry.remote_names import is_remote, remote_name
 
 # A search for similar names takes up to a millisecond or two.
 MAX_SEARCHES_PER_S = 20
@@ -27,19 +28,37 @@ class ServiceNames:
         self._second = 0
         self._similar: dict[str, tuple[str, ...]] = {}
         self._catalog = catalog
+        self.has_link = catalog.has_link
         self._spellings = Spellings(catalog)
         self.dotted = DottedNames()
         self.scan = CatalogScan(self.follow, pacer.lane("DNS names"))
 
-    def spellings(self, name: str) -> tuple[str, ...]:
-        """Return the services that this name in lower case reaches."""
+    def spellings(self, name: str, there: str = "") -> tuple[str, ...]:
+        """Return the services that this name in lower case reaches.
+
+        ``there`` is a linked datacenter; empty: ours.
+        """
+        if is_remote(name):
+            return ()
+        name = stored_name(name, there)
         # Most invented names end at the first call, which is the cheaper one.
         return self._spellings.of(name) and self._spellings.unbarred(name)
 
-    def have_claim(self, names: Sequence[str], tag: str) -> bool:
-        """True unless another service had the DNS name with this tag first."""
-        has_claim = self._catalog.claims.is_registered
-        return not is_claimed(names[0], tag) or any(has_claim(n, tag) for n in names)
+    def have_claim(self, names: Sequence[str], tag: str, sources: set[str]) -> bool:
+        """True unless another service had the DNS name with this tag first.
+
+        Stand-ins only get a name that no service here has. The services that could
+        take it from them are added to ``sources``.
+        """
+        catalog, claims = self._catalog, self._catalog.claims
+        if not is_claimed(names[0], tag) or is_remote(names[0]):
+            return True
+        if any(claims.is_registered(name, tag) for name in names):
+            return True
+        failed_over = list(filter(catalog.failover, names))
+        if failed_over:
+            sources.update(possible_rivals(names[0], tag))
+        return any(claims.is_free_for(name, tag) for name in failed_over)
 
     def has_bars(self, name: str) -> bool:
         """True if a service of this name in lower case has a barred registration.
@@ -55,7 +74,7 @@ class ServiceNames:
         ``claim`` is WHOLE if the name may also be a tag and a service; else SPELLING.
         """
         if names := self.spellings(name):
-            return names if self.have_claim(names, claim) else ()
+            return names if self.have_claim(names, claim, set()) else ()
         if not self._catalog.outages.spelled(name):
             return ()
         return vanished_as(self._catalog, name, claim)
@@ -74,7 +93,7 @@ class ServiceNames:
         """Begin again with a new catalog."""
         self._spellings = Spellings(self._catalog)
         self.dotted = DottedNames()
-        self.scan.begin(self._catalog.names())
+        self.scan.begin([*self._catalog.names(), *self._catalog.remote_names()])
 
     def follow(self, name: str) -> None:
         """Note that this service may have come or gone."""
@@ -82,6 +101,11 @@ class ServiceNames:
         if "." in name:
             lower = name.lower()
             self.dotted.update(lower, exists=bool(self._spellings.of(lower)))
+
+
+def stored_name(name: str, there: str) -> str:
+    """Return the catalog's name for a service of a linked datacenter, or of ours."""
+    return remote_name(name, there) if there else name
 
 
 def _edits(name: str) -> Iterator[str]:
