@@ -173,7 +173,8 @@ class Endpoints:
         async for part in self._lane.slices(group.registrations):
             for each in part:
                 weight = (each.weight or 1) if group.is_weighted else 1
-                addresses = _of_one_family(self._hosts.of(each.host) or ())
+                host = self._hosts.name_of(each.host, each.datacenter)
+                addresses = _of_one_family(self._hosts.of(host) or ())
                 targets += [(one, each.port, each.zone, weight) for one in addresses]
         await self._lane.pause()
         # The version must not depend on the order of registrations.

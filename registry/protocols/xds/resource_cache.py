@@ -245,7 +245,11 @@ class ResourceCache:
         self, name: str, client: Client, caller: Caller, *, is_first: bool
     ) -> Resource | None:
         groups = await self._endpoints.groups(name, caller.zone)
-        hosts = [each.host for group in groups for each in group.registrations]
+        hosts = [
+            self._hosts.name_of(each.host, each.datacenter)
+            for group in groups
+            for each in group.registrations
+        ]
         # Later a new host must not delay the news that another one has failed.
         if is_first or not any(map(self._hosts.of, hosts)):
             await self._hosts.first_look_ups(hosts)
