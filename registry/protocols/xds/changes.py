@@ -42,6 +42,7 @@ class Changes(Listener):
         # By service: the version of ``hosts`` at which one of its hosts last moved.
         self._moved: dict[str, int] = {}
         self._names: Sequence[str] = ()
+        self._remote_names: Sequence[str] = ()
         # The services to announce in the next turn of the loop; None: all.
         self._pending: set[str] | None = set()
         self._is_due = False
@@ -120,6 +121,7 @@ class Changes(Listener):
     def _read_catalog(self) -> None:
         self.outline += 1
         self._names = self._catalog.names()
+        self._remote_names = self._catalog.remote_names()
         self._spellings = Spellings(self._catalog)
         self._holders.clear()
         self._with_port.clear()
@@ -171,11 +173,12 @@ class Changes(Listener):
             self._notify(None)
             return
         has_new_policy = [self._follow_policy(name) for name in services]
-        names, former = self._catalog.names(), self._names
+        names, remote = self._catalog.names(), self._catalog.remote_names()
+        has_other_names = names is not self._names or remote is not self._remote_names
         concerned = services.union(*[self._dependents.get(s, ()) for s in services])
         holders = set(map(self._follow_holder, services | self._with_port)) - {""}
-        if any(has_new_policy) or has_other_clusters or names is not former or holders:
-            self._names = names
+        if any(has_new_policy) or has_other_clusters or has_other_names or holders:
+            self._names, self._remote_names = names, remote
             self.outline += 1
             concerned |= {EVERY, *holders}
             # A target that meant one of these services may now mean another one.

@@ -25,6 +25,7 @@ from registry.protocols.xds.subsets import (
     subsets_in_name,
     subsets_in_policy,
 )
+from registry.selection.routes import may_fail_over
 from registry.selection.steps import is_in
 
 # The largest sum of the weights of one priority.
@@ -79,7 +80,10 @@ class Endpoints:
         ]
         for policy, subsets in meanings or [(present, subsets_in_name(cluster))]:
             groups = await self._of_service(service, policy, subsets, zone)
+            tags = subsets[0].tags if subsets else ()
             for other in policy.failover:
+                if not may_fail_over(other, tags):
+                    continue
                 its_policy = self._catalog.policy_in_force(other)
                 groups += await self._of_service(other, its_policy, [Subset()], zone)
             if groups:

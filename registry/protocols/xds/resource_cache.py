@@ -12,9 +12,11 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from itertools import count
+from typing import NamedTuple
 
 from registry.cache import Cache
 from registry.catalog.callers import EVERYTHING
+from registry.catalog.name_claims import PORT
 from registry.catalog.policy import Policy
 from registry.http.access.grants import EVERY
 from registry.protocols.frontend import Context
@@ -39,6 +41,7 @@ from registry.protocols.xds.subsets import (
     service_in,
     subset_clusters,
 )
+from registry.remote_names import is_remote
 
 # Beyond this size, the resources that were not read for longest are dropped, and built
 # again when they are needed.
@@ -46,9 +49,17 @@ MAX_CACHED_BYTES = 64 * 1024**2
 _ENTRY_BYTES = 600
 _PIECE_VIRTUAL_HOSTS = 20
 
-# The last part is the caller's zone for endpoints, its cluster for clusters, and
-# whether the names are stable for routes.
-_Key = tuple[ResourceType, str, Client, str | bool]
+
+class Listing(NamedTuple):
+    """What of a client decides its routes and wildcards."""
+
+    has_stable_names: bool
+    has_remote_services: bool
+
+
+# The last part is the caller's zone for endpoints, its cluster for clusters, and its
+# listing for routes.
+_Key = tuple[ResourceType, str, Client, str | Listing]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +92,8 @@ class ResourceCache:
         )
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
-        # All clusters, with and without stable names, and the outline they belong to.
-        self._clusters: dict[bool, tuple[int, Sequence[str]]] = {}
+        # All clusters, and the outline they belong to.
+        self._clusters: dict[Listing, tuple[int, Sequence[str]]] = {}
         context.listen(self.former)
         context.listen(self._changes)
 
@@ -118,6 +129,11 @@ class ResourceCache:
         """Return True if this client's routes and wildcards have stable names."""
         return self.former.allows_stable_names and _takes_stable_names(client, caller)
 
+    def listing_for(self, client: Client, caller: Caller) -> Listing:
+        """Return a value that is equal for clients with the same wildcards."""
+        is_stable = self.has_stable_names(client, caller)
+        return Listing(is_stable, caller.wants_remote_services)
+
     async def names(
         self, kind: ResourceType, client: Client, caller: Caller = ANY_CALLER
     ) -> Sequence[str]:
@@ -125,17 +141,14 @@ class ResourceCache:
         await self._changes.use()
         if kind in (ResourceType.LISTENER, ResourceType.ROUTE):
             return ()
-        outline, is_stable = (
-            self._changes.outline,
-            self.has_stable_names(client, caller),
-        )
-        known = self._clusters.get(is_stable)
+        outline, listing = self._changes.outline, self.listing_for(client, caller)
+        known, is_stable = self._clusters.get(listing), listing.has_stable_names
         if known is None or known[0] != outline:
-            names: list[str] = self._services()
+            names: list[str] = self._services(listing)
             async for service in self.lane.paced(self._catalog.policies()):
                 policy = self._catalog.policy_in_force(service)
                 names += subset_clusters(service, policy, is_stable=is_stable)
-            known = self._clusters[is_stable] = (outline, tuple(names))
+            known = self._clusters[listing] = (outline, tuple(names))
         return known[1]
 
     async def former_clusters(self, client: Client, caller: Caller) -> list[str]:
@@ -164,8 +177,8 @@ class ResourceCache:
         """
         await self._changes.use()
         await self.lane.pause()
-        detail: dict[ResourceType, str | bool] = {
-            ResourceType.ROUTE: self.has_stable_names(client, caller),
+        detail: dict[ResourceType, str | Listing] = {
+            ResourceType.ROUTE: self.listing_for(client, caller),
             ResourceType.ENDPOINTS: caller.zone,
             ResourceType.CLUSTER: caller.rest_cluster,
         }
@@ -187,10 +200,11 @@ class ResourceCache:
         for notify in self.on_change:
             notify(services)
 
-    def _services(self) -> list[str]:
+    def _services(self, listing: Listing) -> list[str]:
         catalog = self._catalog
         away = [name for name in catalog.policies() if not catalog.counts(name)[0]]
-        return sorted([*catalog.names(), *away])
+        remote = catalog.remote_names() if listing.has_remote_services else ()
+        return sorted([*catalog.names(), *away, *remote])
 
     def _stamp(self, kind: ResourceType, name: str) -> Hashable:
         service = self.service_of(kind, name)
@@ -198,7 +212,7 @@ class ResourceCache:
             return service
         if service == EVERY:
             return self._changes.outline
-        if kind is ResourceType.ENDPOINTS:
+        if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
             failover = self._catalog.policy_in_force(service).failover
             return tuple(map(self._changes.stamp, (service, *failover)))
         return self._changes.stamp(service)
@@ -228,18 +242,23 @@ class ResourceCache:
             return await self._build_endpoints(name, client, caller, is_first=is_first)
         if kind is ResourceType.LISTENER:
             return Resource.of(name, routes.listener(name, service))
-        is_stable = detail is True
-        if service == EVERY:
-            return await self._build_all_routes(client, is_stable=is_stable)
         policy = self._catalog.policy_in_force(service)
-        if kind is ResourceType.ROUTE:
+        if isinstance(detail, Listing):
+            if service == EVERY:
+                return await self._build_all_routes(client, detail)
+            is_stable = detail.has_stable_names
             return self._routes(service, policy, client, is_stable=is_stable)
-        view = self._catalog.service(service) if client is Client.ENVOY else None
-        is_http2 = view is not None and clusters.speaks_http2(tuple(view.every()))
+        is_http2 = client is Client.ENVOY and self._speaks_http2(service, policy)
         document = clusters.cluster(
             name, policy, self._defaults, client, caller, is_http2=is_http2
         )
         return Resource.of(name, document)
+
+    def _speaks_http2(self, service: str, policy: Policy) -> bool:
+        """While a service has no instance, those of its failover take the calls."""
+        views = map(self._catalog.service, (service, *policy.failover))
+        view = next(filter(None, views), None)
+        return view is not None and clusters.speaks_http2(tuple(view.every()))
 
     async def _build_endpoints(
         self, name: str, client: Client, caller: Caller, *, is_first: bool
@@ -262,16 +281,16 @@ class ResourceCache:
         await self.lane.pause()
         return Resource.of(name, document)
 
-    async def _build_all_routes(self, client: Client, *, is_stable: bool) -> Resource:
+    async def _build_all_routes(self, client: Client, listing: Listing) -> Resource:
         """This resource may have many megabytes, so it is encoded in slices, too."""
         first = routes.route_configuration(ALL_ROUTES, [routes.UNKNOWN_HOST])
         pieces = [encoded(first).removesuffix(END)]
         digest = sha256(pieces[0])
         taken: set[str] = set()
         routed: set[str] = set()
-        strategy = self._defaults.strategy
+        strategy, is_stable = self._defaults.strategy, listing.has_stable_names
         # Envoy ignores the case of a Host. In this order, a name in lower case wins.
-        services = self._services()[::-1]
+        services = self._services(listing)[::-1]
         async for part in self.lane.slices(services, _PIECE_VIRTUAL_HOSTS):
             some = []
             for service in part:
@@ -298,9 +317,9 @@ class ResourceCache:
             service, ["*"], policy, self._defaults.strategy, client, is_stable=is_stable
         )
         resource = Resource.of(service, routes.route_configuration(service, [host]))
-        # The service itself may not exist.
-        subsets = frozenset(filter(is_subset, routes.clusters_in([host])))
-        return replace(resource, clusters=subsets)
+        # A wildcard has one of our services only while it exists.
+        needed = [c for c in routes.clusters_in([host]) if is_subset(c) or is_remote(c)]
+        return replace(resource, clusters=frozenset(needed))
 
 
 def _takes_stable_names(client: Client, caller: Caller) -> bool:
@@ -315,4 +334,6 @@ def _can_exist(kind: ResourceType, name: str, client: Client) -> bool:
         return False
     if kind is ResourceType.ROUTE and name == ALL_ROUTES:
         return True
+    if kind is ResourceType.LISTENER and is_remote(name):
+        name = PORT.sub("", name)  # Our own names may have a colon anyway.
     return "/" not in name and is_cluster_name(name)

@@ -20,6 +20,8 @@ ALL_ROUTES = "registry/all"
 # In ``node.metadata``. An Envoy must ask for stable names, as its own configuration may
 # define clusters such as ``shop/0``, which the routes would then no longer use.
 STABLE_NAMES_KEY = "registry_stable_names"
+# In ``node.metadata``: wildcards and ALL_ROUTES also have other datacenters' services.
+REMOTE_SERVICES_KEY = "registry_remote_services"
 VERSION_CHARS = 16
 # The end of a document whose last field is a list.
 END = b"]}"
@@ -61,6 +63,8 @@ class Caller:
     rest_cluster: str = ""
     # Whether an Envoy has set STABLE_NAMES_KEY. It matters for routes and wildcards.
     wants_stable_names: bool = False
+    # Whether it has set REMOTE_SERVICES_KEY. It matters for the same.
+    wants_remote_services: bool = False
 
 
 ANY_CALLER = Caller()

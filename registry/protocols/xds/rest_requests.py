@@ -3,7 +3,7 @@
 Most of Envoy's request is the list of its extensions, which is skipped unparsed.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import msgspec
@@ -11,6 +11,7 @@ import msgspec
 from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
 from registry.protocols.xds.resources import (
+    REMOTE_SERVICES_KEY,
     STABLE_NAMES_KEY,
     Caller,
     Client,
@@ -126,9 +127,12 @@ def _caller(node: _Node, kind: ResourceType, host: str) -> Caller:
         # What is longer is the zone of no instance, also when it is cut.
         return Caller(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
     metadata = node.metadata or {}
-    is_stable = metadata.get(STABLE_NAMES_KEY) is True
+    caller = Caller(
+        wants_stable_names=metadata.get(STABLE_NAMES_KEY) is True,
+        wants_remote_services=metadata.get(REMOTE_SERVICES_KEY) is True,
+    )
     if kind is not ResourceType.CLUSTER:
-        return Caller(wants_stable_names=is_stable)
+        return caller
     cluster = metadata.get(CLUSTER_KEY) or host or "registry"
     is_text = isinstance(cluster, str) and cluster.isprintable()
     if not is_text or len(cluster) > MAX_NAME_CHARS:
@@ -138,4 +142,4 @@ def _caller(node: _Node, kind: ResourceType, host: str) -> Caller:
             f" registry in at most {MAX_NAME_CHARS} characters",
             field=field,
         )
-    return Caller(rest_cluster=cluster, wants_stable_names=is_stable)
+    return replace(caller, rest_cluster=cluster)

@@ -22,6 +22,7 @@ import msgspec
 
 from registry.catalog import limits
 from registry.catalog.policy import Policy, Route, Subset, attribute_name
+from registry.remote_names import SUFFIX_PATTERN
 from registry.selection.steps import subsets_of
 
 # A subset whose stable name would be longer keeps its name by position.
@@ -31,7 +32,8 @@ _ALL = Subset()
 # gRPC's C core puts names into JSON without escaping them.
 _WORD = r"(?:\*|[\w.~%-]+|=[\w=-]+)"
 _CLUSTER = re.compile(
-    rf"{limits.NAME_PATTERN}(?:/\d\d?(?:\.\d\d?)?(?:/{_WORD}(?:,{_WORD}){{0,15}})?)?",
+    rf"{limits.NAME_PATTERN}{SUFFIX_PATTERN}"
+    rf"(?:/\d\d?(?:\.\d\d?)?(?:/{_WORD}(?:,{_WORD}){{0,15}})?)?",
     re.ASCII,
 )
 # gRPC cannot match binary headers.

@@ -39,10 +39,11 @@ from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_byte
 from registry.protocols.xds.grpc.subscription import Subscription
 from registry.protocols.xds.grpc.transitions import Transitions
 from registry.protocols.xds.rejections import Rejections
-from registry.protocols.xds.resource_cache import ResourceCache
+from registry.protocols.xds.resource_cache import Listing, ResourceCache
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     ANY_CALLER,
+    REMOTE_SERVICES_KEY,
     STABLE_NAMES_KEY,
     Client,
     Resource,
@@ -126,7 +127,7 @@ class Shared:
         self.names = 0
         self.unknown_types: set[str] = set()
         self._listed: dict[
-            tuple[ResourceType, bool], tuple[Sequence[str], frozenset[str]]
+            tuple[ResourceType, Listing], tuple[Sequence[str], frozenset[str]]
         ] = {}
 
     async def listed(
@@ -134,7 +135,7 @@ class Shared:
     ) -> frozenset[str]:
         """Return what a wildcard stands for. The streams share this set."""
         names = await self.cache.names(kind, client, caller)
-        key = (kind, self.cache.has_stable_names(client, caller))
+        key = (kind, self.cache.listing_for(client, caller))
         if key not in self._listed or self._listed[key][0] is not names:
             self._listed[key] = (names, frozenset(names))
         return self._listed[key][1]
@@ -211,6 +212,11 @@ class Access:
 
 def _rights(grant: Grant | None) -> object:
     return grant and (grant.is_admin, grant.services.get(Right.DISCOVER))
+
+
+def _is_set(node: Any, key: str) -> bool:
+    value = node.metadata.fields.get(key)
+    return bool(value and value.bool_value)
 
 
 class Stream:
@@ -425,10 +431,10 @@ class Stream:
         access.count(shared.context.clock.now_s())
         self._access = access
         self._client = Client.of(node.user_agent_name)
-        stable_names = node.metadata.fields.get(STABLE_NAMES_KEY)
         self._caller = resources.Caller(
             zone=node.locality.zone[:_SHOWN_CHARS],
-            wants_stable_names=bool(stable_names and stable_names.bool_value),
+            wants_stable_names=_is_set(node, STABLE_NAMES_KEY),
+            wants_remote_services=_is_set(node, REMOTE_SERVICES_KEY),
         )
         self._node_id = node.id[:_SHOWN_CHARS]
         self._said = said_name(node.cluster or node.id)
