@@ -80,7 +80,7 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.remote_names import datacenter_of, is_remote
+from registry.remote_names import datacenter_of, is_remote, link_name
 
 
 def is_panic(service: Service) -> bool:
@@ -232,6 +232,11 @@ class Catalog:
         """Return the datacenters that have a link, sorted."""
         links = self._state.failovers.records.items()
         return sorted([datacenter_of(n) for n, one in links if not one.is_removed])
+
+    def has_link(self, datacenter: str) -> bool:
+        """True if this is one of ``datacenters``."""
+        record = self._state.syncs.records.get(link_name(datacenter))
+        return record is not None and not record.is_removed
 
     def _stand_ins(self, key: Key) -> list[Instance]:
         failover = self._state.failovers.entries.get(key[0])
