@@ -72,8 +72,6 @@ class ShortIds(Listener):
         catalog = self._catalog
         holders = map(catalog.last_holder, {sent, *self._ids.get(sent, ())})
         found = [r for r in holders if r and self._is_named(r, sent) and covers(r.name)]
-        # An instance of another datacenter never makes the id of ours ambiguous.
-        found = [r for r in found if not r.datacenter] or found
         if not found:
             return None
         rivals = [r for r in found if catalog.registration(r.service_id)]
@@ -121,10 +119,6 @@ class ShortIds(Listener):
     def _read_catalog(self) -> Iterator[None]:
         for key in self._catalog.instance_keys():
             self.instances_changed([key])
-            yield
-        for address in self._catalog.remote_keys():
-            slots = self._catalog.slots_at(address)
-            self.instances_changed([slot.instance_key for slot in slots])
             yield
         # Afterwards, to include those that have ended during the loop above.
         for gone in self._catalog.gone_lately():

@@ -57,8 +57,7 @@ async def test_every_read_takes_a_remote_service(name):
         path = f"/instances/{blue.replace('@', name[4:-4])}"
         assert (await get(path)).json["datacenter"] == "west"
         await west.remove(blue)
-        gone = (await get(path)).json
-        assert (gone["status"], gone["datacenter"]) == ("gone", "west")
+        assert (await api.get(path)).code == "unknown_service_id"
 
 
 async def test_datacenter_without_a_link_gets_a_warning():
@@ -69,6 +68,7 @@ async def test_datacenter_without_a_link_gets_a_warning():
             "/services/shop@wset",
             "/services/shop@wset/routing",
             "/services/shop@wset/history",
+            "/route/shop@wset",
             "/services?datacenter=wset",
             "/history?service=shop@wset",
         ):
@@ -238,6 +238,7 @@ async def test_answers_show_the_age_of_a_link_that_is_not_current(monkeypatch):
         west = await Link(api).report(**ALL)
         await west.put("10.1.0.1")
         paths = ("/services/shop", "/services/shop@west", "/services/shop/routing")
+        paths += ("/route/shop", "/route/shop@west")
 
         async def ages():
             answers = [await api.get(path) for path in (*paths, "/services") * 2]

@@ -62,18 +62,15 @@ async def test_writes_get_a_refusal_that_names_the_link(client):
         assert unknown.code == "unknown_service_id"
 
 
-async def test_short_id_means_our_instance_first_and_never_changes_a_remote_one():
+async def test_short_id_never_means_a_remote_instance():
     said = {"app": "SHOP", "instance_id": "i-1", "host_name": "h", "alias": "a"}
     item = {"annotations": {stored.ANNOTATION: orjson.dumps(said).decode()}}
     async with running(protocols=[EurekaFrontend]) as api:
         await (await Link(api).report()).put("10.1.0.1", item=item)
         for method, path, body in BY_ID:
             answer = await api.request(method, path.format("shop~h"), body=body)
-            assert refusal(answer) == (409, "remote_instance"), path
-        await api.add("shop", service_id="shop~h")
-        await api.request("DELETE", "/deregister/shop~h")
-        # The answer tells our own instance to register again.
-        assert (await api.request("POST", "/heartbeat/shop~h")).status == 404
+            # This tells an instance of ours with that id to register again.
+            assert answer.code == "unknown_service_id", path
 
 
 async def test_hosts_machines_and_exclusive_addresses_are_only_ours():

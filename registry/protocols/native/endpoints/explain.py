@@ -154,8 +154,6 @@ class ExplainApi(Endpoints):
         }
         if r.copy is not None:
             fields["sync"], fields["origin"] = r.copy.sync, r.copy.origin
-        if r.datacenter:
-            fields["datacenter"] = r.datacenter
         if client_id := why.client_id(service_id):
             fields["client_id"] = client_id
         return json_response(orjson.dumps(fields), headers)

@@ -36,7 +36,12 @@ from registry.labels import (
 from registry.model import BreakerState, Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import options, parameters, route_options
+from registry.protocols.native.messages import (
+    datacenters,
+    options,
+    parameters,
+    route_options,
+)
 from registry.routing.picks.request import Picked, PickRequest, Verdict
 from registry.selection.pools import ROUND_ROBIN
 from registry.services.callers.lookups import FOUND, PICK
@@ -84,8 +89,10 @@ class RouteApi(Endpoints):
         try:
             picked = self._pick(request, wanted)
         except RegistryError as error:
-            return problem_response(error, age)
+            link = datacenters.headers_for(self._context, request, name)
+            return problem_response(error, age | link)
         headers, source = _headers(picked.index) | age, None
+        headers |= datacenters.link_headers(self._context, picked.service)
         if picked.lease is not None:
             headers[PICK_HEADER] = picked.lease.pick
         if query:
@@ -173,7 +180,11 @@ class RouteApi(Endpoints):
             rota.size_bytes += len(body) + PICK_BYTES
             self._rotas.touch(name)  # Otherwise its growth could evict it.
             self._rotas.resize(name, rota.size_bytes)
-        return rota.replies[turn]
+        reply = rota.replies[turn]
+        if rota.instances[turn].registration.datacenter:  # Its link's age changes.
+            link = datacenters.link_headers(context, name)
+            return Reply(200, (*link.items(), *reply.headers), reply.body)
+        return reply
 
     def _answer(
         self, request: Request, wanted: PickRequest | RegistryError, *, is_fresh: bool

@@ -300,7 +300,6 @@ class Gone(Struct):
     revivable: bool
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
-    datacenter: str | UnsetType = UNSET
     client_id: str | UnsetType = UNSET
 
 

@@ -196,6 +196,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             answers.Picked,
             _PICK,
             (*route_options.OPTIONS, *_READ),
+            headers=_LINK,
         ),
         "POST /route": Operation(
             "Several picks. Each succeeds or fails by itself",
