@@ -724,7 +724,7 @@ class State:
         service, speaker = self.services[key[0]], self.slots.get(key)
         crowd = service.crowds.get(key) if service.crowds else None
         if speaker is None:
-            if is_remote(key[0]):
+            if MARK in key[0]:
                 self.remote_addresses += 1
             else:
                 self.addresses.add_all((key,))
@@ -787,7 +787,7 @@ class State:
 
     def _count_healthy(self, service: Service, change: int) -> None:
         service.healthy += change
-        if is_remote(service.name):
+        if MARK in service.name:
             self.remote_healthy += change
         else:
             self.healthy += change
@@ -843,7 +843,7 @@ class State:
 
         ``before`` is the instance as it was, if its status has changed or it has ended.
         """
-        if is_remote(service.name):  # Its own datacenter judges it.
+        if MARK in service.name:  # Its own datacenter judges it.
             return
         if not self.rules.service_states:
             if self.rules.outages:
@@ -977,7 +977,7 @@ class State:
     def _vacate(self, service: Service, key: Key, when: When) -> Instance:
         """Remove an address with its only instance; return the instance."""
         del self.slots[key]
-        if is_remote(key[0]):
+        if MARK in key[0]:
             self.remote_addresses -= 1
         else:
             self.addresses.remove(key)

@@ -85,8 +85,8 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     cause = cause_texts.sync_expired(name, record.report.ttl_seconds)
     if command.removes_record:
         cause = cause_texts.sync_removed(name)
-    ids = _first_of_link(state, name) if is_remote(name) else syncs.all_of(name)
-    ended = _end_some(state, ids, when, cause)
+    due = _first_of_link(state, name) if is_remote(name) else syncs.all_of(name)
+    ended = _end_some(state, due, when, cause)
     if command.removes_record and not syncs.all_of(name):
         del syncs.records[name]
     if is_remote(name):

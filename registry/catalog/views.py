@@ -187,8 +187,8 @@ class Catalog:
 
     def service(self, name: str) -> ServiceView | None:
         """Return the service; None if it has no instances."""
-        service = self._state.services.get(ServiceName(name)) or self._empty(name)
-        if service is None:
+        service: Service | None = self._state.services.get(name)  # type: ignore[call-overload]
+        if service is None and (service := self._empty(name)) is None:
             return None
         if service.view is not None:
             return service.view
@@ -198,8 +198,8 @@ class Catalog:
 
     def _empty(self, name: str) -> Service | None:
         """Return what holds the index and view of a service with only stand-ins."""
-        failover = self._state.failovers.entries.get(ServiceName(name))
-        return None if failover is None else failover.empty
+        entries = self._state.failovers.entries
+        return entries[ServiceName(name)].empty if name in entries else None
 
     def failover(self, name: str) -> Failover | None:
         """Return the failover of a service. Read-only; valid until the next entry."""
@@ -281,7 +281,7 @@ class Catalog:
         service = self._state.services.get(ServiceName(name))
         if service is not None and (service.cut_off or service.crowds):
             return True
-        failover = self.failover(name)
+        failover = self.failover(name) if self._state.failovers.entries else None
         return failover is not None and self.hides_instances(failover.source)
 
     def removal_index(self, name: str) -> int:

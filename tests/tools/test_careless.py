@@ -43,6 +43,8 @@ EXPECTED = {
     "lets-the-newest-speak": "OTHER ADDRESSES",
     "admits-late-writes": "LATE WRITE",
     "ends-syncs-by-wall-time": "FALSE EVICTION",
+    "announces-no-stand-in": "have missed",
+    "keeps-the-first-order": "other failovers",
     "counts-former-misses": "FALSE OUTAGE",
     "pages-for-maintenance": "FALSE OUTAGE",
     "pages-for-one-look": "FALSE OUTAGE",

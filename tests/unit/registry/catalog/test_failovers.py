@@ -244,7 +244,7 @@ def test_copies_that_flap_leave_our_history_and_tombstones():
     [
         ({"registrations": 4}, Code.TOO_MANY_REGISTRATIONS),
         ({"services": 4}, Code.TOO_MANY_SERVICES),
-        ({"bytes": 1_600}, Code.TOO_MANY_BYTES),
+        ({"bytes": 900}, Code.TOO_MANY_BYTES),
     ],
 )
 def test_links_leave_half_of_the_catalog_to_our_services(limit, code):
