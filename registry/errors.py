@@ -37,6 +37,7 @@
     +- LockDelayed            409  the lock's former holder may still be at work
     +- NotListed              409  only a listed instance can lead its service
     +- SyncHeld               409  only the process that holds a sync changes its copies
+    +- LinkToItself           409  a link names this datacenter, or reads this cluster
     +- SyncNameTaken          409  the name belongs to the sync of another source
     +- SelfRegistered         409  the instance has registered itself: it needs no copy
     +- ServiceIdTaken         409  the id belongs to a service of another name
@@ -371,6 +372,15 @@ class SyncHeld(RegistryError):
     status = 409
     code = "sync_held"
     title = "Another process holds the sync"
+    retry_safe = True
+
+
+class LinkToItself(RegistryError):
+    """A link names this datacenter, or reads this cluster."""
+
+    status = 409
+    code = "link_to_itself"
+    title = "A datacenter cannot be linked to itself"
     retry_safe = True
 
 

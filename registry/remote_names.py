@@ -12,6 +12,8 @@ from registry.model import MARK, ServiceName
 # One label of DNS, in lower case as in Consul.
 DATACENTER_PATTERN = r"[a-z0-9_-]{1,63}"
 DATACENTER_RULE = "must have 1 to 63 lower-case letters, digits, - and _"
+# The ``kind`` in the reports of a link.
+LINK_KIND = "datacenter"
 # What may follow the pattern of a name or an id.
 SUFFIX_PATTERN = rf"(?:{MARK}{DATACENTER_PATTERN})?"
 

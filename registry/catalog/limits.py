@@ -105,6 +105,13 @@ MAX_CLEARED = 100
 MAX_LOOKED_AT_TO_CLEAR = 1_000
 
 MAX_SYNCS = 5_000
+# The links among them, and the names and prefixes in one list of a link.
+MAX_LINKS = 64
+MAX_LINK_PATTERNS = 100
+MAX_LINK_ORDER = 1_000
+# A name, or the start of names and `*`.
+SERVICES_PATTERN = rf"(?:{NAME_PATTERN}\*?|\*)"
+SERVICES_RULE = "must be the name of a service, or the start of names and *"
 # How many of its problems the report of a sync names.
 MAX_SYNC_PROBLEMS = 10
 # The copies in one request, and those that one EndSync ends.

@@ -44,8 +44,13 @@ def authorization(token: str = "") -> dict[str, str]:
             )
         return _header(given, TOKEN_SETTING)
     if name := os.environ.get(FILE_SETTING, ""):
-        return _header(_text(name), f"{FILE_SETTING}: {name}")
+        return header_from(name, FILE_SETTING)
     return {}
+
+
+def header_from(file: str, setting: str) -> dict[str, str]:
+    """Return the header with the token in a setting's file. Raises ValueError."""
+    return _header(_text(file, setting), f"{setting}: {file}")
 
 
 class Authorization:
@@ -115,23 +120,21 @@ def shown_name(name: str) -> str:
     return name if len(name) < LONG_CHARS else redact_path(name)
 
 
-def _text(name: str) -> str:
+def _text(name: str, setting: str) -> str:
     name = file_name(name)
     if name.startswith(_PREFIX):
-        raise ValueError(
-            f"{FILE_SETTING} holds a token instead of a file name: use"
-            f" {TOKEN_SETTING} for it"
-        )
+        advice = f": use {TOKEN_SETTING} for it" if setting == FILE_SETTING else ""
+        raise ValueError(f"{setting} holds a token instead of a file name{advice}")
     try:
         if name == _STDIN:
             return decode(_standard_input())
         with Path(name).open("rb") as file:
             return decode(file.read(MAX_FILE_BYTES))
     except ValueError as error:  # Its text has a position, but none of the content.
-        raise ValueError(f"{FILE_SETTING}: {name}: {error}") from None
+        raise ValueError(f"{setting}: {name}: {error}") from None
     except OSError as error:
         raise ValueError(
-            f"{FILE_SETTING}: {shown_name(name)} cannot be read: {error.strerror}"
+            f"{setting}: {shown_name(name)} cannot be read: {error.strerror}"
         ) from None
 
 

@@ -43,6 +43,7 @@ from registry.errors import (
     UnknownSync,
 )
 from registry.model import ServiceId, ServiceName, Status
+from registry.remote_names import is_remote, link_name
 from registry.replication.context import ReplicaContext
 from registry.services.advice import Finding, finding
 from registry.services.discovery import CONSISTENT, Discovery
@@ -102,7 +103,8 @@ def state_of(record: SyncRecord, now_ms: int) -> SyncState:
 def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
     """True for a silent sync on a machine without containers, or in maintenance."""
     record = catalog.syncs.records[name]
-    if record.report.kind == "kubernetes":  # It also keeps slices in its cluster.
+    # The first also keeps slices in its cluster, and failovers rely on a link.
+    if record.report.kind == "kubernetes" or is_remote(name):
         return False
     if not record.term:
         drained = (_is_drained(catalog, *one) for one in record.report.ended_drained)
@@ -154,8 +156,7 @@ def sync_findings(
         verb = "was stopped" if report.is_stopping else "is gone"
         text = f"the sync {name} {verb}: {last}. Its copies may be outdated"
         if report.ttl_seconds:
-            end_ms = record.at_ms + int(report.ttl_seconds * 1000)
-            text += f", and stay at least until {time_of(end_ms)}"
+            text += _lease_text(catalog, name)
         yield finding("sync_gone", text, sync=name)
     elif state is SyncState.STALE:
         since_ms = max(0, record.at_ms - int(report.source_age_s * 1000))
@@ -163,6 +164,10 @@ def sync_findings(
         risk = "its copies may be outdated"
         if report.is_part_empty:
             risk = "it misses what is added there"
+        elif is_remote(name) and catalog.syncs.copies_of(name):
+            risk += _lease_text(catalog, name)
+        elif is_remote(name):
+            risk = "it has no copies"
         text = (
             f"the sync {name} has not been able to read {what} since"
             f" {time_of(since_ms)}, so {risk}"
@@ -173,6 +178,14 @@ def sync_findings(
         more = report.problem_count - 1
         text = f"the sync {name} has a problem: {problem}"
         yield finding("sync_problems", text + (f" (and {more} more)" * (more > 0)))
+
+
+def _lease_text(catalog: Catalog, name: str) -> str:
+    record = catalog.syncs.records[name]
+    left_s = record.report.ttl_seconds
+    if is_remote(name):
+        left_s = max(0.0, left_s - record.report.source_age_s)
+    return f", and stay at least until {time_of(record.at_ms + int(left_s * 1000))}"
 
 
 def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
@@ -431,10 +444,22 @@ class SyncWriter:
         report = replace(report, client=self._client, rights=rights)
         if _sight(report):
             return report
+        if is_remote(self._name):
+            return self._aged(record, report)
         if record is None or record.is_removed or not record.term:
             return replace(report, identity="")
         old = record.report
         return replace(report, identity=old.identity, ttl_seconds=old.ttl_seconds)
+
+    def _aged(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
+        """Carry on the age of a link's copies, which a new process does not know.
+
+        Its settings count, since an operator may need others while the source is away.
+        """
+        if record is None or record.is_removed:
+            return report
+        carried_s = age_s(record, self._context.clock.wall_ms())
+        return replace(report, source_age_s=max(report.source_age_s, carried_s))
 
     def _may_take_over(self, record: SyncRecord, new: SyncReport) -> bool:
         if new.is_stopping:  # A former holder would replace its successor's lease.
@@ -451,6 +476,8 @@ class SyncWriter:
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
+        if is_remote(self._name):  # Its process keeps the copies of a former source.
+            return
         old = record.report
         is_other = len({old.identity, new.identity} - {""}) > 1
         if old.kind != new.kind or (
@@ -515,9 +542,10 @@ class SyncWriter:
         await self._catch_up()
         record, copies = self.record(), self._catalog.syncs.all_of(self._name)
         if record is None or (record.is_removed and not (is_admin and copies)):
-            raise UnknownSync(
-                f"there is no sync {self._name}; `registry sync list` shows the names"
-            )
+            advice = "`registry sync list` shows the names"
+            if self._name in self._catalog.datacenters():
+                advice = f"the link to that datacenter is {link_name(self._name)}"
+            raise UnknownSync(f"there is no sync {self._name}; {advice}")
         client = record.report.client
         can_evict = is_admin and client not in ("", self._client)
         is_empty = self._is_held(record) and not copies

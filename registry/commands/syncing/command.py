@@ -14,16 +14,18 @@ from registry.commands.output import (
     say,
 )
 from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
+from registry.commands.syncing.datacenter import checked_datacenter, datacenter
 from registry.commands.syncing.docker import docker
 from registry.commands.syncing.files import files
 from registry.commands.syncing.kubernetes import checked_namespace, kubernetes
 from registry.commands.syncing.starting import checked_name
 from registry.errors import NotFound
+from registry.model import MARK
 
 
 @click.group()
 def sync() -> None:
-    """List pods, containers or files as services."""
+    """List pods, containers, files or another datacenter."""
 
 
 @sync.command("list")
@@ -37,7 +39,17 @@ def list_(url: str, output: str) -> None:
     if not syncs:
         say("there is no sync; `registry sync --help` says how to start one")
         return
-    print_objects(("name", "kind", "state", "copies", "holder", "reported at"), syncs)
+    columns: tuple[str, ...] = (
+        "name",
+        "kind",
+        "state",
+        "copies",
+        "holder",
+        "reported at",
+    )
+    if any("datacenter" in one for one in syncs):
+        columns += ("delay", "failover")
+    print_objects(columns, [one | _of_link(one) for one in syncs])
     for one in syncs:
         for finding in objects_in(one.get("findings")):
             if finding.get("code") != "sync_problems":
@@ -50,6 +62,16 @@ def list_(url: str, output: str) -> None:
                 note(f"- {name} has {plain(count)} problems; its log names them all")
 
 
+def _of_link(one: dict[str, object]) -> dict[str, object]:
+    """Return the cells that only a link has."""
+    if "datacenter" not in one:
+        return {}
+    patterns, failover = one.get("failover"), "off"
+    if isinstance(patterns, list) and patterns:
+        failover = f"{','.join(map(plain, patterns))} (order {plain(one.get('order'))})"
+    return {"delay": f"{plain(one.get('age_seconds'))}s", "failover": failover}
+
+
 @sync.command()
 @click.argument("name")
 @click.option(
@@ -60,8 +82,15 @@ def list_(url: str, output: str) -> None:
 )
 @target_options
 def remove(name: str, url: str, output: str, *, force: bool) -> None:
-    """Remove a stopped sync with all its copies."""
-    path = path_of("syncs", checked_name(name, "NAME"), force="true" if force else None)
+    """Remove a stopped sync with all its copies.
+
+    The link to the datacenter west is the sync @west.
+    """
+    if name.startswith(MARK):
+        checked_datacenter(name)
+    else:
+        checked_name(name, "NAME")
+    path = path_of("syncs", name, force="true" if force else None)
     answer = ask(parse_urls(url), "DELETE", path, has="removed")
     ended = plain(answer.field("removed"))
     print_result(output, answer.body, f"{name} removed; copies ended: {ended}")
@@ -101,6 +130,7 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
     print_result(output, answer.body, f"{plain(service)} {result}")
 
 
+sync.add_command(datacenter)
 sync.add_command(docker)
 sync.add_command(files)
 sync.add_command(kubernetes)

@@ -20,9 +20,10 @@ if TYPE_CHECKING:
 
 # Four reports fit into the shortest lease, and a standby has time to take over.
 MIN_TTL_S = 20.0
+_TTL_HELP = "How long the copies stay after this command has ended."
 
 
-def sync_options(default_ttl: str) -> Callable[[F], F]:
+def sync_options(default_ttl: str, ttl_help: str = _TTL_HELP) -> Callable[[F], F]:
     """Add the options that ``start`` takes, except ``once``."""
     options = (
         click.option("--dry-run", is_flag=True, help="Show the difference, and end."),
@@ -33,7 +34,7 @@ def sync_options(default_ttl: str) -> Callable[[F], F]:
             metavar="TIME",
             default=default_ttl,
             show_default=True,
-            help="How long the copies stay after this command has ended.",
+            help=ttl_help,
         ),
         click.option(
             "--listen",

@@ -9,11 +9,12 @@ from contextlib import AsyncExitStack, suppress
 import structlog
 
 from registry.client import Refused, RegistryError
+from registry.copying.errors import UnusableSetting
 from registry.copying.sync.reconciler import Change, Reconciler
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.status_server import Condition, serving
 from registry.copying.sync.target_registry import TargetRegistry
-from registry.errors import SyncHeld
+from registry.errors import LinkToItself, SyncHeld
 
 # How often a standby asks for the lease, and how soon a failed request is repeated.
 RETRY_S = 1.0
@@ -48,6 +49,8 @@ class Follower:
         self._logged_error = NOT_READ
         self._logged_remarks: set[str] = set()
         self._reported: object = None
+        # The changes of the present round.
+        self._round_changes = 0
 
     def condition(self) -> Condition:
         """Return the state of this process."""
@@ -62,7 +65,10 @@ class Follower:
         )
 
     async def run(self) -> None:
-        """Run until cancelled; then let a standby take over at once."""
+        """Run until cancelled; then let a standby take over at once.
+
+        Raises UnusableSetting if the registry will never accept this sync.
+        """
         source = self._source
         try:
             async with asyncio.TaskGroup() as group:
@@ -78,6 +84,10 @@ class Follower:
                     with suppress(TimeoutError):
                         async with asyncio.timeout(wait_s if source.name else None):
                             await source.updated.wait()
+        except ExceptionGroup as errors:
+            if isinstance(first := errors.exceptions[0], UnusableSetting):
+                raise first from None
+            raise
         finally:
             if self._may_hold:
                 with suppress(RegistryError, TimeoutError):
@@ -99,7 +109,7 @@ class Follower:
                 self._writing = group.create_task(source.while_writing(self._target))
             self._registry_error = ""
             self._log_role("This process writes the copies")
-            await reconciler.reconcile()
+            await self._reconcile()
             self._log_remarks()
             errors = (source.error, source.partial_error, reconciler.problems())
             state = tuple(map(bool, errors))
@@ -111,6 +121,8 @@ class Follower:
             if self._writing is not None:
                 self._writing.cancel()
                 self._writing = None
+            if isinstance(error, Refused) and error.code == LinkToItself.code:
+                raise UnusableSetting(error.detail) from None
             if isinstance(error, Refused) and error.code == SyncHeld.code:
                 self._registry_error = ""
                 self._log_role("This process stands by", error.detail)
@@ -120,8 +132,19 @@ class Follower:
             return False
         return True
 
+    async def _reconcile(self) -> None:
+        self._round_changes = 0
+        try:
+            await self._reconciler.reconcile()
+        finally:
+            if (more := self._round_changes - self._source.max_logged) > 0:
+                log.info("Further copies were added, changed or removed", count=more)
+
     def _log_change(self, change: Change) -> None:
         self._changes[change.result] += 1
+        self._round_changes += 1
+        if self._round_changes > self._source.max_logged:
+            return
         copy = change.copy
         log.info(
             _MESSAGES[change.result],
@@ -154,9 +177,11 @@ class Follower:
     def _log_remarks(self) -> None:
         problems, logged = self._reconciler.problems(), self._logged_remarks
         warnings = self._reconciler.listing.warnings
-        for problem in problems:
-            if problem not in logged:
-                log.error("A part of the source cannot be synced", problem=problem)
+        new = [problem for problem in problems if problem not in logged]
+        for problem in new[: self._source.max_logged]:
+            log.error("A part of the source cannot be synced", problem=problem)
+        if (more := len(new) - self._source.max_logged) > 0:
+            log.error("Further parts of the source cannot be synced", count=more)
         for warning in warnings:
             if warning not in logged:
                 log.warning("The source has something unusual", warning=warning)

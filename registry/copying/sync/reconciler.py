@@ -13,7 +13,7 @@ import os
 import secrets
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from typing import Literal
 
@@ -72,6 +72,9 @@ class Reconciler:
         self._keeps_machines = True
         # True until the registry has accepted a report with the source's identity.
         self._must_report = not is_dry_run
+        self._reported_identity = source.identity
+        # True while the copies equal the last listing, except for those refused.
+        self._is_in_step = False
         self._refused: dict[str, tuple[Wanted, Remark]] = {}
         self._duplicates: list[str] = []
         self._registry_problems: Sequence[str] = ()
@@ -105,6 +108,7 @@ class Reconciler:
             "problems": [stored(one) for one in problems[: limits.MAX_SYNC_PROBLEMS]],
             "problem_count": len(problems),
             "stopping": is_stopping,
+            **source.report_fields(),
         }
         if source.partial_error:
             report["partial_error"] = stored(source.partial_error)
@@ -112,6 +116,7 @@ class Reconciler:
             report["partial_empty"] = not source.outdates(self.known.values())
         held = await self._target.report(source.name, report)
         self._term, self._must_report = held.term, bool(report["source_error"])
+        self._reported_identity = str(report["identity"])
         self._registry_problems = held.problems
         expected = sum(checksum_of(i, one.digest) for i, one in self.known.items())
         is_upgraded = held.keeps_machines and not self._keeps_machines
@@ -125,6 +130,7 @@ class Reconciler:
     async def read_copies(self) -> None:
         """Learn which copies the registry has."""
         self.known = await self._target.copies(self._source.name)
+        self._is_in_step = False
         self._source.recall(self.known.values())
         if self._is_dry_run:
             await self._source.reserved.look(self._target, self._source.name)
@@ -133,27 +139,34 @@ class Reconciler:
         """Ask whether some refused copies would be taken now. This writes nothing."""
         sendable = (w for w, r in self._refused.values() if r.code != BodyTooLarge.code)
         for batch in batches(list(islice(sendable, MAX_RETRIED))):
-            remarks = await self._target.preview(self._source.name, batch)
+            remarks = await self._preview(batch)
             refusals = {one.service_id: one for one in remarks if one.code}
             for wanted in batch:
                 del self._refused[wanted.service_id]
                 if remark := refusals.get(wanted.service_id):
                     self._refused[wanted.service_id] = (wanted, remark)
+                else:
+                    self._is_in_step = False
 
     async def reconcile(self) -> None:
         """Write the difference between the source's list and the copies."""
-        if self._must_report and not self._source.error:
+        source = self._source
+        while not (source.error or self._is_dry_run) and (
+            self._must_report or source.identity != self._reported_identity
+        ):
             await self.report()
-        if self._source.error:
+        if source.error:
             return
-        name, reserved = self._source.name, self._source.reserved
-        reserved.copies = self.known.values()
-        self.listing = listing = self._source.listing()
+        name, reserved, copies = source.name, source.reserved, self.known
+        reserved.copies = copies.values()
+        listing = source.changes() if self._is_in_step else source.listing()
+        self.listing, self._is_in_step = listing, False
         wanted = self._without_rivals(self._by_id(listing.wanted), listing)
         self._refused = {
             service_id: refusal
             for service_id, refusal in self._refused.items()
-            if service_id in wanted and wanted[service_id].digest == refusal[0].digest
+            if (listing.only is not None and service_id not in listing.only)
+            or (service_id in wanted and wanted[service_id].digest == refusal[0].digest)
         }
         put = []
         for service_id, one in wanted.items():
@@ -181,6 +194,14 @@ class Reconciler:
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
                 await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
+        # A report in between may have read the copies again.
+        self._is_in_step = self.known is copies
+
+    def _known_in(self, listing: SourceListing) -> Mapping[str, Known]:
+        """Return the copies that a listing tells of."""
+        if listing.only is None:
+            return self.known
+        return {i: self.known[i] for i in listing.only if i in self.known}
 
     def _is_right(self, known: Known, wanted: Wanted) -> bool:
         # A dry run may be made on another machine, and is about the source alone.
@@ -211,7 +232,7 @@ class Reconciler:
         """Leave out what would take the id of a kept copy."""
         kept = {
             service_id
-            for service_id, known in self.known.items()
+            for service_id, known in self._known_in(listing).items()
             if (one := wanted.get(service_id)) is None or one.origin != known.origin
             if listing.keeps(known.origin)
         }
@@ -228,14 +249,14 @@ class Reconciler:
                 undecided |= {one.service_id} if is_full else _traits(Known.of(one))
         return [
             known
-            for service_id, known in self.known.items()
+            for service_id, known in self._known_in(listing).items()
             if service_id not in wanted or service_id in self._refused
             if undecided.isdisjoint(_traits(known)) and not listing.keeps(known.origin)
         ]
 
     async def _put(self, batch: list[Wanted]) -> None:
         if self._is_dry_run:
-            answered = await self._target.preview(self._source.name, batch)
+            answered = await self._preview(batch)
         else:
             answered = await self._write(batch, ())
         remarks = {one.service_id: one for one in answered}
@@ -265,6 +286,10 @@ class Reconciler:
             self.known.pop(known.service_id, None)
             if known.service_id not in refused:
                 self._on_change(Change("removed", known))
+
+    async def _preview(self, batch: Sequence[Wanted]) -> list[Remark]:
+        source = self._source
+        return await self._target.preview(source.name, source.identity, batch)
 
     async def _write(
         self, put: Sequence[Wanted], ids: Sequence[str], crashed: str = ""

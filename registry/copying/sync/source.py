@@ -1,6 +1,7 @@
 """What the reconciler needs from a source."""
 
 import asyncio
+import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
@@ -13,15 +14,17 @@ NOT_READ = "the first list is not complete yet"
 
 
 class Source(ABC):
-    """Follows pods, containers or files.
+    """Follows pods, containers, files or another datacenter.
 
     1. ``follow`` calls ``changed`` once it has a complete list, and after each change.
     2. It calls ``failed`` when its list may be outdated, and ``changed`` when it is
        current again. In between, the reconciler changes no copy.
     """
 
-    # "kubernetes", "docker" or "files".
+    # "kubernetes", "docker", "files" or "datacenter".
     kind: str
+    # The log names so many copies of one round, and so many problems.
+    max_logged = sys.maxsize
 
     def __init__(self, name: str) -> None:
         # The name of the sync. If it is empty, ``follow`` sets it once, before its
@@ -46,6 +49,14 @@ class Source(ABC):
     @abstractmethod
     def listing(self) -> SourceListing:
         """Return the present list, without I/O. One call may follow many changes."""
+
+    def changes(self) -> SourceListing:
+        """Like ``listing``, but it may leave out what the last listing has told."""
+        return self.listing()
+
+    def report_fields(self) -> dict[str, object]:
+        """Return the fields that this source adds to each report, or replaces."""
+        return {}
 
     def recall(self, copies: Iterable[Known]) -> None:
         """Take the copies that the registry has, perhaps from an earlier process."""

@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
@@ -30,6 +30,8 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
     digest: str
     # The names and addresses of the sync's machine, if the instance runs there.
     machine: tuple[str, ...] = ()
+    # Further fields of the copy, which only a link has.
+    more: Mapping[str, object] = {}
 
     @classmethod
     def of(
@@ -46,7 +48,7 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
         """
         origin, health_problem = stored(origin), stored(health_problem)
         service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
-        digest = _digest(origin, body, health_problem)
+        digest = digest_of(origin, body, health_problem)
         return cls(service_id, origin, body, health_problem, digest)
 
     def on(self, *machine: str) -> Self:
@@ -59,7 +61,7 @@ def unique_name(readable: str, *parts: str) -> str:
     """Return a valid id or name of a sync, which differs if the ``parts`` do."""
     room = limits.MAX_SERVICE_ID_LENGTH - _DIGEST_CHARS - 1
     beginning = _NOT_IN_IDS.sub("-", readable).strip("-")[:room]
-    return f"{beginning}-{_digest(*map(visible, parts))}".lstrip("-")
+    return f"{beginning}-{digest_of(*map(visible, parts))}".lstrip("-")
 
 
 def stored(text: str) -> str:
@@ -67,10 +69,11 @@ def stored(text: str) -> str:
     text, room = visible(text), limits.MAX_ORIGIN_LENGTH
     if len(text) <= room:
         return text
-    return f"{text[: room - _DIGEST_CHARS - 1]}…{_digest(text)}"
+    return f"{text[: room - _DIGEST_CHARS - 1]}…{digest_of(text)}"
 
 
-def _digest(*parts: object) -> str:
+def digest_of(*parts: object) -> str:
+    """Return a short text that changes with the parts."""
     encoded = msgspec.json.encode(parts, order="sorted")
     return hashlib.sha256(encoded).hexdigest()[:_DIGEST_CHARS]
 
@@ -93,3 +96,5 @@ class SourceListing:
     # True for a wanted origin that lacks fields which its copy may have. That copy is
     # replaced only if its health has changed.
     lacks_details: Callable[[str], bool] = lambda _origin: False
+    # The only ids that this listing tells of; None: all. See ``Source.changes``.
+    only: Collection[str] | None = None

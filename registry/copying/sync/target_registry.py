@@ -17,6 +17,8 @@ from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.copying.sync.source_listing import Wanted
 from registry.errors import NotFound, SyncHeld, TokenRequired
+from registry.model import MARK
+from registry.remote_names import datacenter_of, remote_name
 from registry.texts import scalars
 
 TIMEOUT_S = 8.0
@@ -48,6 +50,8 @@ class Known(msgspec.Struct, frozen=True, gc=False):
     def of(cls, wanted: Wanted) -> "Known":
         """Return what the registry has once it has taken this."""
         name, host, port = map(wanted.body.get, ("name", "host", "port"))
+        if datacenter := datacenter_of(wanted.service_id):
+            name = remote_name(str(name), datacenter)
         where = (str(name), str(host), scalars.whole_number(port) or 0)
         known = (wanted.service_id, wanted.origin, wanted.digest)
         return cls(*known, *where, wanted.health_problem, wanted.machine)
@@ -157,10 +161,13 @@ class TargetRegistry:
         path, items = path_of("syncs", sync, "copies"), list(map(_item, put))
         return (await self._ask(_Remarks, "POST", path, body | {"put": items})).remarks
 
-    async def preview(self, sync: str, put: Sequence[Wanted]) -> list[Remark]:
+    async def preview(
+        self, sync: str, identity: str, put: Sequence[Wanted]
+    ) -> list[Remark]:
         """Return what ``write`` would answer."""
-        path, items = path_of("syncs", sync, "preview"), list(map(_item, put))
-        return (await self._ask(_Remarks, "POST", path, {"put": items})).remarks
+        path = path_of("syncs", sync, "preview")
+        body = {"identity": identity, "put": list(map(_item, put))}
+        return (await self._ask(_Remarks, "POST", path, body)).remarks
 
     async def names(self, sync: str) -> dict[str, str]:
         """Return the owner of each name that a sync has reserved."""
@@ -199,6 +206,9 @@ class TargetRegistry:
         except msgspec.DecodeError:
             raise Unavailable(NOT_A_REGISTRY) from None
         except Refused as error:
+            if error.field == "sync" and path.startswith(path_of("syncs", MARK)):
+                detail = "a link needs replicas of version 0.4.0 or newer here"
+                raise Refused(detail, code=error.code) from None
             if hint := _HINTS.get(error.code):
                 raise Refused(f"{error.detail}; {hint}", code=error.code) from None
             raise
@@ -236,4 +246,5 @@ def _item(wanted: Wanted) -> dict[str, object]:
         "digest": wanted.digest,
         "trouble": wanted.health_problem,
         "machine": wanted.machine,
+        **wanted.more,
     }

@@ -46,6 +46,7 @@ from registry.health.supervise import supervise
 from registry.model import CheckState, Drain, ServiceId, Status
 from registry.pacer import Lane
 from registry.ports import DutyObserver
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.readiness import EVICTIONS_HELD
 
@@ -421,6 +422,9 @@ class LeaseExpiry(Listener):
         end = partial(EndSync, name=name, at_ms=self._clock.wall_ms())
         ttl_s = record.report.ttl_seconds
         late_s = self.since_s(record.position) - ttl_s
+        if record.term and is_remote(name) and syncs.all_of(name):
+            # A link renews its copies only while it can read its source.
+            late_s += record.report.source_age_s
         is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.all_of(name)
         kept_s = 0.0 if record.is_removed else GONE_FOR_S
         is_old = not record.term and late_s >= kept_s

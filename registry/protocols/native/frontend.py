@@ -13,6 +13,7 @@ from registry.protocols.native.endpoints.breakers import BreakerApi
 from registry.protocols.native.endpoints.canaries import CanaryApi
 from registry.protocols.native.endpoints.drains import DrainingApi
 from registry.protocols.native.endpoints.explain import ExplainApi
+from registry.protocols.native.endpoints.export import ExportApi
 from registry.protocols.native.endpoints.keys import KeysApi
 from registry.protocols.native.endpoints.locks import LocksApi
 from registry.protocols.native.endpoints.machines import MachinesApi
@@ -53,6 +54,7 @@ _GROUPS = (
     DocsApi,
     DrainingApi,
     ExplainApi,
+    ExportApi,
     KeysApi,
     LocksApi,
     MachinesApi,

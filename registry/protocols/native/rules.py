@@ -121,6 +121,7 @@ RULES: dict[str, Rule] = {
     "PUT /locks/{lock}/{id}": Rule(Right.LOCK),
     "POST /locks/{lock}/{id}": Rule(Right.LOCK, is_routine=True),
     "DELETE /locks/{lock}/{id}": Rule(Right.LOCK),
+    "GET /export": READ_SOME,
     "GET /syncs": ALL,
     # The handlers check that the sync and each copy are within the client's rights.
     "PUT /syncs/{sync}": Rule(Right.REGISTER, is_routine=True),
@@ -166,6 +167,7 @@ PRIORITIES: dict[str, Priority] = {
     "GET /keys": Priority.COSTLY,
     "GET /sessions": Priority.COSTLY,
     "GET /locks": Priority.COSTLY,
+    "GET /export": Priority.WATCH,
     "GET /syncs": Priority.COSTLY,
     "GET /syncs/{sync}/copies": Priority.COSTLY,
     "POST /syncs/{sync}/copies": Priority.BATCH,

@@ -193,7 +193,7 @@ async def _write(client: Client, body: bytes, replica: DutyReplica, deadline_s: 
 async def _preview(
     client: Client, body: bytes, replica: DutyReplica, deadline_s: float
 ):
-    return await _put_all(client, messages.preview(body), None, replica, deadline_s)
+    return await _put_all(client, messages.preview(body)[0], None, replica, deadline_s)
 
 
 async def _put_all(client, items, fence, replica: DutyReplica, deadline_s: float):

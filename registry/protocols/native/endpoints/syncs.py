@@ -14,10 +14,14 @@ from registry.catalog.commands import Fence
 from registry.errors import (
     BadRequest,
     CatalogFull,
+    LinkToItself,
     NotPermitted,
     SelfRegistered,
     ServiceIdTaken,
+    TooManySyncs,
+    UpgradePending,
 )
+from registry.fields import invalid
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant, permit
@@ -66,8 +70,10 @@ class SyncsApi(Endpoints):
         """A standby gets the term 0, and no error: nothing is wrong with it."""
         _permit(request)
         body = await self._context.read_explained_body(request)
-        report = syncs.report(body, partial(warn, request))
+        is_link = is_remote(parameters.SYNC.read(request))
+        report = syncs.report(body, partial(warn, request), is_link=is_link)
         await self._context.reach()
+        await self._admit_link(request, report.identity)
         writer = self._writer(request)
         term, record = await writer.report(report), writer.record()
         return self._written(
@@ -103,6 +109,8 @@ class SyncsApi(Endpoints):
     @handles("POST /syncs/{sync}/names")
     async def reserve(self, request: web.Request) -> web.Response:
         body = await self._large_body(request)
+        if is_remote(parameters.SYNC.read(request)):
+            raise invalid("sync", "is a link, and links reserve no names")
         fence, owners = syncs.names(body, partial(warn, request))
         await self._writer(request).demand_holder(fence)
         has_room = await self._names(request).reserve(fence, owners)
@@ -158,8 +166,10 @@ class SyncsApi(Endpoints):
 
     @handles("POST /syncs/{sync}/preview")
     async def preview(self, request: web.Request) -> web.Response:
-        items = syncs.preview(await self._large_body(request), partial(warn, request))
+        body = await self._large_body(request)
+        items, identity = syncs.preview(body, partial(warn, request))
         await self._context.reach()
+        await self._admit_link(request, identity)
         writer = self._writer(request)
         writer.record()
         return self._written(remarks=await self._put_all(request, writer, items, None))
@@ -183,12 +193,17 @@ class SyncsApi(Endpoints):
                 rights.permit(copy.name)
                 if why := writer.forbidden(item.service_id):
                     raise NotPermitted(why)
+                if is_remote(name):  # It meets nothing of ours.
+                    await context.registrar.register_copy(
+                        copy, fence, deadline_s=deadline_s
+                    )
+                    return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
                 warnings += self._copied_twice(name, copy)
                 waits = await context.registrar.register_copy(
                     rights.confined(copy),
                     fence,
                     deadline_s=deadline_s,
-                    rights=None if is_remote(name) else rights.if_narrow(),
+                    rights=rights.if_narrow(),
                 )
                 made = context.catalog.copy(item.service_id)
                 warnings += barred_warnings(made)
@@ -206,6 +221,32 @@ class SyncsApi(Endpoints):
             if result:
                 remarks.append({"service_id": item.service_id, **result})
         return remarks
+
+    async def _admit_link(self, request: web.Request, identity: str) -> None:
+        """Refuse a link that this cluster cannot have. Other syncs pass."""
+        context, name = self._context, parameters.SYNC.read(request)
+        if not is_remote(name):
+            return
+        if datacenter_of(name) == context.config.consul.datacenter:
+            raise LinkToItself(
+                f"{datacenter_of(name)} is the name of this datacenter: give the other"
+                " one another name, or change the setting consul.datacenter here"
+            )
+        if identity and identity == context.discovery.cluster_id():
+            raise LinkToItself(
+                f"the source of the link {name} is this very cluster: --from must name"
+                " replicas of the other datacenter, and --url ours"
+            )
+        if not context.catalog.rules.links:
+            await context.reach(CONSISTENT)
+        if not context.catalog.rules.links:
+            raise UpgradePending("links work after `registry upgrade finalize`")
+        is_new = name not in context.catalog.syncs.records
+        if is_new and len(context.catalog.datacenters()) >= limits.MAX_LINKS:
+            raise TooManySyncs(
+                f"there are {limits.MAX_LINKS} links already:"
+                " `registry sync remove` makes room"
+            )
 
     def _copied_twice(self, name: str, copy: RegistrationRequest) -> list[str]:
         catalog = self._context.catalog

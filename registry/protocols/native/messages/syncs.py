@@ -1,5 +1,6 @@
 """The bodies that `registry sync` sends, and the fields of a sync in answers."""
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -9,6 +10,7 @@ from msgspec.structs import asdict, replace
 
 from registry.catalog import limits
 from registry.catalog.commands import Fence, SyncReport
+from registry.catalog.elections import LEADER
 from registry.catalog.views import Catalog
 from registry.fields import (
     ANY_ID,
@@ -36,8 +38,15 @@ from registry.http.reading.json_body import json_object
 from registry.http.warnings import Warn, ignore
 from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, Status
 from registry.protocols.native.messages.render import timestamp
-from registry.protocols.registrations import registration
-from registry.remote_names import datacenter_of, link_name, plain_name, remote_name
+from registry.protocols.registrations import registration, shared_annotations
+from registry.remote_names import (
+    LINK_KIND,
+    datacenter_of,
+    is_remote,
+    link_name,
+    plain_name,
+    remote_name,
+)
 from registry.services.syncs import age_s, state_of, sync_findings
 
 _MAX_NUMBER = 2**63 - 1
@@ -46,6 +55,8 @@ _LINE = explanation(limits.MAX_ORIGIN_LENGTH)
 _LINES = ("crashed", "origin", "source_error", "partial_error", "trouble", "problems")
 _ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 _COPY_ID = matching(ANY_ID, limits.SERVICE_ID_RULE)
+_STATUS = one_of(Status)
+PATTERN = matching(re.compile(limits.SERVICES_PATTERN), limits.SERVICES_RULE)
 _OBJECT = tested("must be an object", {"type": "object"}, lambda v: type(v) is dict)
 
 
@@ -58,8 +69,13 @@ class Item(msgspec.Struct, frozen=True):
     digest: str
     trouble: str = ""
     machine: tuple[str, ...] = ()
-    status: Status = Status.UNHEALTHY
-    annotations: Mapping[str, str] = {}
+    status: object = None
+    annotations: object = None
+
+
+def _later(kind: Kind[Any]) -> Kind[object]:
+    """Return a kind that leaves the check to ``copy_of``."""
+    return Kind(lambda value, *_: value, kind.schema)
 
 
 def _list_of(kind: Kind[Any], max_items: int) -> Kind[tuple[Any, ...]]:
@@ -107,12 +123,18 @@ _REPORT: Table = (
     Field("partial_error", _LINE, "Why a part of the source cannot be read"),
     Field("partial_age_seconds", number(0, 10**9), "For how long that has been so"),
     Field("partial_empty", FLAG, "That part has no copies, so nothing is outdated"),
+)
+_OF_LINKS: Table = (
     Field(
         "failover",
-        _list_of(text(limits.MAX_NAME_LENGTH + 1, 1), 100),
+        _list_of(PATTERN, limits.MAX_LINK_PATTERNS),
         "Of a link: the services that may fail over, as names and prefixes with `*`",
     ),
-    Field("order", integer(0, 1_000), "Of a link: the lowest one is tried first"),
+    Field(
+        "order",
+        integer(0, limits.MAX_LINK_ORDER),
+        "Of a link: the lowest one is tried first",
+    ),
 )
 _ITEM: Table = (
     Field("service_id", any_text(limits.MAX_COPIES_BYTES), is_required=True),
@@ -125,8 +147,9 @@ _ITEM: Table = (
         _list_of(text(limits.MAX_HOST_LENGTH, 1), limits.MAX_MACHINE_NAMES),
         "If it runs on its sync's machine: the names and addresses of that machine",
     ),
-    Field("status", one_of(Status), "Of a link, with `trouble`: that at the source"),
-    Field("annotations", _OBJECT, "Of a link: what other protocols have stored"),
+    # Other syncs may send anything here, as version 0.3.0 ignored these fields.
+    Field("status", _later(_STATUS), "Of a link, with `trouble`: that at the source"),
+    Field("annotations", _later(_OBJECT), "Of a link: as in `GET /export`"),
 )
 _PUT = Field(
     "put", _list_of(Kind(_item, object_schema(_ITEM)), limits.MAX_COPIES_AT_ONCE)
@@ -151,19 +174,30 @@ _NAMES: Table = (
         "names", _list_of(Kind(_name, object_schema(_NAME)), limits.MAX_COPIES_AT_ONCE)
     ),
 )
+_PREVIEW: Table = (
+    _PUT,
+    Field("identity", _later(_SHORT), "Of a link: the id of the source's cluster"),
+)
 NAMES_SCHEMA = described("NamesToReserve", "Names for parts of a source.", _NAMES)
-REPORT_SCHEMA = described("SyncReport", "What a process of a sync says.", _REPORT)
+REPORT_SCHEMA = described(
+    "SyncReport", "What a process of a sync says.", (*_REPORT, *_OF_LINKS)
+)
 CHANGES_SCHEMA = described("CopyChanges", "Copies to write and to end.", _CHANGES)
-PREVIEW_SCHEMA = described("CopyPreview", "Copies to check.", (_PUT,))
+PREVIEW_SCHEMA = described("CopyPreview", "Copies to check.", _PREVIEW)
 
 
 def _values(body: bytes, table: Table, warn: Warn) -> dict[str, Any]:
     return Explained(parsed(body, json_object, _LINES, warn), warn=warn).values(table)
 
 
-def report(body: bytes, warn: Warn = ignore) -> SyncReport:
+def report(body: bytes, warn: Warn = ignore, *, is_link: bool = False) -> SyncReport:
     """Parse the report of a sync."""
-    found = _values(body, _REPORT, warn)
+    sent = Explained(parsed(body, json_object, _LINES, warn), warn=warn)
+    found = sent.values((*_REPORT, *_OF_LINKS) if is_link else _REPORT)
+    if is_link:
+        _check_link(found)
+    elif found["kind"] == LINK_KIND or any(f.name in sent.sent for f in _OF_LINKS):
+        warn("this sync is no link, and nothing fails over: a link is @DATACENTER")
     stale_s = float(found.pop("source_age_seconds", 0))
     partial_s = float(found.pop("partial_age_seconds", 0))
     is_empty = found.pop("partial_empty", False)
@@ -174,6 +208,15 @@ def report(body: bytes, warn: Warn = ignore) -> SyncReport:
     return SyncReport(
         **found, ttl_seconds=ttl_s, source_age_s=stale_s, is_stopping=is_stopping
     )
+
+
+def _check_link(report: Mapping[str, Any]) -> None:
+    if report["kind"] != LINK_KIND:
+        raise invalid("kind", f"of a link must be {LINK_KIND}")
+    if not report["ttl_seconds"]:
+        raise invalid("ttl_seconds", "of a link must be above 0")
+    if report.get("partial_error"):
+        raise invalid("partial_error", "is not for links: send source_error")
 
 
 def changes(
@@ -196,9 +239,11 @@ def names(body: bytes, warn: Warn = ignore) -> tuple[Fence, dict[ServiceName, st
     return (found["term"], found["step"]), dict(found.get("names", ()))
 
 
-def preview(body: bytes, warn: Warn = ignore) -> tuple[Item, ...]:
-    """Parse the copies of a preview."""
-    return tuple(_values(body, (_PUT,), warn).get("put", ()))
+def preview(body: bytes, warn: Warn = ignore) -> tuple[tuple[Item, ...], str]:
+    """Parse a preview: its copies, and the identity of their source."""
+    found = _values(body, _PREVIEW, warn)
+    identity = found.get("identity")
+    return found.get("put", ()), identity if isinstance(identity, str) else ""
 
 
 def copy_of(
@@ -207,6 +252,8 @@ def copy_of(
     """Return the registration of a copy. Raises InvalidField."""
     if datacenter := datacenter_of(sync):
         return _remote_copy_of(item, datacenter, warn, terms)
+    if item.status is not None or item.annotations is not None:
+        warn("status and annotations have no effect, as this sync is no link")
     service_id = ServiceId(_ID.check(item.service_id, "service_id", None))
     try:
         body = orjson.dumps(item.registration)
@@ -251,17 +298,30 @@ def _remote_copy_of(
     """The item has the name and the id of its own datacenter."""
     if datacenter_of(item.service_id) != datacenter:
         raise invalid("service_id", f"must end with @{datacenter}")
-    plain = replace(item, service_id=plain_name(item.service_id))
+    # Our own API refuses two things that a source can have: Consul's port 0, and the
+    # tag of an election beside as many others as an instance may have.
+    body = dict(item.registration)
+    if has_no_port := type(body.get("port")) is int and not body["port"]:
+        body["port"] = limits.MIN_PORT
+    tags = body.get("tags")
+    if leads := isinstance(tags, list) and tags[-1:] == [LEADER]:
+        body["tags"] = [tag for tag in tags if tag != LEADER]
+    plain = Item(plain_name(item.service_id), body, item.origin, item.digest)
     sent = copy_of(plain, "", warn, "", terms)
     if sent.has_any_check:
         raise invalid("registration", "may have no check: its health is the source's")
+    default = Status.UNHEALTHY if item.trouble else Status.HEALTHY
+    status = _STATUS.check(item.status or default, "status", None)
+    if status is not Status.HEALTHY and not item.trouble:
+        raise invalid("trouble", f"must say why the instance is {status}")
     return replace(
         sent,
         name=remote_name(sent.name, datacenter),
+        port=0 if has_no_port else sent.port,
+        tags=(*sent.tags, LEADER) if leads else sent.tags,
         service_id=ServiceId(item.service_id),
-        initial_status=item.status if item.trouble else Status.HEALTHY,
-        annotations=tuple(item.annotations.items()),
-        machine=(),
+        initial_status=status,
+        annotations=shared_annotations.checked(item.annotations),
         copy=Copy(link_name(datacenter), item.origin, item.digest, item.trouble),
     )
 
@@ -270,6 +330,11 @@ def sync_fields(catalog: Catalog, name: str, now_ms: int) -> dict[str, object]:
     """Return a sync as ``GET /syncs`` shows it."""
     record = catalog.syncs.records[name]
     last = record.report
+    link = {
+        "datacenter": datacenter_of(name),
+        "failover": last.failover,
+        "order": last.order,
+    }
     return {
         "name": name,
         "kind": last.kind,
@@ -283,4 +348,5 @@ def sync_fields(catalog: Catalog, name: str, now_ms: int) -> dict[str, object]:
         "problems": last.problems,
         "problem_count": last.problem_count,
         "findings": list(map(asdict, sync_findings(catalog, name, now_ms))),
+        **(link if is_remote(name) else {}),
     }

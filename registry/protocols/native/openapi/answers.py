@@ -813,7 +813,10 @@ class Dismissed(Struct):
 
 
 class Sync(Struct):
-    """A sync. Its copies show the source as it was `age_seconds` ago, or later."""
+    """A sync. Its copies show the source as it was `age_seconds` ago, or later.
+
+    Only a link has `datacenter`, `failover` and `order`.
+    """
 
     name: str
     kind: str
@@ -827,6 +830,50 @@ class Sync(Struct):
     problems: list[str]
     problem_count: int
     findings: list[Finding]
+    datacenter: str | UnsetType = UNSET
+    failover: list[str] | UnsetType = UNSET
+    order: int | UnsetType = UNSET
+
+
+class ExportedInstance(Struct):
+    """An instance. `registration` is like the body of `POST /register`, without checks.
+
+    `trouble` says why it is not listed; it is empty if it is. `annotations` hold what
+    the clients of Consul and Eureka get back.
+    """
+
+    service_id: str
+    registration: dict[str, Any]
+    status: Status
+    trouble: str
+    annotations: dict[str, str]
+
+
+class ExportedAddress(Struct):
+    """All instances that a service has at an address now; perhaps none."""
+
+    name: str
+    host: str
+    port: int
+    instances: list[ExportedInstance]
+
+
+class Export(Struct):
+    """A page of addresses. The next request sends its `cursor`.
+
+    With `first`, the whole list begins again. With `rewound`, the cluster has lost
+    changes that the cursor had seen. Once a page is `complete`, the reader has
+    everything. `denied` has the patterns of which the token may discover nothing.
+    """
+
+    cluster_id: str
+    datacenter: str
+    cursor: str
+    first: bool
+    rewound: bool
+    complete: bool
+    denied: list[str]
+    addresses: list[ExportedAddress]
 
 
 class Syncs(Struct):

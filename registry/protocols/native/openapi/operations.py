@@ -17,6 +17,7 @@ from registry.errors import (
     DiskFailed,
     InvalidField,
     InvalidPolicy,
+    LinkToItself,
     LockDelayed,
     LockHeld,
     LockNotHeld,
@@ -38,6 +39,7 @@ from registry.errors import (
     TooManyPolicies,
     TooManyRegistrations,
     TooManySyncs,
+    TooManyWatchers,
     UnknownInstance,
     UnknownMachine,
     UnknownMember,
@@ -45,11 +47,13 @@ from registry.errors import (
     UnknownServiceId,
     UnknownSync,
     UnknownVersion,
+    UpgradePending,
 )
 from registry.fields import Schema, Table
 from registry.protocols.native.endpoints import policy_conditions
 from registry.protocols.native.endpoints.locks import LockList
 from registry.protocols.native.messages import (
+    export,
     heartbeat,
     locks,
     options,
@@ -505,6 +509,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
     },
     "Syncs": {
+        "GET /export": Operation(
+            "Our own instances and their changes, for the link of another datacenter",
+            answers.Export,
+            (*problems.READ, NoLeader, TooManyWatchers),
+            export.OPTIONS,
+        ),
         "GET /syncs": Operation(
             "All syncs, and how they are doing",
             answers.Syncs,
@@ -514,7 +524,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "PUT /syncs/{sync}": Operation(
             "Take or renew the lease of a sync. Send it every 5 seconds",
             answers.SyncTerm,
-            (*problems.WRITE, *problems.BODY, SyncNameTaken, TooManySyncs),
+            (
+                *problems.WRITE,
+                *problems.BODY,
+                SyncNameTaken,
+                TooManySyncs,
+                LinkToItself,
+                UpgradePending,
+            ),
             body=syncs.REPORT_SCHEMA,
             example={"kind": "inventory", "holder": "vm-1/4711", "ttl_seconds": 3600},
         ),
@@ -540,7 +557,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "POST /syncs/{sync}/preview": Operation(
             "Check copies without writing them",
             answers.CopyRemarks,
-            (*problems.READ, *problems.BODY),
+            (
+                *problems.READ,
+                *problems.BODY,
+                TooManySyncs,
+                LinkToItself,
+                UpgradePending,
+            ),
             body=syncs.PREVIEW_SCHEMA,
             example={"put": []},
         ),

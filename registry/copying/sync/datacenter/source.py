@@ -1,0 +1,237 @@
+"""Keeps the list of another datacenter's instances.
+
+1. Pages count only once one is complete, so half a list removes nothing.
+2. A failure counts only after ``PATIENCE_S``, which outlasts an election at the source.
+3. The first report waits for the first list, or for its failure. Otherwise each restart
+   would look like a lost source, and move the failovers to another link.
+4. A source that was founded again or restored lacks instances that still run. So copies
+   from a former cluster stay for ``GRACE_S``. Each digest begins with a mark of its
+   cluster, by which a new process finds them, too; it begins the time again.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Collection, Iterable, Sequence
+
+from registry.catalog import limits
+from registry.copying.sync.datacenter.replicas import (
+    Exported,
+    Page,
+    Replicas,
+    Unreadable,
+)
+from registry.copying.sync.source import Source
+from registry.copying.sync.source_listing import (
+    SourceListing,
+    Wanted,
+    digest_of,
+    stored,
+)
+from registry.remote_names import LINK_KIND, link_name, plain_name, remote_name
+from registry.texts.visible import visible
+
+# How long there may be no page, or none that is complete. A replica takes up to 5 s for
+# an answer; the first request gets an answer at once.
+PATIENCE_S, FIRST_PATIENCE_S, INCOMPLETE_S = 12.0, 5.0, 60.0
+# The pauses after a complete page, and after all replicas have failed.
+GATHER_S, RETRY_S = 0.05, 0.5
+GRACE_S = 600.0
+MAX_LOGGED = 100
+_MARK_CHARS = 6
+
+Key = tuple[str, str, int]
+
+
+class DatacenterSource(Source):
+    """Follows ``GET /export`` of another cluster."""
+
+    kind = LINK_KIND
+    max_logged = MAX_LOGGED
+
+    def __init__(
+        self,
+        datacenter: str,
+        replicas: Replicas,
+        *,
+        failover: Sequence[str] = (),
+        order: int = 0,
+        grace_s: float = GRACE_S,
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        super().__init__("")
+        self._datacenter = datacenter
+        self._replicas = replicas
+        self._settings = {"failover": failover, "order": order}
+        self._grace_s = grace_s
+        self._now_s = now_s
+        self._cursor: str | None = None
+        # The addresses of the pages since the last complete one.
+        self._pending: dict[Key, list[Exported]] = {}
+        self._is_new_list = False
+        self._rewinds = 0
+        # The list: each copy with its address, and the ids at each address.
+        self._wanted: dict[str, tuple[Key, Wanted]] = {}
+        self._ids: dict[Key, list[str]] = {}
+        # The ids that have changed since the last listing; None: any may have.
+        self._touched: set[str] | None = None
+        self._mark = ""
+        self._problems: list[str] = []
+        self._warnings: list[str] = []
+        # When the copies from a former cluster end; None: there are none.
+        self._grace_ends_s: float | None = None
+        # When the list was last current, and its age when the source counted as lost.
+        self._current_at_s: float | None = None
+        self._age_s = 0.0
+        self._incomplete_since_s = now_s()
+        self._fails_at_s = now_s() + FIRST_PATIENCE_S
+
+    async def follow(self) -> None:
+        self._incomplete_since_s = self._now_s()
+        self._fails_at_s = self._now_s() + FIRST_PATIENCE_S
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._watch_the_time())
+                while True:
+                    await asyncio.sleep(await self.read())
+        finally:
+            await self._replicas.close()
+
+    async def _watch_the_time(self) -> None:
+        while True:
+            await asyncio.sleep(RETRY_S)
+            self.check_time()
+
+    def check_time(self) -> None:
+        """Fail if the list has not been current for too long."""
+        due_s = min(self._fails_at_s, self._incomplete_since_s + INCOMPLETE_S)
+        if self._now_s() >= due_s:
+            self._lose(self._replicas.why_unreadable())
+
+    async def read(self) -> float:
+        """Read one page, and return how long to pause."""
+        is_current = not (self.error or self._pending or self._is_new_list)
+        try:
+            page = await self._replicas.page(self._cursor, waits=is_current)
+        except Unreadable as error:
+            if error.is_final:
+                self._lose(str(error))
+            return RETRY_S
+        self._cursor, self._fails_at_s = page.cursor, self._now_s() + PATIENCE_S
+        self._rewinds += page.rewound
+        if page.first:
+            self._pending, self._is_new_list = {}, True
+        for one in page.addresses:
+            self._pending[one.name, one.host, one.port] = one.instances
+        if len(self._pending) > limits.MAX_REGISTRATIONS:
+            self._pending, self._cursor = {}, None
+            self._lose(f"it has over {limits.MAX_REGISTRATIONS} instances")
+        if not page.complete:
+            return 0.0
+        self._complete(page)
+        return GATHER_S
+
+    def _lose(self, why: str) -> None:
+        if not self.error and self._current_at_s is not None:
+            self._age_s = self._now_s() - self._current_at_s
+        self.name = link_name(self._datacenter)
+        if why != self.error:
+            self.failed(why)
+
+    def _complete(self, page: Page) -> None:
+        has_changed = bool(self._pending or self._is_new_list or self.error)
+        if self._is_new_list:
+            self._begin_list(page)
+        pending, self._pending, self._is_new_list = self._pending, {}, False
+        touched = set()
+        for key in pending:
+            for service_id in self._ids.pop(key, ()):
+                # It may have moved to an address that an earlier page has shown.
+                if self._wanted.get(service_id, (None,))[0] == key:
+                    del self._wanted[service_id]
+                    touched.add(service_id)
+        for key, instances in pending.items():
+            for wanted in map(self._copy_of, instances):
+                self._ids.setdefault(key, []).append(wanted.service_id)
+                self._wanted[wanted.service_id] = (key, wanted)
+                touched.add(wanted.service_id)
+        if self._touched is not None:
+            self._touched |= touched
+            if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
+                self._touched = None  # A standby takes no listing.
+        self._current_at_s = self._incomplete_since_s = self._now_s()
+        self.name = link_name(self._datacenter)
+        if has_changed:
+            self.changed()
+
+    def _begin_list(self, page: Page) -> None:
+        self._wanted, self._ids, self._touched = {}, {}, None
+        self.identity = visible(page.cluster_id)[: limits.MAX_LABEL_LENGTH]
+        mark = digest_of(page.cluster_id, self._rewinds)[:_MARK_CHARS]
+        if mark != self._mark:
+            self._mark, self._grace_ends_s = mark, None
+        self._problems = [
+            f"the token of --from-token-file may not discover {visible(pattern)} in"
+            f" {self._datacenter}, so nothing of it is copied"
+            for pattern in page.denied[: limits.MAX_LINK_PATTERNS]
+        ]
+        self._warnings = []
+        if page.datacenter != self._datacenter:
+            self._warnings.append(
+                f"the source calls itself {stored(page.datacenter)}, and here it is"
+                f" {self._datacenter}: check --from, or set consul.datacenter there"
+            )
+
+    def _copy_of(self, one: Exported) -> Wanted:
+        return Wanted(
+            remote_name(one.service_id, self._datacenter),
+            stored(f"{one.service_id} in the datacenter {self._datacenter}"),
+            one.registration,
+            stored(one.trouble),
+            self._mark + digest_of(one),
+            more={"status": one.status, "annotations": one.annotations},
+        )
+
+    def listing(self) -> SourceListing:
+        kept = self._kept()
+        problems = [*self._problems]
+        if kept:
+            problems.append(
+                f"{self._datacenter} is a new or restored cluster. The copies that it"
+                f" lacks stay for {self._grace_s:g} s, so that their instances can"
+                " register again"
+            )
+        self._touched = None if kept else set()
+        return SourceListing(
+            self._copies(self._wanted), problems, kept.__contains__, self._warnings
+        )
+
+    def changes(self) -> SourceListing:
+        if (touched := self._touched) is None:
+            return self.listing()
+        self._touched = set()
+        return SourceListing(
+            self._copies(touched), self._problems, warnings=self._warnings, only=touched
+        )
+
+    def _copies(self, ids: Iterable[str]) -> list[Wanted]:
+        return [self._wanted[one][1] for one in ids if one in self._wanted]
+
+    def _kept(self) -> Collection[str]:
+        """Return the origins of the copies that rule 4 keeps."""
+        kept = {
+            one.origin
+            for one in self.reserved.copies
+            if one.service_id not in self._wanted
+            and not one.digest.startswith(self._mark)
+            and (plain_name(one.service_name), one.host, one.port) not in self._ids
+        }
+        if not kept:
+            return ()
+        if self._grace_ends_s is None:
+            self._grace_ends_s = self._now_s() + self._grace_s
+        return kept if self._now_s() < self._grace_ends_s else ()
+
+    def report_fields(self) -> dict[str, object]:
+        """The registry counts the age on, since a standby's own says nothing of it."""
+        age_s = self._age_s if self.error else 0.0
+        return {**self._settings, "source_age_seconds": age_s}

@@ -1,0 +1,99 @@
+"""`GET /export`: what the link of another datacenter reads. It is no caller."""
+
+import asyncio
+from functools import partial
+
+from aiohttp import web
+
+from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted
+from registry.http.access.grants import EVERY, Right
+from registry.http.answers import INDEX_HEADER, json_response
+from registry.http.guard import admit_again, judged_grant
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.messages import export
+from registry.services.export import Cursor, Export, Page, Scope
+
+# After a change that the reader does not get, it looks again so much later. Otherwise
+# each write would cost something for each link.
+LOOK_AGAIN_S = 0.05
+
+
+class ExportApi(Endpoints):
+    """The handler for links."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        render = partial(export.address, context.catalog)
+        lane = context.pacer.lane("export")
+        self._export = Export(context.catalog, context.watch, lane, render)
+
+    @handles("GET /export")
+    async def page(self, request: web.Request) -> web.Response:
+        context, query = self._context, request.query
+        wanted = export.SERVICES.read(query) or (EVERY,)
+        cursor = export.CURSOR.read(query)
+        wait_s = export.WAIT_S if export.WAITS.read(query) else 0.0
+        wait_s = context.gate.longest_wait_s(judged_grant(request), wait_s)
+        until_s = context.clock.now_s() + wait_s
+        is_rewound = await self._is_rewound(cursor)
+        page, scope = await self._next(request, wanted, None if is_rewound else cursor)
+        while page.is_complete and not page.addresses and wait_s:
+            waiting = asyncio.ensure_future(self._change(page.cursor.index, until_s))
+            await context.watchers.hold(request, waiting)
+            if not waiting.result():
+                wait_s = 0.0
+            admit_again(request, context.gate, request.headers.get("Authorization"))
+            page, scope = await self._next(request, wanted, page.cursor)
+        fields: dict[str, object] = {
+            "cluster_id": page.cursor.cluster_id,
+            "datacenter": context.config.consul.datacenter,
+            "cursor": export.cursor_text(page.cursor),
+            "first": page.is_first,
+            "rewound": is_rewound,
+            "complete": page.is_complete,
+            "denied": scope.denied(),
+        }
+        headers = {INDEX_HEADER: str(page.cursor.seen)}
+        return json_response(export.body(fields, page.addresses), headers)
+
+    async def _is_rewound(self, cursor: Cursor | None) -> bool:
+        """Catch up with a cursor. True if the cluster has never got so far."""
+        context = self._context
+        await self._demand_current()
+        if cursor is None or cursor.cluster_id != context.discovery.cluster_id():
+            return False
+        try:
+            await context.watch.confirm(cursor.seen, deadline_s=context.deadline_s())
+        except IndexUnknownHistory:
+            return True
+        return False
+
+    async def _demand_current(self) -> None:
+        """An old list would pass for a current one in the other datacenter."""
+        if (age_ms := (await self._context.reach()).age_ms) is not None:
+            raise NoLeader(
+                f"this replica may be {age_ms / 1000:.0f} s behind its leader, or has"
+                " none: ask another replica"
+            )
+
+    async def _next(
+        self, request: web.Request, wanted: tuple[str, ...], cursor: Cursor | None
+    ) -> tuple[Page, Scope]:
+        await self._demand_current()
+        grant = judged_grant(request)
+        scope = Scope(wanted, grant.patterns(Right.DISCOVER) if grant else (EVERY,))
+        if grant and not scope.permitted:  # An empty list would end all copies.
+            raise NotPermitted(
+                f"the client {grant.name!r} may not discover any service: it needs"
+                " discover in the tokens file"
+            )
+        cluster_id = self._context.discovery.cluster_id()
+        return await self._export.page(cluster_id, scope, cursor), scope
+
+    async def _change(self, index: int, until_s: float) -> bool:
+        """Wait for a change of any service. Return False if no time is left then."""
+        context = self._context
+        await asyncio.sleep(LOOK_AGAIN_S)
+        has_changed = await context.watch.wait(None, index, deadline_s=until_s)
+        return has_changed and context.clock.now_s() < until_s

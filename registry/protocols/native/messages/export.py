@@ -1,0 +1,96 @@
+"""The options and the answer of `GET /export`."""
+
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from typing import Any
+
+import msgspec
+import orjson
+
+from registry.catalog import limits
+from registry.catalog.commands import Key
+from registry.catalog.name_claims import SPELLING, WHOLE, WITH_PORT
+from registry.catalog.views import Catalog, is_listed
+from registry.fields import FLAG, Kind, invalid, list_schema, text
+from registry.labels import labels_of
+from registry.model import Instance, Status
+from registry.protocols.native.messages.parameters import Option
+from registry.protocols.native.messages.syncs import PATTERN
+from registry.protocols.registrations import shared_annotations
+from registry.services.export import Cursor
+
+# A link notices a dead line soon after this time.
+WAIT_S = 5.0
+_CURSOR = text(2_048)
+_CUT_OFF = "cut off by its circuit breaker"
+# The claims on the name of the service itself.
+_OF_NAME = frozenset((SPELLING, WHOLE, WITH_PORT))
+
+
+def _patterns(given: list[str], field: str, _: object) -> tuple[str, ...]:
+    if len(given) > limits.MAX_LINK_PATTERNS:
+        raise invalid(field, f"may be given at most {limits.MAX_LINK_PATTERNS} times")
+    return tuple(PATTERN.check(one, field, None) for one in dict.fromkeys(given))
+
+
+def _cursor(value: object, field: str, _: object) -> Cursor:
+    try:
+        packed = urlsafe_b64decode(_CURSOR.check(value, field, None))
+        return msgspec.json.decode(packed, type=Cursor)
+    except (ValueError, msgspec.DecodeError, RecursionError):
+        raise invalid(field, "must be the `cursor` of an answer") from None
+
+
+SERVICES = Option(
+    "service",
+    Kind(_patterns, list_schema(PATTERN.schema, limits.MAX_LINK_PATTERNS)),
+    "A name, or a prefix with `*`. Default: all that the token may discover",
+)
+CURSOR = Option(
+    "cursor",
+    Kind(_cursor, _CURSOR.schema),
+    "From the last answer. Without it, the whole list begins",
+)
+WAITS = Option("wait", FLAG, f"If nothing has changed, wait up to {WAIT_S:g} s for it")
+OPTIONS: tuple[Option[Any], ...] = (SERVICES, CURSOR, WAITS)
+
+
+def cursor_text(cursor: Cursor) -> str:
+    """Return a cursor as answers have it."""
+    return urlsafe_b64encode(msgspec.json.encode(cursor)).decode()
+
+
+def address(catalog: Catalog, key: Key) -> bytes:
+    """Render our own instances at an address."""
+    name, host, port = key
+    is_panic = catalog.is_panic(name)
+    found = (_instance(one, is_panic=is_panic) for one in catalog.instances_at(key))
+    fields = {"name": name, "host": host, "port": port}
+    # Each result of orjson occupies at least 4 KiB, and a page has thousands.
+    return msgspec.json.encode(fields | {"instances": list(filter(None, found))})
+
+
+def _instance(instance: Instance, *, is_panic: bool) -> dict[str, object] | None:
+    """Copies claim no names, so what is barred from a name here does not cross."""
+    r = instance.registration
+    barred = {bar.tag for bar in r.bars if bar.name == r.name}
+    if r.datacenter or barred & _OF_NAME:
+        return None
+    trouble = ""
+    if not is_listed(instance, is_panic=is_panic):
+        trouble = _CUT_OFF if instance.status is Status.HEALTHY else instance.cause
+    body = {"name": r.name, "host": r.host, "port": r.port, "weight": r.weight}
+    tags = [tag for tag in r.tags if tag.lower() not in barred]
+    more = {"tags": tags, "metadata": r.metadata, **labels_of(r)}
+    return {
+        "service_id": r.service_id,
+        "registration": body | {name: value for name, value in more.items() if value},
+        "status": instance.status,
+        "trouble": trouble,
+        "annotations": shared_annotations.exported(r),
+    }
+
+
+def body(fields: dict[str, object], addresses: list[bytes]) -> bytes:
+    """Return an answer with these fields and the rendered addresses."""
+    joined = orjson.Fragment(b"[%b]" % b",".join(addresses))
+    return orjson.dumps(fields | {"addresses": joined})

@@ -1,0 +1,68 @@
+"""The content of the annotation `eureka`. The log stores it, and links copy it."""
+
+from enum import StrEnum
+
+import msgspec
+
+
+class EurekaStatus(StrEnum):
+    """Callers use only instances that are UP."""
+
+    UP = "UP"
+    DOWN = "DOWN"
+    STARTING = "STARTING"
+    OUT_OF_SERVICE = "OUT_OF_SERVICE"
+    UNKNOWN = "UNKNOWN"
+
+
+class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """What a client said of its instance, and callers get back, but for secrets.
+
+    Its metadata and its lease are in the registration's own fields.
+    """
+
+    # In upper case.
+    app: str
+    instance_id: str
+    host_name: str
+    ip_address: str = ""
+    # The status that the client sent, even while an override hides it.
+    status: EurekaStatus = EurekaStatus.UP
+    port: int = 0
+    is_port_enabled: bool = True
+    secure_port: int = 443
+    is_secure_port_enabled: bool = False
+    # Each may hold several names, with commas between them.
+    vip_address: str = ""
+    secure_vip_address: str = ""
+    home_page_url: str = ""
+    status_page_url: str = ""
+    health_check_url: str = ""
+    secure_health_check_url: str = ""
+    app_group_name: str = ""
+    asg_name: str = ""
+    country_id: int = 1
+    data_center_name: str = "MyOwn"
+    data_center_metadata: dict[str, str] = {}
+    renewal_interval_s: int = 30
+    # When the client last changed these values, by its own clock; 0 if it did not say.
+    last_dirty_ms: int = 0
+    # Older versions ignore fields that they do not know, like the following.
+    sid: str = ""
+    # The lease that the client sent; 0 if that is the registration's TTL.
+    duration_s: int = 0
+    # The id that Netflix's own server would give the instance, if that is another one.
+    alias: str = ""
+    # The entries that are beyond the limits of the registration's own metadata.
+    more_metadata: dict[str, str] = {}
+
+    @property
+    def urls(self) -> dict[str, str]:
+        """The URLs that were sent, by Eureka's names. They may hold secrets."""
+        urls = {
+            "homePageUrl": self.home_page_url,
+            "statusPageUrl": self.status_page_url,
+            "healthCheckUrl": self.health_check_url,
+            "secureHealthCheckUrl": self.secure_health_check_url,
+        }
+        return {field: url for field, url in urls.items() if url}

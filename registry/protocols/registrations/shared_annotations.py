@@ -1,0 +1,99 @@
+"""The annotations that cross a link: those that any caller of Consul or Eureka gets.
+
+The source takes out what is secret or barred. The other side checks what arrives,
+because the readers of both protocols trust a stored annotation.
+"""
+
+from collections.abc import Collection
+from typing import Annotated, Any
+
+import msgspec
+import orjson
+from msgspec.structs import replace
+
+from registry.catalog import limits
+from registry.catalog.name_claims import EUREKA, SPELLING
+from registry.fields import invalid
+from registry.model import Registration
+from registry.protocols.registrations.eureka_original import Original
+from registry.texts.redaction import redact_url
+
+# The text that stands for a secret in a URL can be longer than the secret.
+MAX_BYTES = 2 * limits.MAX_ANNOTATIONS_BYTES
+
+_Number = Annotated[int, msgspec.Meta(ge=0, le=limits.MAX_PORT)]
+_Scalar = str | int | float | bool
+
+
+class _Address(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
+    address: str = ""
+    port: _Number = 0
+
+
+class _Port(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
+    name: str
+    port: _Number
+    default: bool = False
+
+
+# Each key with the type of its JSON; None: it is a plain text.
+SHARED: dict[str, Any] = {
+    "consul.id": None,
+    "consul.node": None,
+    "consul.node_address": None,
+    "consul.node_meta": dict[str, _Scalar],
+    "consul.tagged_addresses": dict[str, _Address],
+    "consul.ports": list[_Port],
+    "consul.warning_weight": _Number,
+    "consul.tag_override": bool,
+    EUREKA: Original,
+}
+_DECODERS = {key: msgspec.json.Decoder(kind) for key, kind in SHARED.items() if kind}
+
+
+def exported(registration: Registration) -> dict[str, str]:
+    """Return the annotations that another datacenter gets."""
+    found = {key: value for key, value in registration.annotations if key in SHARED}
+    if EUREKA in found:
+        barred = {b.name.lower() for b in registration.bars if b.tag == SPELLING}
+        said = _public(_DECODERS[EUREKA].decode(found[EUREKA]), barred)
+        if said.app.lower() in barred:
+            said = replace(said, app=registration.name.upper())
+        found[EUREKA] = msgspec.json.encode(said).decode()
+    return found
+
+
+def _public(said: Original, barred: Collection[str]) -> Original:
+    def kept(vips: str) -> str:
+        return ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)
+
+    return replace(
+        said,
+        vip_address=kept(said.vip_address),
+        secure_vip_address=kept(said.secure_vip_address),
+        home_page_url=redact_url(said.home_page_url),
+        status_page_url=redact_url(said.status_page_url),
+        health_check_url=redact_url(said.health_check_url),
+        secure_health_check_url=redact_url(said.secure_health_check_url),
+    )
+
+
+def checked(sent: object) -> tuple[tuple[str, str], ...]:
+    """Return the annotations of a link's copy. Raises InvalidField."""
+    if sent is None:
+        return ()
+    if not isinstance(sent, dict) or any(type(v) is not str for v in sent.values()):
+        raise invalid("annotations", "must be an object of strings")
+    if not sent.keys() <= SHARED.keys():
+        raise invalid("annotations", f"may only have the keys {', '.join(SHARED)}")
+    pairs = tuple(sent.items())
+    if len(msgspec.msgpack.encode(pairs)) > MAX_BYTES:
+        raise invalid("annotations", f"may have at most {MAX_BYTES} bytes")
+    for key, value in pairs:
+        try:
+            if key in _DECODERS:
+                # Answers are written by orjson, whose numbers have 64 bits.
+                orjson.dumps(msgspec.to_builtins(_DECODERS[key].decode(value)))
+        except (msgspec.DecodeError, orjson.JSONEncodeError, RecursionError) as error:
+            raise invalid(f"annotations.{key}", f"is not valid: {error}") from None
+    return pairs
