@@ -159,7 +159,7 @@ class Reconciler:
             return
         name, reserved, copies = source.name, source.reserved, self.known
         reserved.copies = copies.values()
-        listing = source.changes() if self._is_in_step else source.listing()
+        listing = source.partial_listing() if self._is_in_step else source.listing()
         self.listing, self._is_in_step = listing, False
         wanted = self._without_rivals(self._by_id(listing.wanted), listing)
         self._refused = {

@@ -50,7 +50,7 @@ class Source(ABC):
     def listing(self) -> SourceListing:
         """Return the present list, without I/O. One call may follow many changes."""
 
-    def changes(self) -> SourceListing:
+    def partial_listing(self) -> SourceListing:
         """Like ``listing``, but it may leave out what the last listing has told."""
         return self.listing()
 

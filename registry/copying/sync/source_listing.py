@@ -96,5 +96,5 @@ class SourceListing:
     # True for a wanted origin that lacks fields which its copy may have. That copy is
     # replaced only if its health has changed.
     lacks_details: Callable[[str], bool] = lambda _origin: False
-    # The only ids that this listing tells of; None: all. See ``Source.changes``.
+    # The only ids that this listing tells of; None: all. See ``partial_listing``.
     only: Collection[str] | None = None

@@ -205,7 +205,7 @@ class DatacenterSource(Source):
             self._copies(self._wanted), problems, kept.__contains__, self._warnings
         )
 
-    def changes(self) -> SourceListing:
+    def partial_listing(self) -> SourceListing:
         if (touched := self._touched) is None:
             return self.listing()
         self._touched = set()
