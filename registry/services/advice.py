@@ -356,6 +356,11 @@ ADVICE = {
     " `--instances` shows if only one instance fails. Take a version's calls away with"
     " `--abort` only if the other versions have enough instances for all calls",
     "service_calls_fail": "`registry callers {service}` shows each caller's errors",
+    "service_failed_over": "bring an instance back here; the calls return by"
+    " themselves. If it need not run here: `registry expect {service} 0`, which also"
+    " ends its pages",
+    "service_link_outdated": "bring an instance back here, or mend the link: `registry"
+    " sync list` says what is wrong with it",
     "asked_for": "correct the name in these callers, or `registry dismiss {service}`",
     "none_left": "register it again",
     "none_healthy": "`registry why {service}` says why, and what to do",

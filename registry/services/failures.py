@@ -21,6 +21,7 @@ from registry.catalog.records import is_forced_open, is_machine, key_of
 from registry.catalog.tombstones import Gone
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, Status
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.services.machines import Sees
 
@@ -116,7 +117,8 @@ async def lost_registrations(context: ReplicaContext) -> list[Registration]:
             not is_machine(key)
             and kind_of(gone.cause) in LOSSES
             and kind_of(gone.cause) is not CauseKind.REPLACED
-            and not catalog.count_at(key)
+            and not is_remote(key[0])
+            and not catalog.slots_at(key)
             and not _is_accepted(catalog, gone)
         ):
             lost[key] = gone.registration

@@ -34,6 +34,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " reach, as another token's service had it first"),
         "registry_names_reserved": (GAUGE, "Names and tags that a service keeps for a"
             " day after its last registration with them"),
+        "registry_remote_instances": (GAUGE, "Instances that links have copied from"
+            " other datacenters. The counts above leave them out, but not the size"),
+        "registry_remote_instances_healthy": (GAUGE, "Those of them that are healthy"),
         "registry_addresses_drained": (GAUGE, "Drained addresses"),
         "registry_shared_addresses": (GAUGE, "Addresses where more than one service is"
             " registered"),
@@ -47,6 +50,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " their own, because of a limit or `auth.open_metrics`", "state"),
         "registry_services_down": (GAUGE, "Services that are down: ended, failing or"
             " missed", "reason"),
+        "registry_services_failed_over": (GAUGE, "Services that are degraded because"
+            " they are failed over to a linked datacenter", "datacenter"),
         "registry_services_unserved": (GAUGE, "Services whose calls fail, and unknown"
             " names that callers ask for; not those that may be empty"),
         "registry_instances_failed": (GAUGE, "Instances that are lost or unhealthy,"
@@ -58,11 +63,13 @@ GROUPS: dict[str, dict[str, Row]] = {
             "service_name"),
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service has"
             " come back from a failure", "service_name"),
+        "registry_service_failed_over": (GAUGE, "1 while a service is degraded because"
+            " it is failed over", "service_name datacenter"),
         "registry_service_state": (GAUGE, "1 for the state of a service",
             "service_name state"),
         "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"
             " lost, unhealthy, missed, unrouted, cut_off, too_few, no_leader,"
-            " calls_fail or worse_version",
+            " calls_fail, worse_version or failed_over",
             "service_name state problem"),
         "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
             " cut_off, starting, drained or lost", "service_name kind"),
@@ -110,7 +117,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " normally up to 5. Missing after `--once`, and for a"
             " sync of containers or files that has ended without copies, or is silent"
             " while all its copies are drained", "sync"),
-        "registry_sync_copies": (GAUGE, "Registrations that a sync keeps", "sync"),
+        "registry_sync_copies": (GAUGE, "Registrations that a sync keeps. The link to"
+            " the datacenter `west` is the sync `@west`", "sync"),
         "registry_sync_problems": (GAUGE, "Files, containers, Services and copies that"
             " a sync cannot list", "sync"),
     },

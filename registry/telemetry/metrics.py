@@ -22,6 +22,7 @@ from prometheus_client.registry import Collector
 from registry.catalog.views import Catalog
 from registry.pacer import Lane
 from registry.ports import ClusterView, MemberView
+from registry.remote_names import link_name
 from registry.replication.readiness import is_new_cluster
 from registry.telemetry import logs
 from registry.telemetry.counters import Counters, Counts, Latencies
@@ -116,10 +117,15 @@ class Metrics(Counters, Collector):
         catalog = self._catalog
         seen = {"registry_services_total": catalog.instances}
         seen["registry_services_healthy"] = catalog.healthy
+        remote, healthy = catalog.remote_instances
+        seen["registry_remote_instances"] = remote
+        seen["registry_remote_instances_healthy"] = healthy
         for name, value in seen.items():
             yield _family(name, {(): value} if caught_up else {})
         yield _number("registry_catalog_index", catalog.index)
-        yield _number("registry_registrations", catalog.registrations)
+        links = map(link_name, catalog.datacenters())
+        copied = sum(len(catalog.syncs.copies_of(link)) for link in links)
+        yield _number("registry_registrations", catalog.registrations - copied)
         yield _number("registry_service_names", catalog.services)
         yield _number("registry_registrations_bytes", catalog.size_bytes)
         yield _number("registry_addresses_drained", catalog.drained)

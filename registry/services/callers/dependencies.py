@@ -175,8 +175,9 @@ class Dependencies:
     ) -> None:
         self._context = context
         self._catalog = context.catalog
-        self._verdict = cache(partial(verdict_of, context.catalog, traffic))
         self._now_ms = context.clock.wall_ms()
+        judge = partial(verdict_of, context.catalog, traffic, now_ms=self._now_ms)
+        self._verdict = cache(judge)
         self._lane = context.pacer.lane("dependencies")
         self._naming = Naming(context.catalog)
         self._traffic = traffic
@@ -265,7 +266,7 @@ class Dependencies:
             cause = without_codes(down.cause)
             if down.problem is ProblemCode.MISSED:
                 cause = f"callers have asked for it and got nothing; {cause}"
-            elif down.problem is ProblemCode.CRASHING:
+            elif down.problem in (ProblemCode.CRASHING, ProblemCode.FAILED_OVER):
                 crashes = text_of(verdict.problems[0], verdict, self._catalog)
                 cause = f"{crashes}; {cause}"
             place = f" ({down.address})" if down.address else ""
@@ -297,7 +298,8 @@ class Dependencies:
 
     def _advice(self, verdict: Verdict) -> str:
         catalog, name = self._catalog, verdict.name
-        if verdict.problems[0].code in (ProblemCode.CRASHING, ProblemCode.UNROUTED):
+        own = (ProblemCode.CRASHING, ProblemCode.UNROUTED, ProblemCode.FAILED_OVER)
+        if verdict.problems[0].code in own:
             return advice_of(verdict.problems[0], verdict)
         advice = ADVICE["down"].format(service=name)
         drained = (key for key, _ in catalog.drains() if key[0] == name)
@@ -323,7 +325,7 @@ class Dependencies:
         name, outage = verdict.name, verdict.outage
         if verdict.health is HealthState.DOWN:
             problem = verdict.problems[0]
-        elif outage is not None and outage.renewed_at:
+        elif outage is not None and outage.renewed_at and not verdict.failed_over_to:
             problem = problem_of(outage)
         else:
             return None

@@ -9,6 +9,7 @@ from msgspec import Struct
 from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.declarations import EXPECT, Expectation, wrong_expectation
 from registry.catalog.limits import MAX_EXPECTED
+from registry.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.services.callers.dependencies import Caller, Dependencies
 from registry.services.callers.traffic import Traffic, TrafficMeter
@@ -57,6 +58,8 @@ class ServiceHealth(Struct):
     `summary` has the counts in words. `callers` are the first ten of a service with
     problems; if its calls fail, those with the most errors. `runbook_url` is the
     `runbook` if that is a link by http or https. `notes` name what is ignored.
+    `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
+    these.
     """
 
     service_name: str
@@ -81,6 +84,7 @@ class ServiceHealth(Struct):
     runbook_url: str | None
     can_dismiss: bool
     notes: list[str]
+    failed_over_to: str | None
 
 
 class HealthCounts(Struct):
@@ -130,7 +134,8 @@ class States:
 
     def of(self, name: str) -> ServiceHealth:
         """Return the state of one service."""
-        return self._described(verdict_of(self._catalog, self._traffic, name))
+        now_ms = self._context.clock.wall_ms()
+        return self._described(verdict_of(self._catalog, self._traffic, name, now_ms))
 
     def _described(self, verdict: Verdict) -> ServiceHealth:
         catalog, name = self._catalog, verdict.name
@@ -161,6 +166,7 @@ class States:
             runbook_url=link_in(contact.runbook),
             can_dismiss=can_dismiss(verdict),
             notes=self._notes(name),
+            failed_over_to=verdict.failed_over_to or None,
         )
 
     def _problem(self, problem: Problem, verdict: Verdict) -> ServiceProblem:
@@ -176,13 +182,16 @@ class States:
 
     def _last_change(self, verdict: Verdict) -> LastChange | None:
         outage = verdict.outage
-        if outage is None or not outage.cause or verdict.health is HealthState.DOWN:
+        is_told = verdict.health is HealthState.DOWN or verdict.runs_elsewhere
+        if outage is None or not outage.cause or is_told:
             return None
         at = datetime.fromtimestamp(outage.since_ms // 1000, UTC)
         cause = cause_for(outage.cause, self._sees)
         return LastChange(at, cause, kind_of(outage.cause), outage.address)
 
     def _notes(self, name: str) -> list[str]:
+        if there := datacenter_of(name):
+            return [f"the datacenter {there} judges it; here it is never down"]
         service = self._catalog.service_record(name)
         if service is None or (value := wrong_expectation(service)) is None:
             return []

@@ -15,6 +15,7 @@ from msgspec.structs import asdict
 from registry.catalog.declarations import NO_CONTACT
 from registry.catalog.outages import Reason, ServiceState
 from registry.model import ServiceName
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.services.callers.traffic import Traffic, TrafficMeter
 from registry.services.states.answers import link_in
@@ -143,14 +144,16 @@ class ServiceSeries:
     ) -> list[Verdict]:
         """Choose those with callers, then those that had series, then the oldest.
 
-        Of the degraded ones, those without a leader go first, as only they page.
+        Of the degraded ones, those without a leader go first, as only they page. Those
+        that are failed over go last, as many of them share one ticket.
         """
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
-        ranked: list[tuple[bool, bool, bool, int, str, Verdict]] = []
+        ranked: list[tuple[bool, bool, bool, bool, int, str, Verdict]] = []
         async for part in self._lane.slices(survey.unwell):
             ranked += [
                 (
                     health is HealthState.DEGRADED and not v.lacks_leader,
+                    v.runs_elsewhere,
                     v.name not in called, v.name not in shown, since_ms(v), v.name, v,
                 )
                 for v in part
@@ -185,12 +188,14 @@ class ServiceSeries:
             called += filter(catalog.callers.of_service.__contains__, part)
         compared = sorted(self._traffic.comparisons.names())
         rest: dict[str, Verdict] = {}
+        now_ms = self._context.clock.wall_ms()
         async for name in self._lane.paced(chain(back, compared, called, names)):
             if len(rest) >= limit:
                 break
-            if name not in shown and name not in rest:
-                verdict = verdict_of(catalog, self._traffic, name)
-                if not verdict.problems and catalog.service_record(name) is not None:
+            is_ours = catalog.service_record(name) is not None and not is_remote(name)
+            if is_ours and name not in shown and name not in rest:
+                verdict = verdict_of(catalog, self._traffic, name, now_ms)
+                if not verdict.problems:
                     rest[name] = verdict
         return list(rest.values())
 
@@ -199,7 +204,11 @@ class ServiceSeries:
         async for part in self._lane.slices(survey.down):
             reasons.update(one.reason for one in part)
         left_out = survey.counts - Counter(one.health for one in shown)
+        failed_over = Counter(dict.fromkeys(self._catalog.datacenters(), 0))
+        async for part in self._lane.slices(survey.unwell if failed_over else ()):
+            failed_over.update(v.failed_over_to for v in part if v.runs_elsewhere)
         return {
+            "registry_services_failed_over": {(k,): n for k, n in failed_over.items()},
             "registry_services_down": {(r.value,): reasons[r] for r in Reason},
             "registry_services_in_state": _by_state(survey.counts),
             "registry_services_left_out": _by_state(left_out),
@@ -219,7 +228,8 @@ class ServiceSeries:
         asked = {key[0] for key in catalog.callers.unknown}
         async for name in self._lane.paced(map(ServiceName, asked)):
             is_unknown = catalog.state_of(name) is ServiceState.UNKNOWN
-            if is_unknown and not catalog.may_be_empty(name):
+            is_ours = not is_remote(name) and catalog.failover(name) is None
+            if is_unknown and is_ours and not catalog.may_be_empty(name):
                 unserved.add(name)
         return {
             "registry_instances_failed": {(): survey.failed},
@@ -238,6 +248,8 @@ def _of_verdict(verdict: Verdict) -> Iterable[_Sample]:
     yield "registry_service_state", (state,), 1
     for problem in verdict.problems:
         yield "registry_service_problem", (state, problem.code.value), 1
+    if verdict.runs_elsewhere:
+        yield "registry_service_failed_over", (verdict.failed_over_to,), 1
     for kind, count in asdict(verdict.tally).items():
         yield "registry_service_instances", (kind,), count
     if verdict.expectation is not None:

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from registry.addresses import split_host_port
 from registry.catalog.views import Catalog
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.machines import Sees
@@ -61,6 +62,7 @@ async def survey_of(
     suspects.update(setbacks.losses.entries, setbacks.failures.entries)
     suspects.update(traffic.comparisons.names())
     suspects.update(expectations.by_operator, expectations.left.entries)
+    suspects.update(catalog.failed_over())
     counts: Counter[HealthState] = Counter()
     async for names in lane.slices(catalog.names()):
         for name in names:
@@ -73,7 +75,9 @@ async def survey_of(
                 counts[HealthState.HEALTHY] += 1
     unwell, failed = [], 0
     async for suspect in lane.paced(filter(sees, suspects)):
-        verdict = verdict_of(catalog, traffic, suspect)
+        if is_remote(suspect):
+            continue
+        verdict = verdict_of(catalog, traffic, suspect, context.clock.wall_ms())
         is_dismissed = verdict.health is HealthState.DISMISSED
         if not catalog.may_be_empty(suspect) and not is_dismissed:
             failed += verdict.tally.lost + verdict.tally.unhealthy
@@ -92,17 +96,16 @@ async def down_of(
     """Return the services that are down, newest first, without judging all others."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     names = lane.paced(filter(sees, _may_be_down(catalog)))
-    judged = [verdict_of(catalog, traffic, name) async for name in names]
+    now_ms = context.clock.wall_ms()
+    judged = [verdict_of(catalog, traffic, name, now_ms) async for name in names]
     down = [one for one in judged if one.health is HealthState.DOWN]
     return sorted(down, key=lambda one: (since_ms(one), one.name), reverse=True)
 
 
 def together(down: Iterable[Verdict]) -> Together | None:
     """Return the largest group of these services; None if there are only a few."""
-    in_order = sorted(
-        (since_ms(one), one.name, one.problems[0].address) for one in down
-    )
-    times = [at_ms for at_ms, _, _ in in_order]
+    in_order = sorted(down, key=lambda one: (since_ms(one), one.name))
+    times = list(map(since_ms, in_order))
     count = first = first_of_most = 0
     for last, at_ms in enumerate(times):
         while times[first] < at_ms - TOGETHER_MS:
@@ -113,14 +116,22 @@ def together(down: Iterable[Verdict]) -> Together | None:
         return None
     since = datetime.fromtimestamp(times[first_of_most] // 1000, UTC)
     group = in_order[first_of_most : first_of_most + count]
-    names = listed([name for _, name, _ in group], MAX_NAMED)
+    names = listed([one.name for one in group], MAX_NAMED)
     when = f"within one minute of {since:%Y-%m-%dT%H:%M:%SZ}"
-    hint = (
-        _common_host([address for _, _, address in group]) or "look for a common cause"
-    )
+    addresses = [one.problems[0].address for one in group]
+    hint = _common_link(group) or _common_host(addresses) or "look for a common cause"
     return Together(
         count, since, f"{count} services went down {when} ({names}): {hint}"
     )
+
+
+def _common_link(group: list[Verdict]) -> str:
+    """Name the broken link that most of these services depend on; empty: none."""
+    links = Counter(one.failed_over_to for one in group if one.is_outdated)
+    for there, count in links.most_common(1):
+        if 2 * count > len(group):
+            return f"{count} are failed over to {there}, whose link is not current"
+    return ""
 
 
 def _common_host(addresses: list[str]) -> str:
@@ -143,7 +154,8 @@ def since_ms(verdict: Verdict) -> int:
 def _may_be_down(catalog: Catalog) -> set[str]:
     routed = (n for n in catalog.policies() if catalog.policy_in_force(n).routes)
     crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
-    return {*catalog.outages.down, *crashing, *routed}
+    called = filter(catalog.callers.of_service.__contains__, catalog.failed_over())
+    return {*catalog.outages.down, *crashing, *routed, *called}
 
 
 def _rank(catalog: Catalog, verdict: Verdict) -> tuple[int, bool, int, str]:

@@ -5,8 +5,11 @@
     healthy    it lists an instance, and has no problem
     idle       it lists no instance, and that is no problem
 
-It reads no clock: the leader ends old losses and relapses through the log. So replicas
-with the same catalog and the same reported calls agree.
+A service that is failed over is degraded instead of down, as long as the failover
+really serves its callers. A service of another datacenter never has a problem here.
+
+The leader ends old losses and relapses through the log, and only failovers are judged
+by the clock. So replicas with the same catalog and the same reported calls agree.
 """
 
 from collections import Counter
@@ -14,25 +17,31 @@ from collections.abc import Hashable, Iterable, Iterator
 from enum import StrEnum, auto
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from registry.addresses import host_port
 from registry.catalog.cause_kinds import CauseKind, kind_of
 from registry.catalog.cause_texts import LEAD_ENDED
 from registry.catalog.declarations import Expectation
 from registry.catalog.elections import LockEnd
+from registry.catalog.failovers import Failover
 from registry.catalog.outages import Outage, Reason, ServiceState, fails
 from registry.catalog.policy import Route
 from registry.catalog.records import Service, is_forced_open
 from registry.catalog.setbacks import began_ms
 from registry.catalog.views import Catalog, is_panic
 from registry.model import Instance, Registration, ServiceName, Status
+from registry.remote_names import is_remote
 from registry.selection.steps import is_in, subsets_of
 from registry.services.callers.traffic import Calls, TrafficMeter
+from registry.services.states.standby import has_standby, outdated_since_ms, takes_calls
 
 # So many outages, crashes, or failures at one address, each soon after the last.
 CRASHES = 3
 # Calls fail if at least this share, and so many, of the last minute's have failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
+# A failover that does not serve is an outage if a caller has asked within this time.
+CALLED_WITHIN_MS = 3_600_000
 
 
 class HealthState(StrEnum):
@@ -64,6 +73,7 @@ class ProblemCode(StrEnum):
     TOO_FEW = auto()
     NO_LEADER = auto()
     CALLS_FAIL = auto()
+    FAILED_OVER = auto()
 
 
 class Problem(Struct, frozen=True, gc=False):
@@ -106,18 +116,30 @@ class Verdict(Struct, frozen=True, gc=False):
     # The record of a service that lists nothing.
     outage: Outage | None
     calls: Calls
+    # The datacenter whose instances it lists, and the number of their addresses.
+    failed_over_to: str = ""
+    stand_ins: int = 0
+    # True if the link to that datacenter is not current.
+    is_outdated: bool = False
 
     @property
     def state(self) -> ServiceState:
         """The value of the field ``state``, which knows nothing of degradation."""
         if self.health in (HealthState.HEALTHY, HealthState.DEGRADED):
-            return ServiceState.UP if self.tally.listed else ServiceState.IDLE
+            is_up = self.tally.listed or self.stand_ins
+            return ServiceState.UP if is_up else ServiceState.IDLE
         return ServiceState(self.health.value)
 
     @property
     def lacks_leader(self) -> bool:
         """True if one of its problems is that it has no leader."""
         return any(one.code is ProblemCode.NO_LEADER for one in self.problems)
+
+    @property
+    def runs_elsewhere(self) -> bool:
+        """True if it is degraded because it is failed over."""
+        is_degraded = self.health is HealthState.DEGRADED
+        return is_degraded and self.problems[0].code is ProblemCode.FAILED_OVER
 
     @property
     def reason(self) -> Reason:
@@ -143,13 +165,19 @@ _LAST_LEADER = {
 }
 
 
-def verdict_of(catalog: Catalog, traffic: TrafficMeter, name: str) -> Verdict:
-    """Judge one service. It reads each instance only if some are not listed."""
+def verdict_of(
+    catalog: Catalog, traffic: TrafficMeter, name: str, now_ms: int = 0
+) -> Verdict:
+    """Judge one service. It reads each instance only if some are not listed.
+
+    Without ``now_ms``, a link is as its last report says, however old that is.
+    """
     worse = [
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
         for version, reason in traffic.worse(name)
     ]
-    return _Judge(catalog, ServiceName(name), traffic.failed(name), worse).verdict()
+    calls = traffic.failed(name)
+    return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict()
 
 
 def is_plain(catalog: Catalog, service: Service) -> bool:
@@ -169,8 +197,10 @@ class _Judge:
     """Judges one service at one moment."""
 
     def __init__(
-        self, catalog: Catalog, name: ServiceName, calls: Calls, worse: list[Problem]
-    ) -> None:
+        self, catalog: Catalog, name: ServiceName, calls: Calls, worse: list[Problem],
+        now_ms: int,
+    ) -> None:  # fmt: skip
+        self._now_ms = now_ms
         self._catalog = catalog
         self._name = name
         self._calls = calls
@@ -185,27 +215,74 @@ class _Judge:
         self._tally = self._count()
 
     def verdict(self) -> Verdict:
+        known = (self._tally, self._expectation, self._outage, self._calls)
+        if (failover := self._catalog.failover(self._name)) is not None:
+            there, count = failover.datacenter, len(failover.addresses)
+            outdated_ms = outdated_since_ms(self._catalog, there, self._now_ms)
+            health, problems = self._failed_over(failover, outdated_ms)
+            elsewhere = (there, count, outdated_ms is not None)
+            return Verdict(self._name, health, problems, *known, *elsewhere)
         health, problems = self._health()
         if health is HealthState.DOWN:  # So that a page for the missing leader stays.
             problems += tuple(self._of_election())
-        known = (self._tally, self._expectation, self._outage, self._calls)
         return Verdict(self._name, health, problems, *known)
+
+    def _failed_over(
+        self, failover: Failover, outdated_ms: int | None
+    ) -> tuple[HealthState, tuple[Problem, ...]]:
+        """The one problem FAILED_OVER stands for all trouble of its own instances."""
+        catalog, name, outage = self._catalog, self._name, self._outage
+        if outage is not None and outage.state is ServiceState.DISMISSED:
+            return HealthState.DISMISSED, ()
+        is_needed = outage or self._expectation or name in catalog.callers.of_service
+        if self._may_be_empty or not is_needed:
+            calls = tuple(self._of_calls())
+            return HealthState.DEGRADED if calls else HealthState.HEALTHY, calls
+        local = (outage.cause, outage.address) if outage else ("", "")
+        own = Problem(ProblemCode.FAILED_OVER, failover.since_ms, *local)
+        has_failed = outage is not None and outage.state is ServiceState.DOWN
+        # No datacenter stands in for the leader of a service.
+        leader = tuple(self._of_election(also_suspended=True)) if has_failed else ()
+        # The catalog notes no misses during a failover, so the callers must tell.
+        if outdated_ms is not None and outage and (has_failed or self._is_called()):
+            since_ms = max(own.since_ms, outdated_ms)
+            return HealthState.DOWN, (replace(own, since_ms=since_ms), *leader)
+        routes = self._empty_routes(_stand_ins(catalog, name))
+        if routes and not routes[-1].match and not self._can_fail_over():
+            unrouted = self._unrouted(routes.pop())
+            if has_failed or self._is_called():
+                since_ms = max(own.since_ms, unrouted.since_ms)
+                first = replace(unrouted, since_ms=since_ms)
+                return HealthState.DOWN, (first, own, *leader)
+        others = (*leader, *map(self._unrouted, routes[:1]), *self._of_calls())
+        return HealthState.DEGRADED, (own, *others)
+
+    def _is_called(self) -> bool:
+        callers, after_ms = self._catalog.callers, self._now_ms - CALLED_WITHIN_MS
+        stored = (callers.entries[k] for k in callers.of_service.get(self._name, ()))
+        return any(callers.seen_ms(one) > after_ms for one in stored)
 
     def _health(self) -> tuple[HealthState, tuple[Problem, ...]]:
         outage = self._outage
+        if is_remote(self._name):
+            is_known = outage is not None
+            empty = HealthState.IDLE if is_known else HealthState.UNKNOWN
+            return HealthState.HEALTHY if self._tally.listed else empty, ()
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
         # The catalog excuses a service only at its next transition.
         if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
-        routes = self._empty_routes() if self._tally.listed else []
-        if self._tally.listed and (crashing := self._crashing(None)):
+        routes = self._empty_routes(_every(self._service)) if self._tally.listed else []
+        crashing = self._crashing(None) if self._tally.listed else None
+        # With a standby it would be down between its crashes, and degraded during them.
+        if crashing and not has_standby(self._catalog, self._name, self._now_ms):
             return HealthState.DOWN, (crashing,)
         if routes and not routes[-1].match and not self._can_fail_over():
             return HealthState.DOWN, (self._unrouted(routes[-1]),)
         # A service that is switched off or drained needs no leader.
         problems = tuple(self._of_election()) if self._tally.listed else ()
-        problems += tuple(self._of_instances())
+        problems += tuple(self._of_instances(crashing))
         problems += tuple(map(self._unrouted, routes[:1]))
         worse = self._worse if self._tally.listed else ()
         if problems := (*worse, *problems, *self._of_number(), *self._of_calls()):
@@ -277,9 +354,9 @@ class _Judge:
         problem = Problem(ProblemCode.CRASHING, 0, cause, address, count)
         return problem if count >= CRASHES else None
 
-    def _of_instances(self) -> Iterator[Problem]:
+    def _of_instances(self, crashing: Problem | None) -> Iterator[Problem]:
         crashes = self._crashes() if self._tally.listed else None
-        if crashing := crashes or self._failing_address():
+        if crashing := crashing or crashes or self._failing_address():
             yield crashing
         service, losses = self._service, self._losses
         if service is None:
@@ -310,8 +387,10 @@ class _Judge:
             return False
         return self._tally.listed >= self._expectation.instances
 
-    def _of_election(self) -> Iterator[Problem]:
+    def _of_election(self, *, also_suspended: bool = False) -> Iterator[Problem]:
         election = self._catalog.election(self._name)
+        if election is None and also_suspended:
+            election = self._catalog.outages.elections.get(self._name)
         if election is not None and election.end is not None:
             cause = LEAD_ENDED + _LAST_LEADER[election.end]
             known = (election.since_ms, cause, election.address)
@@ -325,15 +404,14 @@ class _Judge:
         if self._calls.errors >= max(MIN_ERRORS, FAILING_SHARE * self._calls.total):
             yield Problem(ProblemCode.CALLS_FAIL)
 
-    def _empty_routes(self) -> list[Route]:
+    def _empty_routes(self, instances: Iterable[Instance]) -> list[Route]:
         """Return the routes that some call takes, and that lead to no instance."""
-        assert self._service is not None
         empty: list[Route] = []
         for route in self._catalog.policy_in_force(self._name).routes:
             empty.append(route)
             if not route.match:  # It takes all remaining calls.
                 break
-        for one in _unlike(self._service, empty) if empty else ():
+        for one in _unlike(instances, empty) if empty else ():
             empty = [r for r in empty if not any(is_in(one, s) for s in subsets_of(r))]
             if not empty:
                 break
@@ -341,8 +419,7 @@ class _Judge:
 
     def _can_fail_over(self) -> bool:
         names = self._catalog.policy_in_force(self._name).failover
-        others = map(self._catalog.service_record, names)
-        return any(other is not None and other.lists_any for other in others)
+        return any(takes_calls(self._catalog, one, self._now_ms) for one in names)
 
     def _unrouted(self, route: Route) -> Problem:
         """It has begun with the policy, or when an instance last left the list."""
@@ -367,7 +444,7 @@ def _of_breakers(cut_off: list[Instance]) -> Problem:
     return Problem(ProblemCode.CUT_OFF, *known)
 
 
-def _unlike(service: Service, routes: list[Route]) -> Iterator[Registration]:
+def _unlike(every: Iterable[Instance], routes: list[Route]) -> Iterator[Registration]:
     """Yield one of each kind of instance that these routes can tell apart.
 
     A policy may have hundreds of subsets, too many to compare with each instance. A
@@ -377,7 +454,7 @@ def _unlike(service: Service, routes: list[Route]) -> Iterator[Registration]:
     tags = frozenset(tag for subset in subsets for tag in subset.tags)
     pairs = frozenset(pair for subset in subsets for pair in subset.metadata.items())
     seen: set[Hashable] = set()
-    for one in _every(service):
+    for one in every:
         if one.status is not Status.HEALTHY or is_forced_open(one):
             continue
         r = one.registration
@@ -391,7 +468,14 @@ def _unlike(service: Service, routes: list[Route]) -> Iterator[Registration]:
             yield r
 
 
-def _every(service: Service) -> Iterable[Instance]:
+def _stand_ins(catalog: Catalog, name: ServiceName) -> Iterable[Instance]:
+    view = catalog.service(name)
+    yield from (i for i in (view.every() if view else ()) if i.registration.datacenter)
+
+
+def _every(service: Service | None) -> Iterable[Instance]:
+    if service is None:
+        return
     yield from service.shown.values()
     for crowd in service.crowds.values():
         yield from (instance for _, instance in crowd.members.values())

@@ -3,6 +3,7 @@
 import shlex
 
 from registry.catalog.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.catalog.outages import Reason, ServiceState
 from registry.catalog.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.selection.steps import subsets_of
@@ -22,18 +23,21 @@ def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
     parts = [f"{tally.listed or 'none'} listed"]
     if expectation and expectation.instances:
         parts[0] += f" of {expectation.instances} expected"
+    if there := verdict.failed_over_to:
+        parts[0] = f"failed over to {there}, {verdict.stand_ins} listed from there"
     others = {
         "unhealthy": tally.unhealthy,
         "cut off": tally.cut_off,
         "starting": tally.starting,
         "drained": tally.drained,
     }
-    parts += [f"{count} {word}" for word, count in others.items() if count]
-    if tally.listed and verdict.lacks_leader:
+    here = " here" * bool(there)
+    parts += [f"{count} {word}{here}" for word, count in others.items() if count]
+    if (tally.listed or there) and verdict.lacks_leader:
         parts.append("no leader")
     if tally.lost:
         last = ", the last" if tally.lost > 1 else ""
-        parts.append(f"{tally.lost} lost{last} {age(max(0, lost_ago_ms))}")
+        parts.append(f"{tally.lost} lost{here}{last} {age(max(0, lost_ago_ms))}")
     if expectation and not expectation.instances and not tally.listed:
         parts.append("may be empty")
     return ", ".join(parts)
@@ -77,6 +81,21 @@ def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
         case ProblemCode.CALLS_FAIL:
             share = verdict.calls.errors / verdict.calls.total
             return f"{100 * share:.0f} % of the reported calls fail"
+        case ProblemCode.FAILED_OVER:
+            text = f"failed over to {verdict.failed_over_to}: {_trouble_here(verdict)}"
+            risk = "; the link is not current, so the instances from there may be dead"
+            return text + risk * verdict.is_outdated
+
+
+def _trouble_here(verdict: Verdict) -> str:
+    outage = verdict.outage
+    if outage is None:
+        return "it has no instance here"
+    if outage.state is not ServiceState.DOWN or outage.reason is Reason.MISSED:
+        return "no instance is listed here"
+    if outage.reason is Reason.ENDED:
+        return "its last instance here was lost"
+    return "no instance here is healthy"
 
 
 def advice_of(problem: Problem, verdict: Verdict) -> str:
@@ -87,6 +106,8 @@ def advice_of(problem: Problem, verdict: Verdict) -> str:
         if is_gone and verdict.health is HealthState.DOWN
         else problem.code.value
     )
+    if problem.code is ProblemCode.FAILED_OVER and verdict.is_outdated:
+        key = "link_outdated"
     return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
 
 

@@ -129,7 +129,7 @@ class PastOutages(Listener):
             return
         if name not in self.down and not _may_be_down(catalog, ServiceName(name)):
             return
-        verdict = verdict_of(catalog, self._traffic, name)
+        verdict = verdict_of(catalog, self._traffic, name, now_ms)
         if verdict.health is HealthState.DOWN:
             self._begin(name, verdict.problems[0])
         elif name in self.down:
@@ -164,7 +164,7 @@ class PastOutages(Listener):
     def marks(self, name: str, since_ms: int, now_ms: int) -> list[ChartMark]:
         """Return the outages that lasted beyond ``since_ms``, also the present one."""
         outages = list(self._outages.get(name, ()))
-        verdict = verdict_of(self._catalog, self._traffic, name)
+        verdict = verdict_of(self._catalog, self._traffic, name, now_ms)
         if verdict.health is not HealthState.DOWN:
             outages = [replace(o, until_ms=o.until_ms or now_ms) for o in outages]
         elif name not in self.down:

@@ -65,7 +65,7 @@ class OutagesApi(Endpoints):
 
     @handles("GET /services/{service_name}/callers")
     async def callers(self, request: web.Request) -> web.Response:
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         headers = await self._reach(options.consistency(request.rel_url))
         found = await self._of(request).of_service(name)
         if found.state is ServiceState.UNKNOWN:
@@ -96,8 +96,8 @@ class OutagesApi(Endpoints):
         context, name = self._context, parameters.NAME.read(request)
         deadline_s = context.deadline_s()
         await self._reach(CONSISTENT)
-        catalog = context.catalog
-        verdict = verdict_of(catalog, context.traffic, name)
+        catalog, at_ms = context.catalog, context.clock.wall_ms()
+        verdict = verdict_of(catalog, context.traffic, name, at_ms)
         is_typo = (
             verdict.health is HealthState.UNKNOWN and name in catalog.callers.of_service
         )
@@ -105,7 +105,7 @@ class OutagesApi(Endpoints):
             can_dismiss(verdict) or is_typo or verdict.health is HealthState.DISMISSED
         ):
             raise NotDown(f"{name} {_NOTHING_TO_DISMISS[verdict.health]}")
-        outage, at_ms = catalog.outages.get(name), context.clock.wall_ms()
+        outage = catalog.outages.get(name)
         expected = outage.position if outage else catalog.setbacks.last_failure(name)
         if ends_elections(verdict):
             expected = 0
@@ -114,7 +114,7 @@ class OutagesApi(Endpoints):
         if applied.outcome.code is not Code.OK:
             changes = "returned, failed or taken the lead"
             raise NotDown(f"an instance of {name} has {changes} meanwhile")
-        health = verdict_of(context.catalog, context.traffic, name).health
+        health = verdict_of(context.catalog, context.traffic, name, at_ms).health
         body = _encode(
             {"service_name": name, "state": ServiceState.DISMISSED, "health": health}
         )

@@ -34,7 +34,7 @@ class StatesApi(Endpoints):
 
     @handles("GET /services/{service_name}/state")
     async def state(self, request: web.Request) -> web.Response:
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
         return json_response(_encode(self._of(request).of(name)), headers)
 

@@ -1,0 +1,37 @@
+"""Whether another datacenter can be trusted with the calls of a service."""
+
+from registry.catalog.machines import matches
+from registry.catalog.views import Catalog
+from registry.remote_names import datacenter_of, is_remote, link_name, plain_name
+from registry.services.syncs import SyncState, state_of
+
+
+def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | None:
+    """Return when the copies of a link were last current; None: they still are."""
+    record = catalog.syncs.records.get(link_name(datacenter))
+    if record is None:
+        return 0
+    if state_of(record, now_ms) is SyncState.CURRENT:
+        return None
+    return max(0, record.at_ms - int(record.report.source_age_s * 1000))
+
+
+def takes_calls(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True if a service lists an instance of its own, or one from a current link."""
+    if (failover := catalog.failover(name)) is not None:
+        name = failover.source
+    service = catalog.service_record(name)
+    if service is None or not service.lists_any:
+        return False
+    there = datacenter_of(name)
+    return not is_remote(name) or outdated_since_ms(catalog, there, now_ms) is None
+
+
+def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True if a current link would take the calls, should the service list nothing."""
+    for source in catalog.remote_spellings(name):
+        record = catalog.syncs.records.get(link_name(datacenter_of(source)))
+        may = record is not None and matches(record.report.failover, name)
+        if may and plain_name(source) == name and takes_calls(catalog, source, now_ms):
+            return True
+    return False
