@@ -226,7 +226,7 @@ groups:
             or on (job) registry_raft_caught_up{job="service-registry"} == 1 and registry_raft_is_leader{job="service-registry"} == 1
             or on (job) registry_raft_caught_up{job="service-registry"} == 1))
       - alert: RegistryServiceDown
-        # A change of a label would end the alert and begin another one. So this rule and the next three take `owner` from
+        # A change of a label would end the alert and begin another one. So this rule and the next four take `owner` from
         # their own alert once there is one, and name the problem only in the annotations. An alert that fires stays while no
         # replica can be read, but only for 15 minutes after the job has lost its last target. This one also stays for three
         # minutes after the service is back, in case it crashes again.
@@ -255,6 +255,8 @@ groups:
             keeps crashing
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='unrouted'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             is down for callers that follow policies: its policy leads to no instance
+            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='failed_over'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            is down here, and the link to the datacenter that takes its calls is broken
             {{- else -}}
             is down: callers get no instance
             {{- end }}
@@ -325,8 +327,8 @@ groups:
           runbook_url: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
       - alert: RegistryServiceDegraded
-        # Instances that are cut off may have a ticket already, and a missing leader has a page. Once this one fires, it stays
-        # while the service has any problem.
+        # Instances that are cut off may have a ticket already, a failover has one, and a missing leader has a page. Once this
+        # one fires, it stays while the service has any problem.
         expr: >-
           max by (job, service_name, owner) (
             (ALERTS{job="service-registry", alertname="RegistryServiceDegraded"}
@@ -335,7 +337,7 @@ groups:
                 "owner", "$1", "exported_owner", "(.+)")
               or on (job, service_name) registry_service_problem{job="service-registry"})
             and on (job, service_name) (
-              (registry_service_problem{job="service-registry", state="degraded", problem!~"cut_off|no_leader"}
+              (registry_service_problem{job="service-registry", state="degraded", problem!~"cut_off|no_leader|failed_over"}
                 or registry_service_problem{job="service-registry", problem="cut_off"}
                 unless on (job) ALERTS{job="service-registry", alertname="RegistryBreakersStayOpen", alertstate="firing"})
               and on (job, instance) registry:chosen_replica)
@@ -359,6 +361,51 @@ groups:
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+      - alert: RegistryServiceFailedOver
+        # While 20 or more are failed over to one datacenter, the next rule stands for those that have no ticket yet.
+        expr: >-
+          max by (job, service_name, owner) (
+            (ALERTS{job="service-registry", alertname="RegistryServiceFailedOver"}
+              or on (job, service_name) label_replace(
+                registry_service_contact{job="service-registry"} and on (job, instance) registry:chosen_replica,
+                "owner", "$1", "exported_owner", "(.+)")
+              or on (job, service_name) registry_service_failed_over{job="service-registry"})
+            and on (job, service_name) (
+              registry_service_failed_over{job="service-registry"} and on (job, instance) registry:chosen_replica
+              unless on (job, instance, to) registry_services_failed_over{job="service-registry"} >= 20)
+            or ALERTS{job="service-registry", alertname="RegistryServiceFailedOver", alertstate="firing"}
+              and on (job, service_name)
+                (registry_service_problem{job="service-registry", problem="failed_over"} and on (job, instance) registry:chosen_replica)
+            or ALERTS{job="service-registry", alertname="RegistryServiceFailedOver", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            The service {{ $labels.service_name }} is failed over
+            {{- range query (printf "topk(1, registry_service_failed_over{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}
+            to {{ .Labels.to }}{{ end }}
+          try: "`registry why {{ $labels.service_name }}` says what has happened to its instances here."
+          runbook: docs/operations.md#a-service-is-failed-over
+          service_runbook: >-
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
+          runbook_url: >-
+            {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook_url }}{{ end }}
+      - alert: RegistryManyFailedOver
+        expr: >-
+          max by (job, to) (registry_services_failed_over{job="service-registry"} >= 20 and on (job, instance) registry:chosen_replica
+            or ALERTS{job="service-registry", alertname="RegistryManyFailedOver", alertstate="firing"}
+              unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
+              and on (job) count_over_time(up{job="service-registry"}[15m]))
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "20 or more services are failed over to {{ $labels.to }}"
+          try: "`registry why @{{ $labels.to }}` counts them, and `registry doctor` looks for a common cause."
+          runbook: docs/operations.md#a-service-is-failed-over
       - alert: RegistryOutagesLeftOut
         expr: >-
           max by (job) (registry_services_left_out{job="service-registry", state="down"} > 0 and on (job, instance) registry:chosen_replica
@@ -388,7 +435,7 @@ groups:
       - alert: RegistrySyncOutdated
         # Only the leader's number counts: a replica that is cut off hears no reports.
         expr: >-
-          max by (job, sync) (registry_sync_age_seconds{job="service-registry"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1) > 60
+          max by (job, sync) (registry_sync_age_seconds{job="service-registry", sync!~"@.+"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1) > 60
         for: 1m
         labels:
           severity: page
@@ -396,6 +443,17 @@ groups:
           summary: "The sync {{ $labels.sync }} is gone or cannot read its source, so its copies may be outdated"
           try: "`registry sync list` says which of the two, and what to do."
           runbook: docs/operations.md#a-sync-is-stale-or-gone
+      - alert: RegistryLinkBroken
+        # A link is the sync `@DATACENTER`. The services that depend on a broken one page by themselves.
+        expr: >-
+          max by (job, sync) (registry_sync_age_seconds{job="service-registry", sync=~"@.+"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1) > 60
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The link {{ $labels.sync }} is gone or cannot read the other datacenter, so its copies may be outdated"
+          try: "`registry why {{ $labels.sync }}` says which of the two, and what to do."
+          runbook: docs/operations.md#a-link-is-broken
       - record: registry:totals
         # While no current replica can be read, the last numbers stay. So there is always something to compare with.
         expr: >-
@@ -547,11 +605,12 @@ groups:
           try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
           runbook: docs/operations.md#too-many-locks-are-held
       - alert: RegistryMemoryGrows
-        # It does not fire if keys and sessions explain half of the 100 MB.
+        # It does not fire if keys and sessions explain half of the 100 MB, or while links bring many more instances.
         expr: >-
           deriv(process_resident_memory_bytes{job="service-registry"}[6h]) * 86400 > 1e8 and deriv(registry_registrations{job="service-registry"}[6h]) <= 0
           unless (2 * deriv(registry_keys_bytes{job="service-registry"}[6h]) + 500 * deriv(registry_keys{job="service-registry"}[6h])
             + 1000 * deriv(registry_sessions{job="service-registry"}[6h])) * 86400 > 5e7
+          unless deriv(registry_remote_instances{job="service-registry"}[6h]) * 86400 > 1000
         for: 6h
         labels:
           severity: ticket

@@ -17,6 +17,7 @@ from collections.abc import Iterable
 import msgspec
 
 from registry.model import ServiceName, Transition
+from registry.remote_names import is_remote
 
 NEVER_SHIPPED = -1
 
@@ -72,7 +73,9 @@ class EventLog:
         return self.logs_registrations or self.shipped != NEVER_SHIPPED
 
     def add(self, what: str, name: ServiceName, transition: Transition) -> None:
-        """Add an event of the present command."""
+        """Add an event of the present command. Remote services log at their source."""
+        if is_remote(name):
+            return
         fresh = self.fresh
         number = 0
         if fresh and fresh[-1].transition.position == transition.position:

@@ -51,6 +51,7 @@ NOTES = frozenset(
         *keys.CODES,
         *locks.CODES,
         *syncs.CODES,
+        syncs.LINK,
         "even_voters",
         "open_http",
         "outdated_name",
@@ -83,8 +84,8 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     names services that are down, degraded or have no healthy instance; `registry why`
     says more about them. And it names unknown names that callers ask for, a host or
     zone with most of the failures, Consul clients that keep doing something wrong,
-    sessions that can never end, and syncs that are stale or gone. It does not look at
-    your backups (`registry snapshot inspect`).
+    sessions that can never end, and syncs that are stale or gone. It shows each link to
+    another datacenter. It does not look at your backups (`registry snapshot inspect`).
 
     Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
     checked, 3 if no replica answers. Services and syncs do not change the exit code.

@@ -30,6 +30,10 @@ MAX_LISTED_CALLERS = 10
 UNKNOWN = "it is unknown whether a service is down"
 TOO_OLD = "this replica is too old to know {}"
 NOT_FINALIZED = "{} are known only after `registry upgrade finalize`"
+_REMARKS = {
+    "crashing": "; it keeps crashing",
+    "failed_over": "; it is failed over, but the link is not current",
+}
 
 T = TypeVar("T")
 
@@ -77,7 +81,7 @@ class Outage(Struct, frozen=True):
         where = f"{self.address}: " if self.address else ""
         is_missed = (self.problem or self.reason) == "missed"
         missed = ", but callers have asked for it" if is_missed else ""
-        again = "; it keeps crashing" if self.problem == "crashing" else ""
+        again = _REMARKS.get(self.problem, "")
         return [
             f"{self.service_name} is down {since}{', and dismissed' * is_dismissed}",
             f"  cause: {where}{cause}{missed}{again}",

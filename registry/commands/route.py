@@ -130,6 +130,9 @@ def notes(picked: dict[str, object]) -> list[str]:
     if picked.get("failover_from"):
         other, own = plain(picked.get("service")), plain(picked["failover_from"])
         said.append(f"failover to {other}: {own} has no instance left to pick")
+    instance = picked.get("instance")
+    if isinstance(instance, dict) and (there := instance.get("datacenter")):
+        said.append(f"this instance is in the datacenter {plain(there)}")
     if picked.get("panic") is True:
         said.append(
             "panic: too few instances are left, so those cut off are picked, too"

@@ -39,6 +39,7 @@ from registry.commands.states import (
     descriptions,
 )
 from registry.model import CUT_OFF
+from registry.remote_names import is_remote
 
 SERVICE_COLUMNS = ("service", "instances", "healthy")
 # How many problems, and how many unknown names, are described above the table.
@@ -110,6 +111,26 @@ def list_services(
             "no registered service is troubled" if troubled else "nothing is registered"
         )
         note("no service matches" if is_filtered else nothing)
+
+
+def list_remote(
+    urls: list[str], datacenter: str, is_wanted: Callable[[str], bool], output: str,
+    *, troubled: bool,
+) -> None:  # fmt: skip
+    """Show the services of linked datacenters. They have no state here."""
+    shown = [
+        one
+        for one in ask_pages(urls, "services", datacenter=datacenter)
+        if is_remote(_name(one)) and is_wanted(_name(one))
+        if not troubled or one.get("healthy") != one.get("instances")
+    ]
+    if output == "json":
+        print_json({"services": shown})
+        return
+    if shown or not is_terminal():
+        print_objects(SERVICE_COLUMNS, shown, service="service_name")
+    if not shown:
+        note("no link has such a service; `registry sync list` shows the links")
 
 
 def _what_is_told(found: _Problems, states: States, *, is_filtered: bool) -> str:
@@ -193,12 +214,13 @@ def _show_states(
 def _row(
     name: str, health: str | None, counts: _Object, state: State | None
 ) -> _Object:
+    there = counts.get("failed_over_to")
     return {
         "service": name,
         "state": health,
         "instances": counts.get("instances"),
         "healthy": counts.get("healthy"),
-        "details": state and state.details,
+        "details": state.details if state else there and f"failed over to {there}",
     }
 
 

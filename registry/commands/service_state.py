@@ -39,6 +39,8 @@ class ServiceState:
     forced_open: int = 0
     # The instance whose status changed last, if none is healthy.
     latest: dict[str, object] | None = None
+    # The datacenter whose instances it lists; ``healthy`` counts them.
+    failed_over_to: str = ""
 
     @property
     def can_be_called(self) -> bool:
@@ -58,6 +60,7 @@ def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceSta
     breakers = [i.get("breaker") for i in listed if i.get("status") == "healthy"]
     healthy = int(counts.get("healthy", 0))
     latest = max(listed, key=lambda i: str(i.get("since") or ""), default=None)
+    there = (str(s.get("failed_over_to") or "") for s in answer.items("states"))
     return ServiceState(
         name,
         int(counts.get("instances", 0)),
@@ -65,6 +68,7 @@ def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceSta
         cut_off=sum(state in CUT_OFF for state in breakers),
         forced_open=breakers.count(BreakerState.FORCED_OPEN),
         latest=None if healthy else latest,
+        failed_over_to=next(filter(None, there), ""),
     )
 
 
@@ -85,6 +89,8 @@ class Left:
     kept: tuple[str, ...] = ()
     # By service; only services with known callers.
     callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
+    # The datacenter of each service in ``kept`` that is failed over.
+    failed_over: Mapping[str, str] = field(default_factory=dict)
 
     def with_callers(self, urls: list[str]) -> "Left":
         """Add the callers of the first few services; stop when a request fails."""
@@ -116,8 +122,13 @@ class Left:
             have, them = ("has", "it") if count == 1 else ("have", "them")
             text = f"{have} no healthy instance now: calls to {them} fail"
             say(f"registry: {in_words(names)} {text}. {remedy}", err=True)
+        for name, there in self.failed_over.items():
+            text = f"{name} lists no instance here now, and is failed over to {there}"
+            say(f"registry: {plain(text)}", err=True)
         for name, found in self.callers.items():
             fate = "use its other instances" if name in self.kept else "get no instance"
+            if name in self.failed_over:
+                fate = "use the instances there"
             who = caller_names(found.callers, found.count)
             say(f"registry: callers of {name} now {fate}: {who}", err=True)
         if self.unknown:
@@ -127,7 +138,7 @@ class Left:
 def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
     """Look at the services of these registrations, which may have ended."""
     lost: list[Target] = []
-    seen = set()
+    seen, failed_over = set(), {}
     for target in targets:
         service = plain(target.service or f"the service of {target.service_id}")
         try:
@@ -136,14 +147,17 @@ def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
             if target.service in seen:
                 continue
             seen.add(target.service)
-            if not service_state(urls, target.service, consistent=True).can_be_called:
+            state = service_state(urls, target.service, consistent=True)
+            if not state.can_be_called:
                 lost.append(target)
+            elif state.failed_over_to:
+                failed_over[state.name] = state.failed_over_to
         except CommandFailed as error:
             reason = error.message.partition("\n")[0]
             text = f"it is unknown if {service} has a healthy instance now: {reason}"
             return Left(tuple(lost), unknown=text)
     kept = seen - {target.service for target in lost}
-    return Left(tuple(lost), kept=tuple(sorted(kept)))
+    return Left(tuple(lost), kept=tuple(sorted(kept)), failed_over=failed_over)
 
 
 def left_on_host(host: str, answer: JsonAnswer) -> Left:

@@ -13,7 +13,7 @@ import msgspec
 
 from registry.catalog.cause_wording import cause_text
 from registry.client.asking.addresses import path_of
-from registry.commands.failures import CommandFailed
+from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.known_names import service_names
 from registry.commands.outages import (
     ServiceCallers,
@@ -33,7 +33,7 @@ from registry.commands.output import (
     wide_option,
 )
 from registry.commands.replicas import ask, parse_urls, target_options
-from registry.commands.service_list import list_services
+from registry.commands.service_list import list_remote, list_services
 from registry.commands.states import DEGRADED, DOWN, say_state, state_of, status_word
 from registry.labels import LABEL_NAMES, PLAIN_NAMES
 from registry.model import CUT_OFF, Status
@@ -73,10 +73,16 @@ _Object = Mapping[str, object]
     help="Only services that are down or degraded, or have instances that get no calls."
     " With NAME: only those instances.",
 )
+@click.option(
+    "--datacenter",
+    default="",
+    metavar="NAME",
+    help="List the services of this linked datacenter instead; '*': of all.",
+)
 @wide_option
 @target_options
 def services(
-    name: str | None, pattern: str, url: str, output: str,
+    name: str | None, pattern: str, datacenter: str, url: str, output: str,
     *, every: bool, troubled: bool, wide: bool,
 ) -> None:  # fmt: skip
     """List the services, or the instances of one.
@@ -85,6 +91,12 @@ def services(
     dismissed. Problems come first, and unknown names that callers ask for.
     """
     urls = parse_urls(url)
+    if datacenter and name is not None:
+        raise WrongSetting("--datacenter takes no NAME: write NAME@DATACENTER")
+    if datacenter:
+        is_wanted = partial(_matches, pattern)
+        list_remote(urls, datacenter, is_wanted, output, troubled=troubled)
+        return
     if name is None:
         list_services(
             urls, partial(_matches, pattern), output,
@@ -113,7 +125,7 @@ def services(
         print_json(msgspec.to_builtins(fields))
         return
     is_told = is_terminal() and health not in (None, "unknown")
-    if state and (is_told or health == DEGRADED):
+    if state and (is_told or health == DEGRADED or state.failed_over_to):
         say_state(state)
     else:
         say_problem(known.outage_lines())
@@ -166,6 +178,7 @@ def _instance_row(one: _Object, *, wide: bool) -> _Object:
     return {
         "address": address_of(one),
         "status": status_word(one),
+        "datacenter": one.get("datacenter"),
         **{name: one.get(name) for name in (*LABEL_NAMES, "weight", "tags")},
         "heartbeat": heartbeat if wide else ago(heartbeat),
         "service_id": one.get("service_id"),

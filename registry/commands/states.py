@@ -97,11 +97,18 @@ class State(Struct, frozen=True):
     runbook: str = ""
     can_dismiss: bool = False
     notes: tuple[str, ...] = ()
+    failed_over_to: str | None = None
 
     @property
     def colour(self) -> str:
         """The colour of its first line."""
         return COLOURS.get(self.health, "")
+
+    @property
+    def label(self) -> str:
+        """Its name in a list of services."""
+        there = self.failed_over_to
+        return self.service_name + (f" (failed over to {there})" if there else "")
 
     @property
     def others(self) -> int:
@@ -193,7 +200,7 @@ class States(Struct, frozen=True):
     def headline(self, health: str) -> str:
         """Count the services in this state, and name the first; empty if none is."""
         count = self.counts.get(health, 0)
-        names = some_of([one.service_name for one in self.having(health)], count)
+        names = some_of([one.label for one in self.having(health)], count)
         has_names = bool(self.having(health))
         return _joined(services_are(count, health), names * has_names) if count else ""
 

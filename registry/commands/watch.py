@@ -153,7 +153,7 @@ def _frames(view: "BlockingView", urls: list[str], name: str) -> Iterator[Frame]
         if view.age_s < OLD_S and time.monotonic() >= ask_at_s:
             state = state_of(urls, name, OUTAGE_REFRESH_S) if has_states else None
             lines = []
-            if state and (state.problems or not instances):
+            if state and (state.problems or state.failed_over_to or not instances):
                 lines = state.lines()
             elif not instances:
                 lines = callers_of(urls, name, OUTAGE_REFRESH_S).outage_lines()

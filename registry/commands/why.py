@@ -32,8 +32,10 @@ from registry.commands.replicas import parse_urls, target_options
 from registry.commands.states import DOWN, HEALTHY, State, descriptions, status_word
 from registry.commands.why_groups import grouped, warnings_once
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
+from registry.remote_names import datacenter_of
 from registry.services.advice import ADVICE, Finding
 from registry.services.client_troubles import CLUSTER_REPLACED, CODES
+from registry.texts.wording import age
 
 MAX_LINES = 60
 MAX_QUERY_CHARS = 512
@@ -53,8 +55,9 @@ _AFTER_TIME = re.compile(r"(.*?Z: )(.*)")
 def why(query: str, url: str, output: str) -> None:
     """Say why a service or an instance is listed, or not.
 
-    QUERY is a service name, an id, HOST:PORT, a host or a machine. An id may be ours,
-    or the one that a client of Consul or Eureka has sent. Every replica is asked.
+    QUERY is a service name, an id, HOST:PORT, a host, a machine or a linked datacenter.
+    An id may be ours, or the one that a client of Consul or Eureka has sent. Every
+    replica is asked.
 
     The state of a service does not change the exit code.
     """
@@ -76,6 +79,7 @@ def why(query: str, url: str, output: str) -> None:
     else:
         _note_states(states)
     lines = merged_lines(answers, silent, states if is_terminal() else ())
+    lines += (f"- {link_line(one)}" for one in objects_in(newest.get("links")))
     say(*(line for text in lines for line in text.split("\n")))
 
 
@@ -215,7 +219,7 @@ def _count_lines(
     answer: dict[str, object], *, is_said: bool, has_outages: bool
 ) -> Iterator[str]:
     counts, matched = answer.get("counts"), answer.get("matched")
-    if matched == "nothing" or not isinstance(counts, dict):
+    if matched in ("nothing", "link") or not isinstance(counts, dict):
         return
     instances, total = objects_in(answer.get("instances")), counts.get("instances")
     names = matched != "service" and answer.get("names")
@@ -268,6 +272,7 @@ def _for_people(
             "none_left": bool(said) and one.advice == ADVICE["none_left"],
             "panic": "cut_off" in problems,
             "unrouted": "unrouted" in problems,
+            "failed_over": "failed_over" in problems,
             "warned": True,  # ``merged_lines`` says those of all replicas.
             "machine": answer.get("matched") != "host",
             "machine_draining": one.advice in held,
@@ -320,6 +325,15 @@ def machine_line(machine: dict[str, object]) -> str:
         return text
     off, count = plain(machine.get("taken_off")), plain(machine.get("instance_count"))
     return f"{text}, and takes {off} of its {count} instances off the list"
+
+
+def link_line(link: dict[str, object]) -> str:
+    """Say the state and the delay of a link, as `/why` or `/syncs` shows it."""
+    there = link.get("datacenter") or datacenter_of(str(link.get("name")))
+    age_s = link.get("age_seconds")
+    ago = age(age_s * 1000) if isinstance(age_s, int | float) else None
+    state = f"the link to {plain(there)} is {plain(link.get('state'))}"
+    return f"{state}: its list was last confirmed {plain(ago)}"
 
 
 def check_words(check: dict[str, object]) -> str:
@@ -384,7 +398,9 @@ def _healthy_line(one: dict[str, object], where: str) -> str:
     breaker = f", breaker {plain(one['breaker'])}" if one.get("breaker") else ""
     ids = _ids(one.get("service_id"), one.get("client_id"))
     details = f"{plain(one.get('cause'))} ({ids}{breaker})"
-    if origin := one.get("origin"):
+    if there := one.get("datacenter"):
+        details += f"; it comes from the datacenter {plain(there)}"
+    elif origin := one.get("origin"):
         details += f"; it comes from {plain(origin)}, by the sync {plain(one['sync'])}"
     if one.get("elected") is True:
         details += "; it is the elected leader"

@@ -22,7 +22,9 @@ _WARNED = re.compile(
     r"(?P<request>.*?) from (?P<peer>\S+) at (?P<at>\S+Z): (?P<text>.*)"
 )
 _SINCE = re.compile(r" since (\S+Z)(?=: )")
-_ORIGIN = re.compile(r"; it (?:comes|came) from (?:.*, by (the sync \S+)|.*)$")
+_ORIGIN = re.compile(
+    r"; it (?:comes|came) from (?:(?:.*, by )?(the (?:sync|datacenter) \S+)|.*)$"
+)
 
 
 class _Member(NamedTuple):

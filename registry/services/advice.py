@@ -458,6 +458,26 @@ ADVICE = {
     "sync_stale": "mend its access to the source; the log of {holder} has the details."
     " Its copies stay as they are until then",
     "sync_problems": "`registry sync list` names the problems; most are at the source",
+    "link_gone": "see the log of `registry sync datacenter {there}`, and start it if it"
+    " has ended. If it is no longer needed: `registry sync remove @{there}`",
+    "link_stale": "see whether the replicas in {there} run, and whether {holder}"
+    " reaches them with its token; its log has the details",
+    "not_linked": "`registry sync list` shows the links; `registry sync datacenter`"
+    " runs one",
+    "no_failover": "call it as {remote}, or start the link with `--failover-for"
+    " {service}`",
+    "not_copied": "see that it has an instance in that datacenter, and that the link's"
+    " `--service` and its token there include it",
+    "none_healthy_there": "`registry why {remote}` shows the causes",
+    "addresses_overlap": "calls to these addresses would reach the instances here."
+    " Deregister those if they are gone; callers here must be able to reach the"
+    " addresses of the other datacenter",
+    "remote_twin": "`registry why {id}` shows it. Only its own datacenter can change"
+    " it, and it may be another machine than one with this address here",
+    "remote_instance": "only its own datacenter can change it: run `registry why"
+    " {id}` there",
+    "default_datacenter": "set SERVICE_REGISTRY_DATACENTER at each replica. Consul's"
+    " clients that name the datacenter, as in DNS, need the new name then",
     "unhealthy_at_source": "look at it there; it is listed again as soon as its source"
     " finds it healthy",
     "port_closed": "its machine may be off: see whether {address} runs. It is listed"

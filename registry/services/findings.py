@@ -34,6 +34,7 @@ from registry.model import (
     Transition,
 )
 from registry.ports import ClusterView, ProbeTarget
+from registry.remote_names import datacenter_of, is_remote, plain_name
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
 from registry.services.advice import (
     ADVICE,
@@ -94,7 +95,7 @@ class Explanation(msgspec.Struct):
     """Everything that one replica knows about one query. ``Why`` fills it in."""
 
     query: str
-    # ``service``, ``registration``, ``address``, ``host`` or ``nothing``.
+    # ``service``, ``registration``, ``address``, ``host``, ``link`` or ``nothing``.
     matched: str
     # Names of the services that match, up to a bound.
     names: tuple[str, ...]
@@ -147,16 +148,20 @@ class Explanation(msgspec.Struct):
     held_back: Mapping[str, list[str]] = {}
     # The names that do not reach instances, as another token's service had them first.
     barred: tuple[Finding, ...] = ()
+    # The datacenters whose links matter to the answer, and what is known through them.
+    links: tuple[str, ...] = ()
+    of_links: tuple[Finding, ...] = ()
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
     """Yield the findings, those that concern the whole answer first."""
     yield from _of_replica(known.view)
+    yield from known.of_links
     if known.matched == "nothing":
         meant = f"did you mean {', '.join(known.nearest)}?" if known.nearest else ""
-        text = f"nothing is known as {known.query}"
+        text = f"nothing is known as {known.query}" + " here" * bool(known.links)
         yield Finding("unknown", text, meant or ADVICE["unknown"])
-    elif not known.total and not known.machines:
+    elif not (known.total or known.machines or _is_only_remote(known)):
         advice = ADVICE["no_copy_left" if known.copies else "none_left"]
         text = f"{known.query}: no instance is registered now"
         yield Finding("none_left", text, advice)
@@ -199,6 +204,11 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         yield Finding("warned", f"{source}: {warned.text}", "")
 
 
+def _is_only_remote(known: Explanation) -> bool:
+    """True if the query names a link, or something that only other datacenters have."""
+    return is_remote(known.query) or (bool(known.of_links) and not known.names)
+
+
 def _unrouted(instances: tuple[Instance, ...]) -> Iterator[Finding]:
     addresses: dict[str, list[str]] = {}
     for one in (instance.registration for instance in instances):
@@ -232,6 +242,8 @@ def _gone(end: Transition, known: Explanation) -> Finding:
     kind = kind_of(end.cause)
     code = "expired" if kind in EXPIRIES else "gone"
     text = gone_text(end, _where(end, known), _ids(end.service_id, known))
+    if there := datacenter_of(end.service_id):
+        return Finding(code, f"{text}; it came from the datacenter {there}")
     if (copy := known.copies.get(end.service_id)) is not None:
         return Finding(code, f"{text}; it came from {copy.origin}")
     if kind is CauseKind.REPLACED and end.service_id in known.revivable:
@@ -313,7 +325,9 @@ def _of_instance(
     not_passing = _checks_not_passing(instance)
     blamed = next((pair for pair in not_passing if _is_cause(instance, *pair)), None)
     machine = next((each for each in known.machines if each.holds(instance)), None)
-    if machine is not None:
+    if r.datacenter:
+        advice = ADVICE["remote_instance"].format(id=plain_name(r.service_id))
+    elif machine is not None:
         name = shlex.quote(machine.name)
         advice = ADVICE[f"machine_{status.value}"].format(machine=name)
     elif blamed is not None:
@@ -327,7 +341,9 @@ def _of_instance(
         advice = ADVICE[status.value].format(id=r.service_id)
     else:
         advice = _advice_on_cause(instance, known, settings)
-    if r.copy is not None:
+    if r.datacenter:
+        text += f"; it comes from the datacenter {r.datacenter}"
+    elif r.copy is not None:
         text += f"; it comes from {r.copy.origin}, by the sync {r.copy.sync}"
     yield Finding(status.value, text, advice)
     for check, result in not_passing:

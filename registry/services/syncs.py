@@ -43,8 +43,9 @@ from registry.errors import (
     UnknownSync,
 )
 from registry.model import ServiceId, ServiceName, Status
+from registry.remote_names import datacenter_of, is_remote
 from registry.replication.context import ReplicaContext
-from registry.services.advice import Finding, finding
+from registry.services.advice import ADVICE, Finding, finding
 from registry.services.discovery import CONSISTENT, Discovery
 from registry.services.findings import time_of
 
@@ -104,6 +105,8 @@ def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
     record = catalog.syncs.records[name]
     if record.report.kind == "kubernetes":  # It also keeps slices in its cluster.
         return False
+    if is_remote(name):  # Without its link, no service can fail over.
+        return False
     if not record.term:
         drained = (_is_drained(catalog, *one) for one in record.report.ended_drained)
         return record.report.ended_empty and all(drained)
@@ -140,6 +143,9 @@ def sync_findings(
     if (record := catalog.syncs.records.get(name)) is None or record.is_removed:
         return
     report, state = record.report, state_of(record, now_ms)
+    there = datacenter_of(name)
+    subject = f"the link to {there}" if there else f"the sync {name}"
+    gone = ADVICE["link_gone" if there else "sync_gone"].format(sync=name, there=there)
     last = f"its last report came at {time_of(record.at_ms)}, from {report.holder}"
     if outdates_nothing(catalog, name, now_ms) and not catalog.syncs.copies_of(name):
         if not report.is_stopping:
@@ -147,16 +153,16 @@ def sync_findings(
             yield finding("sync_gone", text, sync=name)
         return
     if state is SyncState.EXPIRED:
-        text = f"the sync {name} is gone, and its copies have ended: {last}"
-        yield finding("sync_gone", text, sync=name)
+        text = f"{subject} is gone, and its copies have ended: {last}"
+        yield Finding("sync_gone", text, gone)
         return
     if state is SyncState.GONE:
         verb = "was stopped" if report.is_stopping else "is gone"
-        text = f"the sync {name} {verb}: {last}. Its copies may be outdated"
+        text = f"{subject} {verb}: {last}. Its copies may be outdated"
         if report.ttl_seconds:
             end_ms = record.at_ms + int(report.ttl_seconds * 1000)
             text += f", and stay at least until {time_of(end_ms)}"
-        yield finding("sync_gone", text, sync=name)
+        yield Finding("sync_gone", text, gone)
     elif state is SyncState.STALE:
         since_ms = max(0, record.at_ms - int(report.source_age_s * 1000))
         what = "a part of its source" if report.is_partial else "its source"
@@ -164,14 +170,17 @@ def sync_findings(
         if report.is_part_empty:
             risk = "it misses what is added there"
         text = (
-            f"the sync {name} has not been able to read {what} since"
+            f"{subject} has not been able to read {what} since"
             f" {time_of(since_ms)}, so {risk}"
         )
         text += f": {report.source_error}" if has_details else ""
-        yield finding("sync_stale", text, holder=report.holder)
+        advice = ADVICE["link_stale" if there else "sync_stale"]
+        yield Finding(
+            "sync_stale", text, advice.format(holder=report.holder, there=there)
+        )
     if has_details and (problem := next(filter(concerns, report.problems), "")):
         more = report.problem_count - 1
-        text = f"the sync {name} has a problem: {problem}"
+        text = f"{subject} has a problem: {problem}"
         yield finding("sync_problems", text + (f" (and {more} more)" * (more > 0)))
 
 

@@ -20,8 +20,10 @@ from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.tombstones import Gone
 from registry.errors import NotPermitted
+from registry.fields import ANY_NAME
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.model import (
+    MARK,
     Copy,
     Drain,
     Instance,
@@ -30,9 +32,11 @@ from registry.model import (
     Status,
     Transition,
 )
+from registry.remote_names import datacenter_of, is_remote, link_name, plain_name
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import held_back
 from registry.selection.steps import is_routed
+from registry.services import why_links
 from registry.services.advice import Finding, finding
 from registry.services.barred_names import barred_findings
 from registry.services.client_troubles import ENDED_BY_OTHER, ClientTrouble
@@ -55,6 +59,7 @@ MAX_MACHINES = 5
 MAX_OF_SYNCS = 5
 
 _WORDS = re.compile(r"[\w.~-]+")
+_ADDRESS = re.compile(r"[\d.]+|.*:\d+|.*::.*")
 _HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
 
 
@@ -89,12 +94,17 @@ class Why:
         is_exact: bool = False,
         may_set_policy: bool = False,
     ) -> Explanation:
-        """Explain a service name, an id, ``host:port``, a host or a machine.
+        """Explain a service name, an id, ``host:port``, a host, a machine or a link.
 
         ``sees(name)`` tells whether the client may know of a service. The answer is as
         if there were no others. ``is_exact``: do not search the ids of clients.
         """
+        twins: list[Finding] = []
+        if self.catalog.datacenters() and not self.catalog.counts(query)[0]:
+            twins = await why_links.twins_of(self.catalog, query, sees, self._lane)
         match = await self._matcher.match(query, sees, is_exact=is_exact)
+        if twins and match.kind == "nothing":
+            match = Match("address" if place_of(query) else "host")
         # Nothing below waits, so the whole answer is of one moment.
         is_service = match.kind == "service"
         names = (query,) if is_service else _names(match.registrations())
@@ -102,6 +112,7 @@ class Why:
         self._add_instances(known, match, sees)
         self._add_routing(known, match, sees)
         self._add_past(known, match, sees, may_set_policy=may_set_policy)
+        self._add_links(known, sees, twins)
         self._add_origins(known, match, sees)
         self._add_requests(known, match, sees)
         known.findings = tuple(findings_of(known, self._settings))
@@ -114,6 +125,8 @@ class Why:
         # Instances with problems come first, so that they are not cut off the answer.
         listed = tuple(sorted(match.found, key=is_well)[:MAX_INSTANCES])
         known.instances = listed
+        # Our drains, machines and services say nothing of a remote instance's address.
+        listed = _ours(listed)
         known.drains = self._drains(listed)
         known.in_maintenance = frozenset(self._in_maintenance(listed))
         known.sharing = self._sharing(listed)
@@ -132,7 +145,7 @@ class Why:
         """Add why calls go elsewhere than the statuses suggest."""
         known.unrouted = tuple(filter(self._is_unrouted, known.instances))
         known.held_back = dict(self._held_back(known.instances))
-        known.barred = barred_findings(self.catalog, match.found, sees)
+        known.barred = barred_findings(self.catalog, _ours(match.found), sees)
         known.panicking = tuple(filter(self._is_panic, known.names))
         known.unresolved = tuple(islice(self._unresolved(match.found), MAX_UNRESOLVED))
 
@@ -158,6 +171,22 @@ class Why:
         if match.kind == "host" and match.found:
             known.lost = self._lost(known.query, sees)
 
+    def _add_links(self, known: Explanation, sees: Sees, twins: list[Finding]) -> None:
+        """Add the links that matter, and why a service does or does not fail over."""
+        catalog, query = self.catalog, known.query
+        links = [datacenter_of(name) for name in known.names if is_remote(name)]
+        found: Iterable[Finding] = ()
+        if known.matched == "link":
+            links = [query.removeprefix(MARK)]
+            found = why_links.of_link(catalog, links[0])
+        elif known.matched == "service" or (
+            known.matched == "nothing" and _is_name(query) and sees(query)
+        ):
+            links = why_links.links_of(catalog, query)
+            found = why_links.of_service(catalog, query, sees)
+        known.links = tuple(d for d in catalog.datacenters() if d in links)
+        known.of_links = (*found, *twins)
+
     def _add_origins(self, known: Explanation, match: Match, sees: Sees) -> None:
         """Add the service, client's id and sync of each registration in the answer."""
         ids = (
@@ -170,9 +199,9 @@ class Why:
             known.service_names = self._services(ids, known.names, sees)
         holders = filter(None, map(self.catalog.last_holder, ids))
         copies = {r.service_id: r.copy for r in holders if r.copy and sees(r.name)}
-        is_missing = not match.found
+        is_missing = not match.found and match.kind != "link"
         of_syncs = chain(
-            self._of_syncs(known.query, copies.values(), sees, is_missing=is_missing),
+            self._of_syncs(known, copies.values(), sees, is_missing=is_missing),
             _listed_twice(match.found if copies else ()),
         )
         known.copies, known.of_syncs = copies, tuple(islice(of_syncs, MAX_OF_SYNCS))
@@ -242,7 +271,7 @@ class Why:
         lost: dict[str, Finding] = {}
         for key, gone in last.items():
             r = gone.registration
-            if r.is_machine or r.name in lost or catalog.count_at(key):
+            if r.is_machine or r.name in lost or catalog.slots_at(key):
                 continue
             is_recent_loss = gone.at_ms > since_ms and kind_of(gone.cause) in LOSSES
             if is_recent_loss or r.name in catalog.outages.down:
@@ -267,17 +296,21 @@ class Why:
         return tuple(machines.values())
 
     def _of_syncs(
-        self, query: str, copies: Collection[Copy], sees: Sees, *, is_missing: bool
-    ) -> Iterator[Finding]:
+        self, known: Explanation, copies: Collection[Copy], sees: Sees,
+        *, is_missing: bool,
+    ) -> Iterator[Finding]:  # fmt: skip
         """Any sync may be the reason why something is missing."""
-        names = dict.fromkeys(copy.sync for copy in copies)
+        query, links = known.query, map(link_name, known.links)
+        names = dict.fromkeys((*links, *(copy.sync for copy in copies)))
         records, now_ms = self.catalog.syncs.records, self._clock.wall_ms()
         origins = tuple({copy.origin for copy in copies})
         pods = (o.removeprefix("pod ") for o in origins if o.startswith("pod "))
         origins += tuple({f"namespace {pod.partition('/')[0]}:" for pod in pods})
 
         def concerns(problem: str) -> bool:
-            return problem.startswith(origins) or query in _WORDS.findall(problem)
+            if known.matched == "link" or problem.startswith(origins):
+                return True
+            return plain_name(query) in _WORDS.findall(problem)
 
         others = 0
         for name in names | (dict.fromkeys(records) if is_missing and sees("") else {}):
@@ -289,7 +322,7 @@ class Why:
                 yield from sync_findings(
                     self.catalog, name, now_ms, has_details=sees(""), concerns=concerns
                 )
-            else:
+            elif not is_remote(name):
                 others += has_problem(record, now_ms)
         if others:
             text = f"if a sync should list it: {others} of {len(records)} have trouble"
@@ -430,6 +463,14 @@ class Why:
             if p  # Services without a port share only their host.
         )
         return tuple((address, names) for address, names in used if len(names) > 1)
+
+
+def _is_name(query: str) -> bool:
+    return ANY_NAME.fullmatch(query) is not None and not _ADDRESS.fullmatch(query)
+
+
+def _ours(instances: Iterable[Instance]) -> tuple[Instance, ...]:
+    return tuple(one for one in instances if not one.registration.datacenter)
 
 
 def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:

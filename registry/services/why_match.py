@@ -9,10 +9,12 @@ from registry.catalog.commands import Key
 from registry.catalog.tombstones import Gone
 from registry.catalog.views import Catalog
 from registry.model import (
+    MARK,
     Instance,
     Registration,
     ServiceId,
 )
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.services.machines import Machine, Sees, machines_known_as
 from registry.services.nearest import nearest_names
@@ -68,7 +70,8 @@ class Matcher:
         )
         if is_unknown and not namesakes:
             known = chain(self._catalog.names(), self._catalog.historic_names())
-            others = (name for name in known if name != query and sees(name))
+            alike = (name for name in known if is_remote(name) == is_remote(query))
+            others = (name for name in alike if name != query and sees(name))
             nearest = await nearest_names(query, others, MAX_NEAREST, self._lane)
         # The catalog may have changed during the search.
         match = self._match(query, sees, namesakes)
@@ -101,8 +104,10 @@ class Matcher:
         found = list({each.registration.service_id: each for each in on_it}.values())
         found.sort(key=lambda each: each.registration.generation)
         left = [] if found else seen_of(catalog.gone_from(query), sees)
-        kind = "host" if found or left or machines else "nothing"
-        return Match(kind, found, left, machines)
+        if found or left or machines:
+            return Match("host", found, left, machines)
+        is_link = query.removeprefix(MARK) in catalog.datacenters() and sees("")
+        return Match("link" if is_link else "nothing")
 
     def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> Match:
         ids = dict.fromkeys((query, *namesakes))

@@ -51,7 +51,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_services_down": (GAUGE, "Services that are down: ended, failing or"
             " missed", "reason"),
         "registry_services_failed_over": (GAUGE, "Services that are degraded because"
-            " they are failed over to a linked datacenter", "datacenter"),
+            " they are failed over to this linked datacenter", "to"),
         "registry_services_unserved": (GAUGE, "Services whose calls fail, and unknown"
             " names that callers ask for; not those that may be empty"),
         "registry_instances_failed": (GAUGE, "Instances that are lost or unhealthy,"
@@ -64,7 +64,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service has"
             " come back from a failure", "service_name"),
         "registry_service_failed_over": (GAUGE, "1 while a service is degraded because"
-            " it is failed over", "service_name datacenter"),
+            " it is failed over to this datacenter", "service_name to"),
         "registry_service_state": (GAUGE, "1 for the state of a service",
             "service_name state"),
         "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"

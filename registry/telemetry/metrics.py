@@ -22,7 +22,6 @@ from prometheus_client.registry import Collector
 from registry.catalog.views import Catalog
 from registry.pacer import Lane
 from registry.ports import ClusterView, MemberView
-from registry.remote_names import link_name
 from registry.replication.readiness import is_new_cluster
 from registry.telemetry import logs
 from registry.telemetry.counters import Counters, Counts, Latencies
@@ -123,9 +122,7 @@ class Metrics(Counters, Collector):
         for name, value in seen.items():
             yield _family(name, {(): value} if caught_up else {})
         yield _number("registry_catalog_index", catalog.index)
-        links = map(link_name, catalog.datacenters())
-        copied = sum(len(catalog.syncs.copies_of(link)) for link in links)
-        yield _number("registry_registrations", catalog.registrations - copied)
+        yield _number("registry_registrations", catalog.registrations)
         yield _number("registry_service_names", catalog.services)
         yield _number("registry_registrations_bytes", catalog.size_bytes)
         yield _number("registry_addresses_drained", catalog.drained)

@@ -22,6 +22,8 @@ OF_SERVICES = {
     "RegistryServiceDegraded",
     "RegistryServiceCallsFail",
     "RegistryServiceHasNoLeader",
+    "RegistryServiceFailedOver",
+    "RegistryManyFailedOver",
     "RegistryOutagesLeftOut",
     "RegistryDegradedLeftOut",
 }
@@ -59,6 +61,7 @@ WELL: Series = {
     'registry_raft_peer_up{peer="second"}': _for_ever("1"),
     "registry_raft_slow_syncs_total": _for_ever("0"),
     'registry_sync_age_seconds{sync="vm"}': _for_ever("5"),
+    'registry_sync_age_seconds{sync="@west"}': _for_ever("5"),
     'registry_sync_problems{sync="vm"}': _for_ever("0"),
     'registry_service_down{service_name="shop"}': _for_ever("_"),
     "registry_raft_disk_free_bytes": _for_ever("2e9"),
@@ -195,6 +198,10 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "a sync that is gone": (
         {'registry_sync_age_seconds{sync="vm"}': _for_ever("0+60")},
         {"RegistrySyncOutdated"},
+    ),
+    "a broken link": (
+        {'registry_sync_age_seconds{sync="@west"}': _lately("5", "65+60")},
+        {"RegistryLinkBroken"},
     ),
     "a sync with a broken file": (
         {'registry_sync_problems{sync="vm"}': _for_ever("1")},

@@ -18,7 +18,8 @@ STEP_S, SCRAPE_S, MINUTE = 5, 15, 60
 JOB = "service-registry"
 DOWN, DEGRADED = "RegistryServiceDown", "RegistryServiceDegraded"
 CALLS_FAIL, NO_LEADER = "RegistryServiceCallsFail", "RegistryServiceHasNoLeader"
-OURS = 'alertname=~"RegistryService[A-Z].*|.*LeftOut", service_name=~"shop|"'
+FAILED_OVER = "RegistryServiceFailedOver"
+OURS = 'alertname=~"RegistryService[A-Z].*|.*LeftOut|.*Many.*", service_name=~"shop|"'
 PAYMENTS = {"owner": "payments", "runbook": "https://wiki/shop"}
 V1_ONLY = Policy(routes=(Route(subset=Subset(version="v1")),))
 WHY = "`registry why shop` says since when, why, and who calls it."
@@ -90,6 +91,7 @@ class Night(Platform):
         labels["severity"] = "page" if alert in (DOWN, NO_LEADER) else "ticket"
         section = {DOWN: "a-service-is-down", DEGRADED: "a-service-is-degraded"}
         section[NO_LEADER] = "a-service-has-no-leader"
+        section[FAILED_OVER] = "a-service-is-failed-over"
         anchor = section.get(alert, "calls-to-a-service-fail")
         notes = {"summary": summary, "try": advice, "service_runbook": runbook}
         notes |= {"runbook": f"docs/operations.md#{anchor}", "runbook_url": url}
@@ -127,7 +129,7 @@ class Night(Platform):
             ],
             "alert_rule_test": self._told,
         }  # fmt: skip
-        only = "chosen|Service[A-Z]|LeftOut|Breakers"
+        only = "chosen|Service[A-Z]|LeftOut|Breakers|Many"
         play([test], self._folder, interval=f"{SCRAPE_S}s", only=only)
 
 
@@ -484,4 +486,31 @@ async def test_another_cluster_in_the_same_job_hides_no_outage(at):
     at.die("shop")
     await at.passes(30)
     await at.passes(30, fires=[DOWN])
+    at.check()
+
+
+async def test_a_failover_is_a_ticket_and_pages_when_its_link_falls_silent(at):
+    at.link("shop")
+    at.up(metadata=PAYMENTS)
+    at.lose()
+    await at.passes(5 * MINUTE, fires=[], each=at.link)
+    ticket, url = f"{FAILED_OVER}@payments", PAYMENTS["runbook"]
+    await at.passes(SCRAPE_S, fires=[ticket], each=at.link)
+    advice = "`registry why shop` says what has happened to its instances here."
+    summary = "The service shop is failed over to west"
+    at.says(FAILED_OVER, summary, advice, "payments", url, url)
+    await at.passes(MINUTE)
+    await at.passes(SCRAPE_S, fires=[f"{DOWN}@payments", ticket])
+    broken = "the link to the datacenter that takes its calls is broken"
+    summary = f"The service shop is down here, and {broken}"
+    at.says(DOWN, summary, WHY, "payments", url, url)
+    at.check()
+
+
+async def test_many_failovers_share_one_ticket(at):
+    names = ["shop", *(f"other{n}" for n in range(19))]
+    at.link(*names)
+    at.die(*names)
+    await at.passes(5 * MINUTE, each=at.link)
+    await at.passes(SCRAPE_S, fires=["RegistryManyFailedOver"], each=at.link)
     at.check()

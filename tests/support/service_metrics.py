@@ -14,10 +14,13 @@ from registry.catalog.commands import (
     NoteLooks,
     NoteTraffic,
     NoteVersions,
+    ReportSync,
     ServiceCounts,
+    SyncReport,
     VersionCounts,
 )
 from registry.catalog.lapsing import Term
+from registry.model import Copy
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.states.series import ServiceSeries
 from registry.services.versions.answers import Versions
@@ -85,6 +88,22 @@ class Platform(CatalogDriver):
         for name in names:
             self.up(name)
             self.lose(name)
+
+    def link(self, *names):
+        """Renew the link to the west, and copy one instance of each service."""
+        record = self.catalog.syncs.records.get("@west")
+        report = SyncReport(
+            kind="datacenter", holder="link", ttl_seconds=3600, failover=("*",)
+        )
+        expected = record.position if record else 0
+        self._now(ReportSync, name="@west", report=report, expected=expected)
+        fence = (self.catalog.syncs.records["@west"].term, 0)
+        for name in names:
+            copy = {"copy": Copy("@west", "west", "1", ""), "fence": fence}
+            remote = f"{name}@west"
+            self.register(
+                remote, remote, "10.1.0.1", ttl_seconds=0, is_separate=True, **copy
+            )
 
     def lead(self, name="shop", one="a"):
         lead(self, name, f"{name}-{one}", self.clock.wall_ms())

@@ -41,7 +41,7 @@ async def test_a_failed_over_service_is_degraded_and_keeps_its_cause():
     assert (problem["code"], problem["address"]) == ("failed_over", "10.0.0.1:80")
     assert "exit code 3" in problem["cause"]
     assert (callers["state"], callers["outage"]) == ("up", None)
-    assert found['registry_services_failed_over{datacenter="west"}'] == 1
+    assert found['registry_services_failed_over{to="west"}'] == 1
     assert not any(name.startswith("registry_service_down{") for name in found)
 
 

@@ -45,6 +45,7 @@ from registry.services.refusals import Refusal
 from registry.services.states.answers import States
 from registry.services.states.verdict import HealthState
 from registry.services.why import Why
+from registry.services.why_links import link_states
 
 MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.
@@ -166,6 +167,10 @@ class ExplainApi(Endpoints):
         sees = _sees(request)
         known = Dependencies(self._context, self._context.traffic, sees)
         document = _document(explanation, why)
+        if explanation.links:
+            catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
+            links = link_states(catalog, explanation.links, now_ms)
+            document["links"] = msgspec.to_builtins(links)
         names = (*explanation.lost, *explanation.names) or (asked,)
         lane = self._context.pacer.lane("why")
         found = {n: one async for n in lane.paced(names) if (one := known.finding(n))}

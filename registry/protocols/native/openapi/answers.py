@@ -25,6 +25,7 @@ from registry.services.machine_list import Usage
 from registry.services.states.answers import ServiceHealth
 from registry.services.states.verdict import HealthState
 from registry.services.syncs import SyncState
+from registry.services.why_links import LinkState
 
 TEMPLATE = "#/components/schemas/{name}"
 
@@ -466,7 +467,7 @@ class Why(Struct):
     """The state of a service, registration, address or host, and what to try."""
 
     query: str
-    matched: Literal["service", "registration", "address", "host", "nothing"]
+    matched: Literal["service", "registration", "address", "host", "link", "nothing"]
     names: list[str]
     counts: Counts
     findings: list[Finding]
@@ -481,6 +482,7 @@ class Why(Struct):
     replica: Replica
     outages: list[Finding] | UnsetType = UNSET
     states: list[ServiceHealth] | UnsetType = UNSET
+    links: list[LinkState] | UnsetType = UNSET
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
 
 

@@ -4,6 +4,7 @@ import asyncio
 import re
 
 from registry.services.states.series import MAX_DOWN
+from tests.support.catalog_driver import OnEvents
 from tests.support.service_metrics import Platform
 
 PREVIEWS = [f"preview-{number:03}" for number in range(MAX_DOWN)]
@@ -168,3 +169,34 @@ async def test_versions_have_a_bounded_number_of_series_and_the_worse_one_is_kep
     assert [one.split('"')[1] for one in shown] == ["shop"] * 5 + ["a"]
     assert any(hashes[7] in one for one in shown)
     assert scraped["registry_versions_left_out"] == 8 + 1
+
+
+async def test_a_failed_over_service_still_lacks_its_leader():
+    at = Platform()
+    at.link("shop")
+    at.up()
+    at.lead()
+    at.lose()
+    problem = '{service_name="shop",state="degraded",problem="no_leader"}'
+    assert f"registry_service_problem{problem}" in await at.scrape()
+
+
+async def test_failovers_do_not_take_the_series_of_other_degraded_services():
+    at = Platform(max_services=1)
+    at.link("cart")
+    at.die("cart")
+    at.expect(1)
+    state = 'registry_service_state{service_name="shop",state="degraded"}'
+    assert state in await at.scrape()
+
+
+def test_a_failover_is_logged_but_no_change_of_a_remote_instance():
+    at, events = Platform(), []
+    at.machine.listen(OnEvents(events.extend))
+    at.link("shop")
+    at.up()
+    assert [(one.what, one.name, one.transition.after) for one in events] == [
+        ("failover", "shop", "failover:on"),
+        ("registered", "shop", ""),
+        ("failover", "shop", "failover:off"),
+    ]
