@@ -124,7 +124,10 @@ def reference_lines() -> list[str]:
             default = str(default).lower()
         env = f"`{setting.env}`" if setting.env else ""
         shown = f"`{default}`" if default not in ("", {}) else ""
-        lines.append(f"| `{setting.name}` | {env} | {shown} | {setting.help} |")
+        meaning = setting.help
+        if setting.alias:
+            meaning += f"; also `{setting.alias}` and `{setting.env_alias}`"
+        lines.append(f"| `{setting.name}` | {env} | {shown} | {meaning} |")
     return lines
 
 

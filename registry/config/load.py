@@ -84,6 +84,27 @@ class _Reading:
         else:
             self.origins[setting.name] = source
 
+    def take_alias(
+        self, setting: Setting, raw: object, source: str, place: str, rival: str
+    ) -> None:
+        """Take a value under a setting's second name, after that under its first.
+
+        ``rival`` is the source whose value must agree. Version 0.3.0 ignored the second
+        names, so a wrong value is only a warning.
+        """
+        tried, name = _Reading(self.home), setting.name
+        tried.take(setting, raw, source, place)
+        self.warnings += tried.mistakes
+        if name not in tried.values:
+            return
+        if self.origins.get(name) == rival and self.values[name] != tried.values[name]:
+            self.mistakes.append(
+                f"{place} = {_shown(raw)}: is another name for {name}, which is"
+                f" {_shown(self.values[name])} ({rival}): keep one"
+            )
+        self.values |= tried.values
+        self.origins |= tried.origins
+
     def refuse(
         self, setting: Setting, raw: object, place: str, error: ValueError
     ) -> None:
@@ -233,12 +254,15 @@ def _take_respelled(
 
     Version 0.1.0 ignored such keys, so a wrong value must not prevent the start.
     """
-    place = f"{shown}: {name}"
+    place, source = f"{shown}: {name}", f"file {shown}"
+    if name == setting.alias:
+        reading.take_alias(setting, value, source, place, rival=source)
+        return
     if setting.name in reading.origins or setting.name in reading.failed:
         reading.warnings.append(f"{place}: is ignored, as {setting.name} is set")
         return
     tried = _Reading(reading.home)
-    tried.take(setting, value, f"file {shown}", place)
+    tried.take(setting, value, source, place)
     reading.values |= tried.values
     reading.origins |= tried.origins
     reading.warnings += [*tried.warnings, *tried.mistakes]
@@ -272,7 +296,10 @@ def _read_environment(
         except ValueError as error:
             reading.refuse(setting, written, place, error)
         else:
-            if not isinstance(value, str) or value.strip():
+            is_set = not isinstance(value, str) or value.strip()
+            if is_set and name == setting.env_alias:
+                reading.take_alias(setting, value, place, place, f"env {setting.env}")
+            elif is_set:
                 reading.take(setting, value, place, place)
         _keep_folder(reading, base, setting, written, place)
     for name, meant in unknown_names(environ):

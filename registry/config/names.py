@@ -14,7 +14,7 @@ import difflib
 import re
 from collections.abc import Iterator, Mapping
 
-from registry.config.table import BY_NAME, SECTIONS, SETTINGS, Setting
+from registry.config.table import BY_ALIAS, BY_ENV, BY_NAME, SECTIONS, SETTINGS, Setting
 from registry.texts.spelling import Names
 
 ENV_PREFIX = "SERVICE_REGISTRY_"
@@ -33,7 +33,7 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_ROLE_FILE",
     }
 )
-KNOWN: frozenset[str] = OTHER_ENV | {s.env for s in SETTINGS if s.env}
+KNOWN: frozenset[str] = OTHER_ENV | set(BY_ENV)
 _CLIENTS_FILE, _REPLICAS_FILE = (
     "SERVICE_REGISTRY_TOKEN_FILE",
     "SERVICE_REGISTRY_TOKENS_FILE",
@@ -77,7 +77,7 @@ _LINK_TO_SERVICE = re.compile(r"(\w+)_SERVICE_(HOST|PORT(_\w+)?)")
 
 def setting_of(key: str) -> Setting | None:
     """Return the setting that a dotted key of the file means."""
-    return BY_NAME.get(key) or BY_NAME.get(_KEYS.meant(key) or "")
+    return BY_NAME.get(key) or BY_ALIAS.get(key) or BY_NAME.get(_KEYS.meant(key) or "")
 
 
 def section_of(key: str) -> str:

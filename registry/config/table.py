@@ -42,6 +42,9 @@ class Setting:
     parse: Parser
     help: str
     secret: bool = False
+    # A second key in the file, and a second variable.
+    alias: str = ""
+    env_alias: str = ""
 
 
 SETTINGS: tuple[Setting, ...] = (
@@ -162,7 +165,9 @@ SETTINGS: tuple[Setting, ...] = (
         "consul.datacenter",
         "SERVICE_REGISTRY_CONSUL_DATACENTER",
         parse_datacenter,
-        "name of the datacenter for Consul's clients and in DNS",
+        "name of this datacenter: in the console, for Consul's clients and in DNS",
+        alias="datacenter",
+        env_alias="SERVICE_REGISTRY_DATACENTER",
     ),
     Setting(
         "consul.agent_per_machine",
@@ -350,7 +355,10 @@ SETTINGS: tuple[Setting, ...] = (
 )
 
 BY_NAME: dict[str, Setting] = {setting.name: setting for setting in SETTINGS}
-BY_ENV: dict[str, Setting] = {s.env: s for s in SETTINGS if s.env}
+BY_ALIAS: dict[str, Setting] = {s.alias: s for s in SETTINGS if s.alias}
+BY_ENV: dict[str, Setting] = {
+    name: s for s in SETTINGS for name in (s.env, s.env_alias) if name
+}
 SECTIONS: frozenset[str] = frozenset(
     s.name.partition(".")[0] for s in SETTINGS if "." in s.name
 )

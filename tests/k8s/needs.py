@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 from registry.client.authorities import CA_SETTING
 from registry.client.credentials import TOKEN_SETTING
 from registry.config.settings import Config
-from registry.config.table import SETTINGS
+from registry.config.table import BY_ENV
 from registry.services.replica_rules import DISK_NEARLY_FULL_BYTES
 from tests.k8s.manifests import (
     Document,
@@ -188,7 +188,7 @@ def disks_are_larger_than_the_alert_for_full_ones(
 
 def settings_are_known(manifests: Manifests) -> Iterator[str]:
     """The registry only warns of an unknown name."""
-    known = {*CLIENT_SETTINGS, *(setting.env for setting in SETTINGS)}
+    known = {*CLIENT_SETTINGS, *BY_ENV}
     given: list[tuple[str, str]] = []
     for name, one in manifests.of("ConfigMap"):
         given += [(name, key) for key in one.get("data", {})]

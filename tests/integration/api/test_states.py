@@ -219,6 +219,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
         "written_schema": SCHEMA,
         "client_address": "127.0.0.1",
         "tokens": False,
+        "datacenter": "dc1",
         "key_store": {
             "keys": 0,
             "max_keys": 500_000,

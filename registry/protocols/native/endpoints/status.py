@@ -95,7 +95,8 @@ class StatusApi(Endpoints):
         locks = None
         if view.caught_up and sees_all:
             locks = self._context.lock_meter.usage()
-        body = cluster_body(view, vitals, codes, client, key_store, locks)
+        datacenter = self._context.config.consul.datacenter
+        body = cluster_body(view, vitals, codes, client, key_store, locks, datacenter)
         return json_response(body)
 
     @handles("GET /activity")

@@ -196,6 +196,7 @@ def cluster_body(
     client_address: str,
     key_store: KeyUsage | None = None,
     locks: LockUsage | None = None,
+    datacenter: str = "",
 ) -> bytes:
     """Return the body of ``GET /cluster``."""
     own = Condition(vitals.version, vitals.sync_p99_s, tuple(degraded))
@@ -233,6 +234,7 @@ def cluster_body(
             "tokens": vitals.has_tokens,
             "key_store": msgspec.to_builtins(key_store),
             "locks": msgspec.to_builtins(locks),
+            "datacenter": datacenter,
         }
     )
 

@@ -657,6 +657,7 @@ class Cluster(Struct):
     tokens: bool
     key_store: KeyUsage | None
     locks: LockUsage | None
+    datacenter: str
 
 
 class KeyFolder(Struct):

@@ -342,3 +342,40 @@ def test_several_threads_may_read_settings_at_once() -> None:
     """`registry doctor` does. Without care, msgspec ends half of these processes."""
     for _ in range(5):
         subprocess.run((sys.executable, "-c", FIRST_USE), check=True, timeout=60.0)
+
+
+SHORT, LONG = "SERVICE_REGISTRY_DATACENTER", "SERVICE_REGISTRY_CONSUL_DATACENTER"
+IN_SECTION = {"consul": {"datacenter": "east"}}
+
+
+@pytest.mark.parametrize(
+    ("file", "environ"),
+    [
+        ({}, {SHORT: "east"}),
+        ({}, {SHORT: "east", LONG: "east"}),
+        ({"datacenter": "east"}, {SHORT: ""}),
+        ({"datacenter": "east"} | IN_SECTION, {}),
+        ({"datacenter": "west"}, {LONG: "east"}),
+        ({"consul": {"datacenter": "west"}}, {SHORT: "east"}),
+    ],
+)
+def test_the_datacenter_has_two_names(tmp_path: Path, file, environ) -> None:
+    write_file(tmp_path, file)
+    loaded = load_in(tmp_path, environ)
+    assert (loaded.config.consul.datacenter, loaded.warnings) == ("east", ())
+
+
+@pytest.mark.parametrize(
+    ("file", "environ"),
+    [({}, {SHORT: "west", LONG: "east"}), ({"datacenter": "west"} | IN_SECTION, {})],
+)
+def test_two_names_must_not_differ(tmp_path: Path, file, environ) -> None:
+    write_file(tmp_path, file)
+    (mistake,) = mistakes_in(tmp_path, environ)
+    assert "'west': is another name for consul.datacenter, which is 'east'" in mistake
+
+
+def test_wrong_value_that_a_release_ignored_prevents_no_start(tmp_path: Path) -> None:
+    loaded = load_in(tmp_path, {SHORT: "Frankfurt am Main"})
+    assert loaded.config.consul.datacenter == "dc1"
+    assert loaded.warnings[0].startswith(f"env {SHORT} = 'Frankfurt am Main': must")
