@@ -14,6 +14,9 @@ imagePullSecrets: []
 # Another NAME for all objects. Never change it later: the volumes are found by it.
 fullnameOverride: ""
 
+# The name of this datacenter, such as east or staging: in the console, for Consul's clients and in DNS. Default: dc1.
+datacenter: ""
+
 # 3 or 5. To change it for a running cluster, follow docs/kubernetes.md.
 replicas: 3
 # Stops the last one or two of five replicas, on the way back to three.
@@ -156,6 +159,34 @@ sync:
     limits: {memory: 256Mi}
   podLabels: {}
   podAnnotations: {}
+
+# Copies the services of other datacenters: docs/datacenters.md. It needs 0.4.0, finalized.
+# Only `datacenter` and `from` are required. After you remove a link, run `registry sync remove @west`.
+links: []
+#  - datacenter: west
+#    from: ["https://registry.west.example:8100"]
+#    # Names, and prefixes with *. Default: all that the token may discover there.
+#    services: ["shop*"]
+#    # true, or a list like `services`. Default: false.
+#    failover: true
+#    # If several links have a failover for a service, the lowest comes first.
+#    order: 1
+#    # How long the copies stay while the link is broken: 20s to 30 days.
+#    ttl: 1h
+#    # A secret whose key `token` holds a token of the other datacenter.
+#    tokenSecret: west
+#    # A secret whose key ca.crt holds its certificate authority. Default: the public ones.
+#    caSecret: west
+#    # One pod writes, and the others stand by.
+#    replicas: 2
+#    # How the pods reach the other datacenter, as the `egress` of a NetworkPolicy.
+#    # Default: the ports of `from`, at any address.
+#    egress: [{to: [{ipBlock: {cidr: 10.2.0.0/16}}]}]
+#    resources:
+#      requests: {cpu: 50m, memory: 128Mi}
+#      limits: {memory: 512Mi}
+#    podLabels: {}
+#    podAnnotations: {}
 
 # Snapshots of the catalog and the keys, on the volume NAME-backup.
 backup:

@@ -93,6 +93,10 @@ metadata:
 {{- if $sync.writeSlices }}{{ $entry = merge $entry (dict "discover" $sync.discover "report" list) }}{{ end -}}
 {{- $entries = append $entries $entry -}}
 {{- end -}}
+{{- range (include "registry.links" . | fromYaml).all -}}
+{{- $account := printf "%s/%s%s" $.Release.Namespace (include "registry.name" $) .suffix -}}
+{{- $entries = append $entries (dict "name" (print "chart" .suffix) "service_account" $account "link" (list .datacenter)) -}}
+{{- end -}}
 # From tokens.entries and tokens.issuers of the release's values.
 {{ with .Values.tokens.issuers }}{{ toToml (dict "issuer" .) }}{{ end }}
 {{ with $entries }}{{ toToml (dict "token" .) }}{{ end }}

@@ -65,6 +65,30 @@
 {{- fail "sync.cluster has no effect: set sync.enabled=true" -}}
 {{- end -}}
 
+{{- $config := .Values.config | default dict -}}
+{{- $set := .Values.settings | default dict -}}
+{{- $own := list .Values.datacenter $set.SERVICE_REGISTRY_DATACENTER $set.SERVICE_REGISTRY_CONSUL_DATACENTER $config.datacenter ($config.consul).datacenter | compact -}}
+{{- if and .Values.datacenter (gt (len $own) 1) -}}
+{{- fail "the value datacenter names this datacenter: remove its name from settings and config" -}}
+{{- end -}}
+{{- /* envFrom may hold the name. */ -}}
+{{- $own = first $own | default (ternary "dc1" "" (empty .Values.envFrom)) | toString -}}
+{{- $linked := list -}}
+{{- range .Values.links -}}
+{{- if eq .datacenter $own -}}
+{{- fail (printf "links has %s, which is the name of this datacenter: give the link, or the value datacenter, another name" $own) -}}
+{{- else if has .datacenter $linked -}}
+{{- fail (printf "links has %s twice: a datacenter has one link, with all its services" .datacenter) -}}
+{{- else if and (hasKey . "order") (not (hasKey . "failover")) -}}
+{{- fail (printf "the order of the link to %s has no effect: set its failover" .datacenter) -}}
+{{- else if and .caSecret (not (contains "https://" (join "," .from))) -}}
+{{- fail (printf "the caSecret of the link to %s has no effect: its URLs must begin with https://" .datacenter) -}}
+{{- else if and .egress (not $r.networkPolicy) (not (kindIs "bool" $.Values.networkPolicy.enabled)) -}}
+{{- fail (printf "the egress of the link to %s has no effect: set secure=true or networkPolicy.enabled=true" .datacenter) -}}
+{{- end -}}
+{{- $linked = append $linked .datacenter -}}
+{{- end -}}
+
 {{- $started := sub $replicas .Values.stoppedReplicas -}}
 {{- if lt $started 3 -}}
 {{- fail "stoppedReplicas is only for five replicas: set stoppedReplicas=0" -}}

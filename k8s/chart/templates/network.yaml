@@ -77,4 +77,34 @@ spec:
     # The API server; 8443 is that of minikube, 16443 that of MicroK8s.
     - ports: [{port: 443}, {port: 6443}, {port: 8443}, {port: 16443}]
 {{- end }}
+{{- range (include "registry.links" . | fromYaml).all }}
+{{- $ports := list }}
+{{- range .from }}
+{{- $url := urlParse . }}
+{{- $usual := list 8100 (ternary 443 80 (eq $url.scheme "https")) }}
+{{- $port := regexFind ":[0-9]+$" $url.host | trimPrefix ":" | atoi }}
+{{- range ternary $usual (list $port) (empty $port) }}{{ $ports = append $ports (dict "port" .) }}{{ end }}
+{{- end }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "registry.metadata" (list $ .suffix) }}
+spec:
+  podSelector:
+    matchLabels: {{ merge dict .labels $ownPods.podSelector.matchLabels | toJson }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - ports: [{port: status}]
+      {{- with $.Values.networkPolicy.clients }}
+      from: {{ toJson . }}
+      {{- end }}
+  egress:
+    - ports: {{ toJson $dns }}
+    - ports: [{port: 8100}]
+      to: [{{ toJson $replicas }}]
+    # The other datacenter.
+    {{- range .egress | default (list (dict "ports" (uniq $ports))) }}
+    - {{ toJson . }}
+    {{- end }}
+{{- end }}
 {{- end }}

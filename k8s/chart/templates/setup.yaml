@@ -22,7 +22,7 @@ A template cannot create them: Argo CD would render new ones at each sync. The j
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- $hasEntries := and $r.tokens (or .Values.tokens.entries .Values.tokens.issuers (.Values.sync).enabled) -}}
+{{- $hasEntries := and $r.tokens (or .Values.tokens.entries .Values.tokens.issuers (.Values.sync).enabled .Values.links) -}}
 
 {{- define "registry.setupMetadata" -}}
 {{ include "registry.metadata" (list . "-setup") }}

@@ -94,6 +94,10 @@ spec:
             {{- if .Values.xds.enabled }}
             - {name: SERVICE_REGISTRY_XDS_BIND, value: "{{ $everywhere }}:18000"}
             {{- end }}
+            {{- with .Values.datacenter }}
+            {{- /* Images of 0.3.0 know only this name of the setting. */}}
+            - {name: SERVICE_REGISTRY_CONSUL_DATACENTER, value: {{ quote . }}}
+            {{- end }}
             {{- range $name, $value := .Values.settings }}
             {{- if regexMatch "^SERVICE_REGISTRY_(NODE_ID|PEERS|ADVERTISE|DATA_DIR|.*BIND|(RAFT_.*|TOKENS?|TLS_CERT|TLS_KEY)_FILE)$" $name }}
             {{- fail (printf "the chart sets %s itself: remove it from settings, and see the values dns, xds, ipv6, raft, tls and tokens" $name) }}

@@ -29,7 +29,16 @@ ENTRIES, _ = steps(
 )
 SECURE = {"secure": True, "backup": ON} | yaml.safe_load(ENTRIES)
 SYNC = ON | {"cluster": "prod"}
+LINKS = yaml.safe_load(*steps("Link another datacenter", "docs/kubernetes.md", "yaml"))
+NORTH = {
+    "datacenter": "north",
+    "from": ["http://[2001:db8::1]:81", "https://n.example"],
+}
+# Kubernetes allows neither this name nor its length.
+ODD = NORTH | {"datacenter": "_" + "n" * 62, "failover": ["a", "b*"], "order": 0}
 EVERYTHING = SECURE | {
+    "datacenter": "east",
+    "links": [*LINKS["links"], ODD],
     "sync": SYNC,
     "replicas": 5,
     "image": {"repository": "images.example:5000/a", "digest": f"sha256:{'0' * 64}"},
@@ -64,7 +73,10 @@ VALUES = {
     "everything": EVERYTHING,
     "cert-manager": EVERYTHING | {"certManager": ON},
     "own secrets": OWN_SECRETS,
-    "open sync": {"sync": SYNC | {"allNamespaces": True, "writeSlices": ["a", "1"]}},
+    "open syncs": {
+        "sync": SYNC | {"allNamespaces": True, "writeSlices": ["a", "1"]},
+        "links": [*LINKS["links"], NORTH],
+    },
 }
 
 
@@ -169,11 +181,35 @@ def test_sync_reads_pods_only_on_request(more):
         assert ("--read-pods" in pods) == bool(values)
 
 
+def test_each_link_gets_only_its_own_right_secrets_and_ports():
+    egress = {"to": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}
+    links = [LINKS["links"][0] | {"egress": [egress], "replicas": 1}, NORTH]
+    manifests = rendered({"secure": True, "links": links}, "a")
+    text = manifests.find("ConfigMap", "a-tokens")["data"]["values.toml"]
+    token_file.read(text)
+    assert tomllib.loads(text)["token"] == [
+        {"name": f"chart-{n}", "service_account": f"{NAME}/a-{n}", "link": [there]}
+        for n, there in (("link-west", "west"), ("link-north", "north"))
+    ]
+    assert "--check-tokens" in json.dumps(manifests.find("Job", "a-setup"))
+    west, north = manifests.chosen({"app.kubernetes.io/component": "link"})
+    assert [one.maker["spec"]["replicas"] for one in (west, north)] == [1, 2]
+    assert west.spec["serviceAccountName"] == "a-link-west"
+    assert "west" not in json.dumps(north.spec)
+    assert "--failover" not in json.dumps(north.spec)
+    ports = {"ports": [{"port": 81}, {"port": 8100}, {"port": 443}]}
+    for name, rule in (("a-link-west", egress), ("a-link-north", ports)):
+        policy = manifests.find("NetworkPolicy", name)["spec"]
+        assert policy["egress"][2:] == [rule]
+        (chosen,) = manifests.chosen(policy["podSelector"]["matchLabels"])
+        assert chosen.maker["metadata"]["name"] == name
+
+
 @pytest.mark.parametrize("values", [SECURE, SECURE | {"sync": SYNC}])
 def test_reused_values_from_before_the_sync_get_its_defaults(values, tmp_path):
     chart = shutil.copytree(CHART, tmp_path / "chart")
     former = yaml.safe_load((chart / "values.yaml").read_text())
-    del former["sync"]
+    del former["sync"], former["links"], former["datacenter"]
     (chart / "values.yaml").write_text(yaml.safe_dump(former))
     assert rendered(values, chart=chart).documents == rendered(values).documents
 
@@ -205,7 +241,7 @@ def test_replicas_understand_the_entries_and_settings():
     values = EVERYTHING | {"tokens": {"entries": entries}, "settings": settings}
     manifests = rendered(values)
     text = manifests.find("ConfigMap", f"{NAME}-tokens")["data"]["values.toml"]
-    grant, _ = token_file.read(text).grants
+    grant, *_ = token_file.read(text).grants
     assert (grant.name, grant.rate_limit.per_second) == ("it's: #1", 1_000_000)
     assert grant.services["write_keys"] == keys
     assert grant.services["lock"] == ("nightly-*",)
@@ -214,6 +250,7 @@ def test_replicas_understand_the_entries_and_settings():
     assert environment["SERVICE_TTL"] == "2000000"
     config = read_unchecked(environment)
     assert config.hana.username == settings["HANA_USERNAME"]
+    assert config.consul.datacenter == "east"
     assert str(config.xds.bind_address) == "[::]:18000"
 
 
@@ -271,6 +308,14 @@ def test_copied_files_are_current(copy, source):
         ({"sync": {"cluster": "a"}}, "sync.enabled"),
         ({"sync": SYNC | {"writeSlices": ["a"]}}, "add it to sync.namespaces"),
         ({"sync": SYNC | {"namespaces": ["a"], "allNamespaces": True}}, "either"),
+        ({"links": [{"datacenter": "a"}]}, "from"),
+        ({"links": [NORTH | {"from": ["https://me:token@a.example"]}]}, "from"),
+        ({"links": [NORTH, NORTH]}, "north twice"),
+        ({"links": [NORTH | {"datacenter": "dc1"}]}, "name of this datacenter"),
+        ({"links": [NORTH | {"order": 1}]}, "set its failover"),
+        ({"links": [NORTH | {"egress": [{}]}]}, "networkPolicy.enabled"),
+        ({"links": [NORTH | {"from": ["http://a"], "caSecret": "a"}]}, "https://"),
+        ({"datacenter": "a", "config": {"datacenter": "b"}}, "remove its name"),
         ({"stoppedReplicas": 1}, "only for five"),
         ({"image": {"repository": "a/b:1"}}, "image.tag"),
         (yaml.safe_load(ENTRIES), "tokens.entries has no effect"),
