@@ -663,6 +663,7 @@ class Cluster(Struct):
     tokens: bool
     key_store: KeyUsage | None
     locks: LockUsage | None
+    datacenter: str
 
 
 class KeyFolder(Struct):
