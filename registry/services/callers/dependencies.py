@@ -21,6 +21,7 @@ from registry.catalog.cause_kinds import (
 from registry.catalog.cause_wording import without_codes
 from registry.catalog.commands import Dependency, DependencyKey
 from registry.catalog.outages import Reason, ServiceState
+from registry.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE, Finding, finding
 from registry.services.callers.naming import Naming
@@ -175,8 +176,9 @@ class Dependencies:
     ) -> None:
         self._context = context
         self._catalog = context.catalog
-        self._verdict = cache(partial(verdict_of, context.catalog, traffic))
         self._now_ms = context.clock.wall_ms()
+        judge = partial(verdict_of, context.catalog, traffic, now_ms=self._now_ms)
+        self._verdict = cache(judge)
         self._lane = context.pacer.lane("dependencies")
         self._naming = Naming(context.catalog)
         self._traffic = traffic
@@ -265,7 +267,7 @@ class Dependencies:
             cause = without_codes(down.cause)
             if down.problem is ProblemCode.MISSED:
                 cause = f"callers have asked for it and got nothing; {cause}"
-            elif down.problem is ProblemCode.CRASHING:
+            elif down.problem in (ProblemCode.CRASHING, ProblemCode.FAILED_OVER):
                 crashes = text_of(verdict.problems[0], verdict, self._catalog)
                 cause = f"{crashes}; {cause}"
             place = f" ({down.address})" if down.address else ""
@@ -297,7 +299,8 @@ class Dependencies:
 
     def _advice(self, verdict: Verdict) -> str:
         catalog, name = self._catalog, verdict.name
-        if verdict.problems[0].code in (ProblemCode.CRASHING, ProblemCode.UNROUTED):
+        own = (ProblemCode.CRASHING, ProblemCode.UNROUTED, ProblemCode.FAILED_OVER)
+        if verdict.problems[0].code in own:
             return advice_of(verdict.problems[0], verdict)
         advice = ADVICE["down"].format(service=name)
         drained = (key for key, _ in catalog.drains() if key[0] == name)
@@ -310,6 +313,8 @@ class Dependencies:
         """Return when an unknown name was last asked for, or 0 if that is long ago."""
         if self._verdict(name).health is not HealthState.UNKNOWN:
             return 0
+        if (there := datacenter_of(name)) and there in self._catalog.datacenters():
+            return 0  # Only that datacenter knows whether it has had such a service.
         at_ms = max(map(self._seen_ms, self._of(name)), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
         return at_ms if is_shown else 0
@@ -323,7 +328,7 @@ class Dependencies:
         name, outage = verdict.name, verdict.outage
         if verdict.health is HealthState.DOWN:
             problem = verdict.problems[0]
-        elif outage is not None and outage.renewed_at:
+        elif outage is not None and outage.renewed_at and not verdict.failed_over_to:
             problem = problem_of(outage)
         else:
             return None

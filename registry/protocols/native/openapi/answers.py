@@ -25,6 +25,7 @@ from registry.services.machine_list import Usage
 from registry.services.states.answers import ServiceHealth
 from registry.services.states.verdict import HealthState
 from registry.services.syncs import SyncState
+from registry.services.why_links import LinkState
 
 TEMPLATE = "#/components/schemas/{name}"
 
@@ -70,7 +71,7 @@ class SnapshotSaved(Struct):
 class HostWritten(Struct):
     """The number of instances on the host that were changed.
 
-    `none_healthy` has up to 100 of its services that have no healthy instance now. It
+    `none_healthy` has up to 100 of its services that have no healthy instance here. It
     is missing if the replica could not know them in time.
     """
 
@@ -124,6 +125,7 @@ class Shown(Struct, kw_only=True):
     separate: bool | UnsetType = UNSET
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
     since: datetime | UnsetType = UNSET
 
 
@@ -173,13 +175,15 @@ class Routing(Struct):
 
 
 class ServiceCounts(Struct):
-    """The number of a service's instances."""
+    """The number of a service's instances, with those of `failed_over_to`."""
 
     service_name: str
     instances: int
     healthy: int
     barred: int | UnsetType = UNSET
     barred_by: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
+    failed_over_to: str | UnsetType = UNSET
 
 
 class Services(Struct):
@@ -297,6 +301,7 @@ class Gone(Struct):
     revivable: bool
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
     client_id: str | UnsetType = UNSET
 
 
@@ -466,7 +471,7 @@ class Why(Struct):
     """The state of a service, registration, address or host, and what to try."""
 
     query: str
-    matched: Literal["service", "registration", "address", "host", "nothing"]
+    matched: Literal["service", "registration", "address", "host", "link", "nothing"]
     names: list[str]
     counts: Counts
     findings: list[Finding]
@@ -481,6 +486,7 @@ class Why(Struct):
     replica: Replica
     outages: list[Finding] | UnsetType = UNSET
     states: list[ServiceHealth] | UnsetType = UNSET
+    links: list[LinkState] | UnsetType = UNSET
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
 
 
@@ -524,6 +530,7 @@ class PickedInstance(Struct, kw_only=True):
     metadata: dict[str, MetadataValue] | UnsetType = UNSET
     effective_weight: float | UnsetType = UNSET
     inflight: int | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
 
 
 class Candidate(Struct, kw_only=True):
@@ -535,6 +542,7 @@ class Candidate(Struct, kw_only=True):
     kept: bool
     reason: str | UnsetType = UNSET
     effective_weight: float | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
 
 
 class Picked(Struct, kw_only=True):
@@ -657,6 +665,7 @@ class Cluster(Struct):
     tokens: bool
     key_store: KeyUsage | None
     locks: LockUsage | None
+    datacenter: str
 
 
 class KeyFolder(Struct):
@@ -738,9 +747,9 @@ class Activity(Struct):
 class Access(Struct):
     """What the client may do: for all services (`*`), for some, or everything.
 
-    `lock` has names of locks, `read_keys` and `write_keys` have keys, and all have
-    prefixes that end in `*`. `page_writes` says why the page may not write at this
-    address, or is empty.
+    `lock` has names of locks, `link` datacenters, `read_keys` and `write_keys` have
+    keys, and all have prefixes that end in `*`. `page_writes` says why the page may not
+    write at this address, or is empty.
     """
 
     tokens: bool
@@ -751,6 +760,7 @@ class Access(Struct):
     report: list[str]
     policy: list[str]
     lock: list[str]
+    link: list[str]
     read_keys: list[str]
     write_keys: list[str]
     backup: bool

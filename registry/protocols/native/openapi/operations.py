@@ -29,6 +29,7 @@ from registry.errors import (
     NotFound,
     NotListed,
     PolicyChanged,
+    RemoteInstance,
     Stopping,
     SyncHeld,
     SyncNameTaken,
@@ -103,7 +104,7 @@ class Operation:
     headers: tuple[str, ...] = ()
 
 
-_UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, *problems.WRITE)
+_UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, RemoteInstance, *problems.WRITE)
 _DRAIN: Problems = (*_UNKNOWN_ID, *problems.BODY, TooManyDrains)
 _SET_POLICY: Problems = (*problems.WRITE, InvalidField, PolicyChanged)
 _CANARY: Problems = (
@@ -123,6 +124,8 @@ _MEMBERS: Problems = (
     AskAnotherMember,
 )
 _READ = options.CONSISTENCY
+_LINK_AGE = ("X-Registry-Link-Age-Ms",)
+_LINK = ("X-Registry-Datacenter", *_LINK_AGE)
 _NEVER_STALE = (options.CONSISTENT, options.MIN_INDEX)
 
 OPERATIONS: dict[str, dict[str, Operation]] = {
@@ -154,7 +157,8 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "All services by name. With `index`: once something has changed",
             answers.Services,
             problems.WATCH,
-            (*options.PAGE, *_READ, *options.BLOCKING),
+            (options.DATACENTERS, *options.PAGE, *_READ, *options.BLOCKING),
+            headers=_LINK_AGE,
         ),
         "GET /services/{service_name}": Operation(
             "The healthy instances of a service. With `index`: once it has changed",
@@ -167,6 +171,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 options.UNCHANGED,
                 options.POLICIES,
             ),
+            headers=_LINK,
         ),
         "GET /events": Operation(
             "A stream of changes as server-sent events. It resumes after the last id",
@@ -174,6 +179,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             problems.WATCH,
             (
                 options.WATCHED,
+                options.DATACENTERS,
                 options.USES,
                 options.POLICIES,
                 *options.RESUMED,
@@ -184,7 +190,8 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "All instances as targets for Prometheus, of every status by default",
             list[answers.Targets],
             problems.READ,
-            (options.WATCHED, *options.FILTERS, *_NEVER_STALE),
+            (options.WATCHED, options.DATACENTERS, *options.FILTERS, *_NEVER_STALE),
+            headers=_LINK_AGE,
         ),
     },
     "Picking": {
@@ -231,6 +238,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             answers.Routing,
             problems.READ,
             _READ,
+            headers=_LINK,
         ),
         "PUT /services/{service_name}/policy": Operation(
             "Set the policy of a service",
@@ -322,6 +330,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 UnknownService,
                 UnknownInstance,
                 AmbiguousId,
+                RemoteInstance,
                 BreakerChanged,
             ),
             body=orders.BREAKER_SCHEMA,
@@ -603,24 +612,28 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (answers.Living, answers.Gone),
             (*problems.READ, UnknownServiceId, AmbiguousId),
             _READ,
+            headers=_LINK,
         ),
         "GET /services/{service_name}/registrations": Operation(
             "Every registration of a service, also where several share an address",
             answers.Registrations,
             problems.READ,
             (*options.REGISTRATIONS, *_READ),
+            headers=_LINK,
         ),
         "GET /services/{service_name}/history": Operation(
             "The last changes of a service's instances, with their causes",
             answers.History,
             problems.READ,
             _READ,
+            headers=_LINK,
         ),
         "GET /history": Operation(
             "The last changes of all services, with their causes",
             answers.Changes,
             problems.READ,
-            (options.WATCHED, options.LIMIT, *_READ),
+            (options.WATCHED, options.DATACENTERS, options.LIMIT, *_READ),
+            headers=_LINK_AGE,
         ),
         "GET /refusals": Operation(
             "Writes that this replica refused, with the errors",
