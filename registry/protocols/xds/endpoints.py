@@ -25,6 +25,7 @@ from registry.protocols.xds.subsets import (
     subsets_in_name,
     subsets_in_policy,
 )
+from registry.selection.routes import may_fail_over
 from registry.selection.steps import is_in
 
 # The largest sum of the weights of one priority.
@@ -79,7 +80,10 @@ class Endpoints:
         ]
         for policy, subsets in meanings or [(present, subsets_in_name(cluster))]:
             groups = await self._of_service(service, policy, subsets, zone)
+            tags = subsets[0].tags if subsets else ()
             for other in policy.failover:
+                if not may_fail_over(other, tags):
+                    continue
                 its_policy = self._catalog.policy_in_force(other)
                 groups += await self._of_service(other, its_policy, [Subset()], zone)
             if groups:
@@ -173,7 +177,8 @@ class Endpoints:
         async for part in self._lane.slices(group.registrations):
             for each in part:
                 weight = (each.weight or 1) if group.is_weighted else 1
-                addresses = _of_one_family(self._hosts.of(each.host) or ())
+                host = self._hosts.name_of(each.host, each.datacenter)
+                addresses = _of_one_family(self._hosts.of(host) or ())
                 targets += [(one, each.port, each.zone, weight) for one in addresses]
         await self._lane.pause()
         # The version must not depend on the order of registrations.
