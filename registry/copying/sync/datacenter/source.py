@@ -20,7 +20,7 @@ from registry.copying.sync.datacenter.replicas import (
     Replicas,
     Unreadable,
 )
-from registry.copying.sync.source import Source
+from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.source_listing import (
     SourceListing,
     Wanted,
@@ -30,9 +30,11 @@ from registry.copying.sync.source_listing import (
 from registry.remote_names import LINK_KIND, link_name, plain_name, remote_name
 from registry.texts.visible import visible
 
-# How long there may be no page, or none that is complete. A replica takes up to 5 s for
-# an answer; the first request gets an answer at once.
-PATIENCE_S, FIRST_PATIENCE_S, INCOMPLETE_S = 12.0, 5.0, 60.0
+# How long there may be no page, of which a replica holds each back for up to 5 s, and
+# how long none may be complete.
+PATIENCE_S, INCOMPLETE_S = 12.0, 60.0
+# How long all replicas may fail at the start.
+FIRST_PATIENCE_S = 5.0
 # The pauses after a complete page, and after all replicas have failed.
 GATHER_S, RETRY_S = 0.05, 0.5
 GRACE_S = 600.0
@@ -79,15 +81,12 @@ class DatacenterSource(Source):
         self._warnings: list[str] = []
         # When the copies from a former cluster end; None: there are none.
         self._grace_ends_s: float | None = None
-        # When the list was last current, and its age when the source counted as lost.
-        self._current_at_s: float | None = None
+        # The times of the last page, and of the last complete one.
+        self._page_at_s = self._complete_at_s = now_s()
+        # The age of the list when the source began to count as lost.
         self._age_s = 0.0
-        self._incomplete_since_s = now_s()
-        self._fails_at_s = now_s() + FIRST_PATIENCE_S
 
     async def follow(self) -> None:
-        self._incomplete_since_s = self._now_s()
-        self._fails_at_s = self._now_s() + FIRST_PATIENCE_S
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._watch_the_time())
@@ -103,20 +102,21 @@ class DatacenterSource(Source):
 
     def check_time(self) -> None:
         """Fail if the list has not been current for too long."""
-        due_s = min(self._fails_at_s, self._incomplete_since_s + INCOMPLETE_S)
-        if self._now_s() >= due_s:
+        due_s = min(self._page_at_s + PATIENCE_S, self._complete_at_s + INCOMPLETE_S)
+        if self._now_s() >= due_s and self.error in ("", NOT_READ):
             self._lose(self._replicas.why_unreadable())
 
-    async def read(self) -> float:
+    async def read(self, *, waits: bool = True) -> float:
         """Read one page, and return how long to pause."""
         is_current = not (self.error or self._pending or self._is_new_list)
         try:
-            page = await self._replicas.page(self._cursor, waits=is_current)
+            page = await self._replicas.page(self._cursor, waits=waits and is_current)
         except Unreadable as error:
-            if error.is_final:
+            patience_s = FIRST_PATIENCE_S if self.error else PATIENCE_S
+            if error.is_final or self._now_s() >= self._page_at_s + patience_s:
                 self._lose(str(error))
             return RETRY_S
-        self._cursor, self._fails_at_s = page.cursor, self._now_s() + PATIENCE_S
+        self._cursor, self._page_at_s = page.cursor, self._now_s()
         self._rewinds += page.rewound
         if page.first:
             self._pending, self._is_new_list = {}, True
@@ -125,14 +125,15 @@ class DatacenterSource(Source):
         if len(self._pending) > limits.MAX_REGISTRATIONS:
             self._pending, self._cursor = {}, None
             self._lose(f"it has over {limits.MAX_REGISTRATIONS} instances")
+            return RETRY_S
         if not page.complete:
             return 0.0
         self._complete(page)
         return GATHER_S
 
     def _lose(self, why: str) -> None:
-        if not self.error and self._current_at_s is not None:
-            self._age_s = self._now_s() - self._current_at_s
+        if not self.error:
+            self._age_s = self._now_s() - self._complete_at_s
         self.name = link_name(self._datacenter)
         if why != self.error:
             self.failed(why)
@@ -158,7 +159,7 @@ class DatacenterSource(Source):
             self._touched |= touched
             if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
                 self._touched = None  # A standby takes no listing.
-        self._current_at_s = self._incomplete_since_s = self._now_s()
+        self._complete_at_s = self._now_s()
         self.name = link_name(self._datacenter)
         if has_changed:
             self.changed()

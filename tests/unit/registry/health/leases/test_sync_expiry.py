@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from registry.catalog.commands import Register, SyncReport
+from registry.catalog.commands import LINKS, Register, SyncReport
 from registry.errors import SyncNameTaken
 from registry.model import Copy
 from registry.services.syncs import BARRED_S, SyncWriter
@@ -62,3 +62,36 @@ async def test_a_token_gets_a_name_again_five_minutes_after_a_forced_removal():
         await asyncio.sleep(3.0)
 
         assert await writer(world, "narrow", "shop").report(REPORT)
+
+
+@virtually
+async def test_a_links_copies_end_by_their_age_however_often_it_restarts():
+    world = World()
+
+    async def report(**fields):
+        link = SyncWriter(
+            world.context, CAUGHT_UP, "@west", client="", covers=lambda _: True,
+            rights=(), deadline_s=world.clock.now_s() + 5.0,
+        )  # fmt: skip
+        return await link.report(
+            SyncReport(kind="datacenter", ttl_seconds=60.0, **fields)
+        )
+
+    async with world.leading():
+        term = await report(holder="first")
+        command = Register(
+            "shop@west", HOST, 80, service_id="a@west", at_ms=0, ttl_seconds=0.0,
+            copy=Copy("@west", "a", "1", ""), fence=(term, 1), is_separate=True,
+            schema=LINKS,
+        )  # fmt: skip
+        await world.propose(command)
+
+        seen = []
+        for number in range(5):
+            await asyncio.sleep(18.0)
+            seen.append(len(world.catalog.syncs.copies_of("@west")))
+            assert await report(holder=f"next {number}", source_error="it is away")
+        await asyncio.sleep(18.0)
+
+    assert seen == [1, 1, 1, 0, 0]
+    assert world.catalog.syncs.records["@west"].term  # It is stale, and not expired.
