@@ -80,7 +80,7 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.remote_names import datacenter_of, is_remote
+from registry.remote_names import datacenter_of, is_remote, link_name
 
 
 def is_panic(service: Service) -> bool:
@@ -196,6 +196,17 @@ class Catalog:
         self._views_built = service.view_number = self._views_built + 1
         return build(service, self._state)
 
+    def own_service(self, name: str) -> ServiceView | None:
+        """Like ``service``, but without any instance of another datacenter."""
+        service = self._state.services.get(ServiceName(name))
+        if service is None or is_remote(name):
+            return None
+        view = self.service(name)
+        if view is None or name not in self._state.failovers.entries:
+            return view
+        crowds = {key: view.crowds[key] for key in service.crowds}
+        return view_of(view.name, view.index, tuple(service.shown.values()), crowds)
+
     def _empty(self, name: str) -> Service | None:
         """Return what holds the index and view of a service with only stand-ins."""
         entries = self._state.failovers.entries
@@ -221,6 +232,11 @@ class Catalog:
         """Return the datacenters that have a link, sorted."""
         links = self._state.failovers.records.items()
         return sorted([datacenter_of(n) for n, one in links if not one.is_removed])
+
+    def has_link(self, datacenter: str) -> bool:
+        """True if this is one of ``datacenters``."""
+        record = self._state.syncs.records.get(link_name(datacenter))
+        return record is not None and not record.is_removed
 
     def _stand_ins(self, key: Key) -> list[Instance]:
         failover = self._state.failovers.entries.get(key[0])
@@ -609,7 +625,7 @@ class Catalog:
         """Return what is stored of a service. Users get the state from ``verdict``."""
         if (outage := outage_of(self._state, ServiceName(name))) is not None:
             return outage.state
-        return ServiceState.UP if name in self._state.services else ServiceState.UNKNOWN
+        return ServiceState.UP if self.counts(name)[0] else ServiceState.UNKNOWN
 
     def missed_outage(self, name: str, index: int) -> Outage | None:
         """Return the present outage if a look-up at ``index`` counts as its miss."""
@@ -735,14 +751,18 @@ class Catalog:
         return self._state.history_of(name).of(ServiceName(name))
 
     def latest(
-        self, count: int, names: Iterable[str] | None = None
+        self,
+        count: int,
+        names: Iterable[str] | None = None,
+        datacenters: Collection[str] = (),
     ) -> list[tuple[ServiceName, Transition]]:
-        """Return the last transitions of all services, or of these, newest first."""
+        """Return the last transitions, newest first; see ``History.latest``."""
         wanted = None if names is None else list(map(ServiceName, names))
         lines = self._state.history.latest(count, wanted)
-        if remote := self._state.remote_history.latest(count, wanted):
-            return nlargest(count, lines + remote, key=lambda line: line[1].position)
-        return lines
+        if not (wanted or datacenters):
+            return lines
+        lines += self._state.remote_history.latest(count, wanted, datacenters)
+        return nlargest(count, lines, key=lambda line: line[1].position)
 
     def historic_names(self) -> tuple[ServiceName, ...]:
         """Return the names of all services that have a history."""

@@ -17,6 +17,11 @@ def named(request: Request) -> Iterable[str]:
     return (parameters.ANY_NAME.read(request),)
 
 
+def named_own(request: Request) -> Iterable[str]:
+    """Like ``named``, where no right would permit a remote service."""
+    return (parameters.NAME.read(request),)
+
+
 def watched(request: Request) -> Iterable[str]:
     """The services in the query; without any: all."""
     names = options.WATCHED.read(request.query)
@@ -48,7 +53,7 @@ READ_SOME = Rule(Right.DISCOVER)
 READ_SOME_KEYS = Rule(Right.READ_KEYS)
 WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
 SET_POLICY = Rule(Right.POLICY, named, is_local=True)
-DECLARE = Rule(Right.REGISTER, named, is_local=True)
+DECLARE = Rule(Right.REGISTER, named_own, is_local=True)
 
 RULES: dict[str, Rule] = {
     "GET /health": OPEN,
@@ -121,6 +126,7 @@ RULES: dict[str, Rule] = {
     "PUT /locks/{lock}/{id}": Rule(Right.LOCK),
     "POST /locks/{lock}/{id}": Rule(Right.LOCK, is_routine=True),
     "DELETE /locks/{lock}/{id}": Rule(Right.LOCK),
+    "GET /export": READ_SOME,
     "GET /syncs": ALL,
     # The handlers check that the sync and each copy are within the client's rights.
     "PUT /syncs/{sync}": Rule(Right.REGISTER, is_routine=True),
@@ -166,6 +172,7 @@ PRIORITIES: dict[str, Priority] = {
     "GET /keys": Priority.COSTLY,
     "GET /sessions": Priority.COSTLY,
     "GET /locks": Priority.COSTLY,
+    "GET /export": Priority.WATCH,
     "GET /syncs": Priority.COSTLY,
     "GET /syncs/{sync}/copies": Priority.COSTLY,
     "POST /syncs/{sync}/copies": Priority.BATCH,

@@ -29,8 +29,8 @@ from registry.catalog.policy import (
     attribute_name,
 )
 from registry.fields import (
+    ANY_SERVICE,
     FLAG,
-    SERVICE,
     Field,
     Kind,
     number,
@@ -192,7 +192,7 @@ _ON = once_each(
     ),
     MAX_WORDS,
 )
-_SERVICE = SERVICE.saying(limits.NAME_RULE)
+_SERVICE = ANY_SERVICE.saying(f"{limits.NAME_RULE}, and @DATACENTER may follow")
 _SUBSET = struct(
     Subset,
     Field("version", _text(limits.MAX_LABEL_LENGTH)),

@@ -235,7 +235,8 @@ def test_copies_that_flap_leave_our_history_and_tombstones():
         east.put("a@west")
         east.end_link("@west")
 
-    assert [name for name, _ in east.catalog.latest(9)] == ["web@west"] * 2 + ["db"] * 2
+    lines = east.catalog.latest(9, datacenters=["west"])
+    assert [name for name, _ in lines] == ["web@west"] * 2 + ["db"] * 2
     assert east.catalog.gone("own") is not None
 
 
