@@ -116,6 +116,9 @@ class Metrics(Counters, Collector):
         catalog = self._catalog
         seen = {"registry_services_total": catalog.instances}
         seen["registry_services_healthy"] = catalog.healthy
+        remote, healthy = catalog.remote_instances
+        seen["registry_remote_instances"] = remote
+        seen["registry_remote_instances_healthy"] = healthy
         for name, value in seen.items():
             yield _family(name, {(): value} if caught_up else {})
         yield _number("registry_catalog_index", catalog.index)
