@@ -15,17 +15,13 @@ from registry.catalog.indexes import STANDS_FOR, stands_for
 from registry.catalog.tombstones import Gone
 from registry.catalog.views import Catalog
 from registry.model import Registration, ServiceId
-from registry.remote_names import is_remote
 
 _READABLE_CHARS = 100
 _DIGEST_BYTES = 8
 
 
 class Scope:
-    """Look-ups among the services for which ``covers`` is true.
-
-    The copies of other datacenters stand for no id.
-    """
+    """Look-ups among the services for which ``covers`` is true."""
 
     def __init__(self, catalog: Catalog, covers: Callable[[str], bool]) -> None:
         self.catalog = catalog
@@ -61,7 +57,7 @@ class Scope:
     ) -> list[Registration]:
         found = []
         for service_id in (wanted, *self.catalog.substitutes(wanted)):
-            holder = None if is_remote(service_id) else look_up(service_id)
+            holder = look_up(service_id)
             if holder and wanted_id(holder) == wanted and self.covers(holder.name):
                 found.append(holder)
         return found

@@ -13,7 +13,6 @@ from registry.catalog.machines import matches
 from registry.catalog.views import Catalog
 from registry.model import Registration
 from registry.protocols.consul import annotations
-from registry.remote_names import is_remote
 from registry.services.discovery import as_text
 from registry.services.machines import is_maintenance
 
@@ -38,9 +37,9 @@ def at_host(catalog: Catalog, host: str) -> Iterator[Registration]:
 
 
 def annotated(catalog: Catalog, key: str, value: str) -> Iterator[Registration]:
-    """Yield the registrations of our own services that have an annotation."""
-    found = filter(None, map(catalog.registration, catalog.annotated(key, value)))
-    return (each for each in found if each.name and not is_remote(each.name))
+    """Yield the registrations of services that have an annotation."""
+    found = map(catalog.registration, catalog.annotated(key, value))
+    return (each for each in found if each is not None and each.name)
 
 
 def services_on(catalog: Catalog, node: str) -> Iterator[Registration]:

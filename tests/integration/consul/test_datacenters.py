@@ -22,12 +22,6 @@ ON_M1 = {
 }
 
 
-async def end(link):
-    await link.report(stopping=True)
-    answer = await link.api.request("DELETE", link.path)
-    assert answer.status == 200, answer.body
-
-
 async def on_our_m1(consul, status="passing"):
     service = {"Service": "shop", "ID": "shop-1", "Port": 80}
     check = {"CheckID": "up", "ServiceID": "shop-1", "Status": status}
@@ -149,7 +143,7 @@ async def test_datacenter_is_unknown_again_when_its_link_ends():
         for path in paths * 3:  # The fast path keeps them.
             await consul.json(path)
         held = await consul.watching(paths[0])
-        await end(west)
+        await west.end()
         assert b"10.1.0.1" not in (await held).body
         for path in paths:
             answer = await consul.get(path)

@@ -1,7 +1,6 @@
 """DNS answers with the stand-ins of a failover, and for linked datacenters."""
 
-from tests.integration.consul.test_datacenters import end
-from tests.integration.dns.test_nodes import serving
+from tests.integration.dns.serving import serving
 from tests.support.api.links import Link
 from tests.support.dns_bed import DnsBed
 from tests.support.until import until
@@ -87,7 +86,7 @@ async def test_linked_datacenter_has_its_names_while_the_link_lasts():
             assert found(each) == answers
             assert {each.found(f"{name}.consul") for name in unknown} == {"NXDOMAIN"}
             assert each.found("shop.service.consul") == [EAST]
-        await end(west)
+        await west.end()
         assert found(bed) == nothing
 
 
@@ -113,7 +112,7 @@ async def test_hosts_of_remote_instances_are_resolved_in_their_own_datacenter():
                     ("mail.service", "10.1.0.5"),
                 ):
                     await answered(each, f"{name}.consul", address)
-        await end(west)
+        await west.end()
         assert len(bed.hosts) == 1
 
 

@@ -1,23 +1,12 @@
 """`NODE.node.consul` finds the nodes of Consul's API."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-
 from registry.protocols.catalog_scan import FIRST_ITEMS
-from tests.integration.consul.writing.machines import Consul, consul_api
+from tests.integration.dns.serving import serving
 from tests.support.dns_bed import DnsBed
 from tests.support.until import until
 
 DB = "db1.node.consul"
 ONE, TWO = "10.0.0.1", "10.0.0.2"
-
-
-@asynccontextmanager
-async def serving() -> AsyncIterator[tuple[Consul, DnsBed]]:
-    async with consul_api() as consul:
-        bed = DnsBed(machine=consul.api.cases.machine)
-        async with bed.running():
-            yield consul, bed
 
 
 async def test_nodes_have_their_addresses_of_the_catalog_also_after_a_restore() -> None:

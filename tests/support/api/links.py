@@ -33,6 +33,12 @@ class Link:
     async def remove(self, *ids):
         await self._write(remove=ids)
 
+    async def end(self):
+        """Stop the link, and remove it with its copies."""
+        await self.report(stopping=True)
+        answer = await self.api.request("DELETE", self.path, **self.options)
+        assert answer.status == 200, answer.json
+
     async def _write(self, **changes):
         body = {"term": self.term, "step": next(_steps)} | changes
         path = f"{self.path}/copies"

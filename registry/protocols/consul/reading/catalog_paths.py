@@ -136,17 +136,19 @@ class CatalogPaths:
         is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
         if is_common and is_local and blocking.index < answer.index:
             render = partial(self._reply_now, live)
-            version = (
-                partial(self._if_linked, live) if query.is_remote else live.version
-            )
+            version: Callable[[], object] = live.version
+            if query.is_remote:
+                version = partial(self._remote_version, live)
             reply.source = Source(live.query, version, render, None, self._contact)
         return reply
 
-    def _if_linked(self, live: LiveQuery) -> object:
-        """Like ``live.version``. An empty answer does not change when its link ends."""
+    def _remote_version(self, live: LiveQuery) -> object:
+        """An empty answer ends with its link, though no instance changes."""
         return live.version() if self._catalog.has_link(live.query.datacenter) else None
 
     def _reply_now(self, live: LiveQuery) -> Reply | None:
+        if live.query.is_remote and not self._catalog.has_link(live.query.datacenter):
+            return None
         answer = self._cache.answer_now(live)
         return None if answer is None else self._reply(answer, "stale")
 
