@@ -19,6 +19,7 @@ callers include them: ``service``, ``counts``, ``names``, ``shown``, ``instance_
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from heapq import nlargest
 from itertools import islice, takewhile
 
 from registry.addresses import canonical_host
@@ -79,7 +80,7 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.remote_names import datacenter_of, is_remote
+from registry.remote_names import datacenter_of, is_remote, link_name
 
 
 def is_panic(service: Service) -> bool:
@@ -174,13 +175,20 @@ class Catalog:
 
     @property
     def registrations(self) -> int:
-        """How many registrations stand behind the instances."""
-        return len(self._state.leases) - len(self._state.machines.slots)
+        """How many registrations stand behind our own instances."""
+        others = len(self._state.machines.slots) + self.remote_copies
+        return len(self._state.leases) - others
+
+    @property
+    def remote_copies(self) -> int:
+        """How many copies all links keep."""
+        copies_of = self._state.syncs.copies_of
+        return sum([len(copies_of(link)) for link in self._state.failovers.records])
 
     def service(self, name: str) -> ServiceView | None:
         """Return the service; None if it has no instances."""
-        service = self._state.services.get(ServiceName(name)) or self._empty(name)
-        if service is None:
+        service: Service | None = self._state.services.get(name)  # type: ignore[call-overload]
+        if service is None and (service := self._empty(name)) is None:
             return None
         if service.view is not None:
             return service.view
@@ -188,10 +196,21 @@ class Catalog:
         self._views_built = service.view_number = self._views_built + 1
         return build(service, self._state)
 
+    def own_service(self, name: str) -> ServiceView | None:
+        """Like ``service``, but without any instance of another datacenter."""
+        service = self._state.services.get(ServiceName(name))
+        if service is None or is_remote(name):
+            return None
+        view = self.service(name)
+        if view is None or name not in self._state.failovers.entries:
+            return view
+        crowds = {key: view.crowds[key] for key in service.crowds}
+        return view_of(view.name, view.index, tuple(service.shown.values()), crowds)
+
     def _empty(self, name: str) -> Service | None:
         """Return what holds the index and view of a service with only stand-ins."""
-        failover = self._state.failovers.entries.get(ServiceName(name))
-        return None if failover is None else failover.empty
+        entries = self._state.failovers.entries
+        return entries[ServiceName(name)].empty if name in entries else None
 
     def failover(self, name: str) -> Failover | None:
         """Return the failover of a service. Read-only; valid until the next entry."""
@@ -211,9 +230,13 @@ class Catalog:
 
     def datacenters(self) -> list[str]:
         """Return the datacenters that have a link, sorted."""
-        if not self._state.failovers.has_links:
-            return []
-        return sorted(filter(None, map(datacenter_of, self._state.syncs.names())))
+        links = self._state.failovers.records.items()
+        return sorted([datacenter_of(n) for n, one in links if not one.is_removed])
+
+    def has_link(self, datacenter: str) -> bool:
+        """True if this is one of ``datacenters``."""
+        record = self._state.syncs.records.get(link_name(datacenter))
+        return record is not None and not record.is_removed
 
     def _stand_ins(self, key: Key) -> list[Instance]:
         failover = self._state.failovers.entries.get(key[0])
@@ -274,7 +297,7 @@ class Catalog:
         service = self._state.services.get(ServiceName(name))
         if service is not None and (service.cut_off or service.crowds):
             return True
-        failover = self.failover(name)
+        failover = self.failover(name) if self._state.failovers.entries else None
         return failover is not None and self.hides_instances(failover.source)
 
     def removal_index(self, name: str) -> int:
@@ -346,9 +369,9 @@ class Catalog:
         return self._state.instance(instance_key(lease.registration))
 
     def lists(self, name: str, service_id: str) -> bool:
-        """True if a service lists the instance of this registration, which lives."""
+        """True if a service lists this registration, which is ours and lives."""
         lease, instance = self.lease(service_id), self.instance(service_id)
-        if lease is None or instance is None or lease.expired:
+        if lease is None or instance is None or lease.expired or is_remote(name):
             return False
         is_own = lease.registration.name == name
         return is_own and is_listed(instance, is_panic=self.is_panic(name))
@@ -395,7 +418,12 @@ class Catalog:
     def count_at(self, key: Key) -> int:
         """Return how many instances a service has at an address."""
         if key not in self._state.slots:
-            return len(self._stand_ins(key))
+            failover = self._state.failovers.entries.get(key[0])
+            if failover is None or key not in failover.addresses:
+                return 0
+            source = self._state.services[failover.source]
+            copies = source.crowds.get((source.name, key[1], key[2]))
+            return 1 if copies is None else copies.healthy
         crowd = self._state.services[key[0]].crowds.get(key)
         return 1 if crowd is None else len(crowd.members)
 
@@ -597,7 +625,7 @@ class Catalog:
         """Return what is stored of a service. Users get the state from ``verdict``."""
         if (outage := outage_of(self._state, ServiceName(name))) is not None:
             return outage.state
-        return ServiceState.UP if name in self._state.services else ServiceState.UNKNOWN
+        return ServiceState.UP if self.counts(name)[0] else ServiceState.UNKNOWN
 
     def missed_outage(self, name: str, index: int) -> Outage | None:
         """Return the present outage if a look-up at ``index`` counts as its miss."""
@@ -720,18 +748,29 @@ class Catalog:
 
     def history(self, name: str) -> tuple[Transition, ...]:
         """Return the last transitions of a service's instances, oldest first."""
-        return self._state.history.of(ServiceName(name))
+        return self._state.history_of(name).of(ServiceName(name))
 
     def latest(
-        self, count: int, names: Iterable[str] | None = None
+        self,
+        count: int,
+        names: Iterable[str] | None = None,
+        datacenters: Collection[str] = (),
     ) -> list[tuple[ServiceName, Transition]]:
-        """Return the last transitions of all services, or of these, newest first."""
-        wanted = None if names is None else map(ServiceName, names)
-        return self._state.history.latest(count, wanted)
+        """Return the last transitions, newest first; see ``History.latest``."""
+        wanted = None if names is None else list(map(ServiceName, names))
+        lines = self._state.history.latest(count, wanted)
+        if not (wanted or datacenters):
+            return lines
+        lines += self._state.remote_history.latest(count, wanted, datacenters)
+        return nlargest(count, lines, key=lambda line: line[1].position)
 
     def historic_names(self) -> tuple[ServiceName, ...]:
         """Return the names of all services that have a history."""
-        return self._state.history.names()
+        return self._state.history.names() + self._state.remote_history.names()
+
+    def has_had_instances(self) -> bool:
+        """True if the history has a line about an instance of our own."""
+        return any(line.host for _, line in self._state.history.entries.values())
 
     def gone_lately(self) -> list[Gone]:
         """Return the registrations that ended last, a bounded number; a copy."""

@@ -108,7 +108,7 @@ from registry.protocols.xds import (
 )
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
-from registry.routing.outcomes import attribution, pending
+from registry.routing.outcomes import attribution, pending, stand_ins
 from registry.routing.picks import leases, permit_exchange
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
@@ -165,6 +165,7 @@ BOUNDS = {
     "registrations, including": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "size of all": _size(limits.MAX_BYTES),
+    "share of these three": f"{limits.LINKS_SHARE:.0%}",
     "instances of one service": "none",
     "tags of one registration": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)})",
     "metadata of one registration": (
@@ -243,6 +244,7 @@ BOUNDS = {
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
     "changes that a stream": f"{MAX_REMEMBERED:,}",
+    "services or datacenters that": f"{options.MAX_WATCHED}",
     "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy"
     " or in tags",
     "wait of the library's calls": f"{HAND_OVER_S:g} s",
@@ -390,6 +392,8 @@ BOUNDS = {
     "versions of a service in a": f"{counter.MAX_VERSIONS}",
     "instances of a service in a": f"{counter.MAX_INSTANCES:,}",
     "instances whose counts": f"{counter.MAX_PENDING:,}",
+    "former stand-ins": f"{stand_ins.MAX_FORMER:,}, each for "
+    f"{stand_ins.REPORTED_WITHIN_S:g} s",
     "ended instances that": f"{attribution.MAX_ENDED:,}",
     "expired picks": f"{ENDED_KEPT:,}",
     "instances in `/traffic`": f"{SHOWN_INSTANCES:,}",
@@ -404,6 +408,7 @@ BOUNDS = {
     # History and logs
     "history of one service": f"{limits.MAX_HISTORY_OF_SERVICE} transitions",
     "history of all": f"{limits.MAX_HISTORY:,} transitions",
+    "history of other": f"{limits.MAX_REMOTE_HISTORY:,} transitions",
     "remembered registrations that have": f"{limits.MAX_GONE:,} "
     f"({_size(limits.MAX_GONE_BYTES)})",
     "remembered registrations that ended": f"{limits.MAX_ENDED:,} "

@@ -36,7 +36,12 @@ from registry.labels import (
 from registry.model import BreakerState, Instance
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import options, parameters, route_options
+from registry.protocols.native.messages import (
+    datacenters,
+    options,
+    parameters,
+    route_options,
+)
 from registry.routing.picks.request import Picked, PickRequest, Verdict
 from registry.selection.pools import ROUND_ROBIN
 from registry.services.callers.lookups import FOUND, PICK
@@ -73,7 +78,7 @@ class RouteApi(Endpoints):
 
     @handles("GET /route/{service_name}")
     async def route(self, request: Request) -> Answer:
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         query = request.query
         wanted = route_options.by_query(name, query)
         consistency = _consistency(request)
@@ -84,8 +89,10 @@ class RouteApi(Endpoints):
         try:
             picked = self._pick(request, wanted)
         except RegistryError as error:
-            return problem_response(error, age)
+            link = datacenters.headers_for(self._context, request, name)
+            return problem_response(error, age | link)
         headers, source = _headers(picked.index) | age, None
+        headers |= datacenters.link_headers(self._context, picked.service)
         if picked.lease is not None:
             headers[PICK_HEADER] = picked.lease.pick
         if query:
@@ -118,7 +125,7 @@ class RouteApi(Endpoints):
     @handles("POST /route/{service_name}/trial")
     async def trial(self, request: Request) -> web.Response:
         """For clients that pick from a list. Without a permit the answer is empty."""
-        name = parameters.NAME.read(request)
+        name = parameters.ANY_NAME.read(request)
         instances = route_options.ON_TRIAL.read(request.query) or ()
         await self._context.reach()
         lease = self._context.picker.permit_ahead(name, instances)
@@ -173,7 +180,11 @@ class RouteApi(Endpoints):
             rota.size_bytes += len(body) + PICK_BYTES
             self._rotas.touch(name)  # Otherwise its growth could evict it.
             self._rotas.resize(name, rota.size_bytes)
-        return rota.replies[turn]
+        reply = rota.replies[turn]
+        if rota.instances[turn].registration.datacenter:  # Its link's age changes.
+            link = datacenters.link_headers(context, name)
+            return Reply(200, (*link.items(), *reply.headers), reply.body)
+        return reply
 
     def _answer(
         self, request: Request, wanted: PickRequest | RegistryError, *, is_fresh: bool
@@ -243,6 +254,8 @@ def _fields(instance: Instance) -> dict[str, object]:
         "breaker": state.value,
     }
     fields |= labels_of(registration)
+    if datacenter := registration.datacenter:
+        fields["datacenter"] = datacenter
     if registration.tags:
         fields["tags"] = registration.tags
     if registration.metadata:
@@ -258,6 +271,8 @@ def _verdict(verdict: Verdict) -> dict[str, object]:
         "port": registration.port,
         "kept": not verdict.reason,
     }
+    if datacenter := registration.datacenter:
+        fields["datacenter"] = datacenter
     if verdict.reason:
         fields["reason"] = verdict.reason
     else:

@@ -25,6 +25,7 @@ from registry.services.machine_list import Usage
 from registry.services.states.answers import ServiceHealth
 from registry.services.states.verdict import HealthState
 from registry.services.syncs import SyncState
+from registry.services.why_links import LinkState
 
 TEMPLATE = "#/components/schemas/{name}"
 
@@ -70,7 +71,7 @@ class SnapshotSaved(Struct):
 class HostWritten(Struct):
     """The number of instances on the host that were changed.
 
-    `none_healthy` has up to 100 of its services that have no healthy instance now. It
+    `none_healthy` has up to 100 of its services that have no healthy instance here. It
     is missing if the replica could not know them in time.
     """
 
@@ -124,6 +125,7 @@ class Shown(Struct, kw_only=True):
     separate: bool | UnsetType = UNSET
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
     since: datetime | UnsetType = UNSET
 
 
@@ -173,13 +175,15 @@ class Routing(Struct):
 
 
 class ServiceCounts(Struct):
-    """The number of a service's instances."""
+    """The number of a service's instances, with those of `failed_over_to`."""
 
     service_name: str
     instances: int
     healthy: int
     barred: int | UnsetType = UNSET
     barred_by: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
+    failed_over_to: str | UnsetType = UNSET
 
 
 class Services(Struct):
@@ -466,7 +470,7 @@ class Why(Struct):
     """The state of a service, registration, address or host, and what to try."""
 
     query: str
-    matched: Literal["service", "registration", "address", "host", "nothing"]
+    matched: Literal["service", "registration", "address", "host", "link", "nothing"]
     names: list[str]
     counts: Counts
     findings: list[Finding]
@@ -481,6 +485,7 @@ class Why(Struct):
     replica: Replica
     outages: list[Finding] | UnsetType = UNSET
     states: list[ServiceHealth] | UnsetType = UNSET
+    links: list[LinkState] | UnsetType = UNSET
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
 
 
@@ -524,6 +529,7 @@ class PickedInstance(Struct, kw_only=True):
     metadata: dict[str, MetadataValue] | UnsetType = UNSET
     effective_weight: float | UnsetType = UNSET
     inflight: int | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
 
 
 class Candidate(Struct, kw_only=True):
@@ -535,6 +541,7 @@ class Candidate(Struct, kw_only=True):
     kept: bool
     reason: str | UnsetType = UNSET
     effective_weight: float | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
 
 
 class Picked(Struct, kw_only=True):
@@ -657,6 +664,7 @@ class Cluster(Struct):
     tokens: bool
     key_store: KeyUsage | None
     locks: LockUsage | None
+    datacenter: str
 
 
 class KeyFolder(Struct):
@@ -738,9 +746,9 @@ class Activity(Struct):
 class Access(Struct):
     """What the client may do: for all services (`*`), for some, or everything.
 
-    `lock` has names of locks, `read_keys` and `write_keys` have keys, and all have
-    prefixes that end in `*`. `page_writes` says why the page may not write at this
-    address, or is empty.
+    `lock` has names of locks, `link` datacenters, `read_keys` and `write_keys` have
+    keys, and all have prefixes that end in `*`. `page_writes` says why the page may not
+    write at this address, or is empty.
     """
 
     tokens: bool
@@ -751,6 +759,7 @@ class Access(Struct):
     report: list[str]
     policy: list[str]
     lock: list[str]
+    link: list[str]
     read_keys: list[str]
     write_keys: list[str]
     backup: bool
@@ -813,7 +822,10 @@ class Dismissed(Struct):
 
 
 class Sync(Struct):
-    """A sync. Its copies show the source as it was `age_seconds` ago, or later."""
+    """A sync. Its copies show the source as it was `age_seconds` ago, or later.
+
+    Only a link has `datacenter`, `failover` and `order`.
+    """
 
     name: str
     kind: str
@@ -827,6 +839,50 @@ class Sync(Struct):
     problems: list[str]
     problem_count: int
     findings: list[Finding]
+    datacenter: str | UnsetType = UNSET
+    failover: list[str] | UnsetType = UNSET
+    order: int | UnsetType = UNSET
+
+
+class ExportedInstance(Struct):
+    """An instance. `registration` is like the body of `POST /register`, without checks.
+
+    `trouble` says why it is not listed; it is empty if it is. `annotations` hold what
+    the clients of Consul and Eureka get back.
+    """
+
+    service_id: str
+    registration: dict[str, Any]
+    status: Status
+    trouble: str
+    annotations: dict[str, str]
+
+
+class ExportedAddress(Struct):
+    """All instances that a service has at an address now; perhaps none."""
+
+    name: str
+    host: str
+    port: int
+    instances: list[ExportedInstance]
+
+
+class Export(Struct):
+    """A page of addresses. The next request sends its `cursor`.
+
+    With `first`, the whole list begins again. With `rewound`, the cluster has lost
+    changes that the cursor had seen. Once a page is `complete`, the reader has
+    everything. `denied` has the patterns of which the token may discover nothing.
+    """
+
+    cluster_id: str
+    datacenter: str
+    cursor: str
+    first: bool
+    rewound: bool
+    complete: bool
+    denied: list[str]
+    addresses: list[ExportedAddress]
 
 
 class Syncs(Struct):
