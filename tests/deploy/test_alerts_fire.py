@@ -104,6 +104,14 @@ WELL: Series = {
     "hana_log_dropped_queue_full_total": _for_ever("0"),
     "hana_log_dead_lettered_total": _for_ever("0"),
 }
+
+
+def _split(metric: str) -> tuple[str, str]:
+    """Return the series and the replica. The name of a link also has an @."""
+    name, _, replica = metric.rpartition("@")
+    return (name, replica) if replica in REPLICAS else (metric, "")
+
+
 SILENT = {
     metric: _lately(values.partition("x")[0], "stale _")
     for metric, values in WELL.items()
@@ -119,7 +127,7 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
         {"RegistryHasNoLeader", "RegistryReplicaAlone"},
     ),
     "only the leader cannot be scraped": (
-        {f"{metric.partition('@')[0]}@a": SILENT[metric] for metric in WELL}
+        {f"{_split(metric)[0]}@a": SILENT[metric] for metric in WELL}
         | {"registry_raft_is_leader@a": _lately("1", "stale _"), "up@a": DOWN},
         {"RegistryReplicaDown"},
     ),
@@ -180,7 +188,7 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
         {"RegistryEvictionsHeld"},
     ),
     "one is no target any more": (
-        {f"{metric.partition('@')[0]}@c": _for_ever("_") for metric in WELL},
+        {f"{_split(metric)[0]}@c": _for_ever("_") for metric in WELL},
         {"RegistryReplicaNotWatched"},
     ),
     "writes end without an answer": (
@@ -371,7 +379,7 @@ def _input(changes: Series) -> list[dict[str, str]]:
     """Write the series of all replicas as promtool takes them."""
     given = []
     for metric in WELL:
-        name, _, replica = metric.partition("@")
+        name, replica = _split(metric)
         for one in (replica,) if replica else REPLICAS:
             own = f"{name}@{one}"
             values = changes.get(own) or changes.get(name) or WELL.get(own, WELL[name])

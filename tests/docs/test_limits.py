@@ -135,6 +135,7 @@ from registry.services.syncs import (
 from registry.services.versions import comparisons, counter, last_hour, marks
 from registry.services.versions.answers import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.services.watch import MAX_REMEMBERED
+from registry.services.why_links import MAX_NAMED as MAX_NAMED_LINKS
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
 from tests.support.pages import TOP
@@ -399,6 +400,7 @@ BOUNDS = {
     "callers without policies": f"{MAX_NAMED_CALLERS}",
     "versions of a service in the": f"{last_hour.MAX_VERSIONS}",
     "versions of all services in": f"{last_hour.MAX_KEPT:,}",
+    "links and remote instances that": f"{MAX_NAMED_LINKS}",
     "marks of outages": f"{marks.MAX_OUTAGES}",
     "services with marks": f"{marks.MAX_SERVICES:,}",
     "versions of a service with": f"{MAX_VERSIONS}",

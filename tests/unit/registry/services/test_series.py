@@ -177,6 +177,7 @@ async def test_a_failed_over_service_still_lacks_its_leader():
     at.up()
     at.lead()
     at.lose()
+    at.resign(how="not_listed")
     problem = '{service_name="shop",state="degraded",problem="no_leader"}'
     assert f"registry_service_problem{problem}" in await at.scrape()
 
