@@ -411,7 +411,7 @@ class LeaseExpiry(Listener):
                 with suppress(RegistryError):  # The next round tries again.
                     while command := self._end_of_sync(name):
                         outcome = await self._context.propose(command, DEADLINE_S)
-                        ended = outcome.generation
+                        ended = 0 if is_remote(name) else outcome.generation
                         self._observer.observe_evictions("lease_expired", ended)
 
     def _end_of_sync(self, name: str) -> EndSync | None:
