@@ -194,6 +194,10 @@ def _look_up(
         text = f"nothing is registered at {address} that you may look up"
         raise CommandFailed(f"{text}: {answer.problem()}", answer.document())
     matched = answer.name("matched")
+    twins = (f for f in answer.items("findings") if f.get("code") == "remote_twin")
+    if not answer.texts("names") and (twin := next(twins, None)):
+        text = f"nothing of ours is at {address}, but {plain(twin.get('text'))}"
+        raise CommandFailed(f"{text}. Only its own datacenter can change it")
     if matched in ("service", "registration"):
         kind = "name of a service" if matched == "service" else "id of a registration"
         raise CommandFailed(

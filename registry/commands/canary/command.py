@@ -23,6 +23,7 @@ from registry.commands.options import Seconds
 from registry.commands.output import note, print_json, print_result
 from registry.commands.replicas import parse_urls, target_options
 from registry.commands.services import similar_names
+from registry.remote_names import datacenter_of
 from registry.texts import scalars
 
 # The bounds of the API. Its parser takes too long to import; a test compares them.
@@ -150,6 +151,9 @@ def _schedule(
 def _show(service: Service, urls: list[str], output: str, *, instances: bool) -> None:
     count = MAX_INSTANCES if instances else 0
     traffic = service.read(instances=count, consistent=False)
+    if not traffic.versions and (there := datacenter_of(service.name)):
+        text = f"{service.name} is released in the datacenter {there}: ask there"
+        raise CommandFailed(text, code="unknown_service")
     if not traffic.versions:
         meant = similar_names(urls, service.name)
         hint = f"; did you mean {meant}?" if meant else ""

@@ -110,7 +110,7 @@ class PastOutages(Listener):
             for name in reversed(down):
                 if down[name].renewed_at >> POSITION_BITS < index:
                     return
-                if not self._catalog.may_be_empty(name):
+                if self._is_stored(name):
                     self._begin(name, problem_of(down[name]))
 
     def changed(self, keys: list[Key]) -> None:
@@ -121,11 +121,16 @@ class PastOutages(Listener):
                 if is_stored and service is not None and service.lists_any:
                     self._end(name, self._changed_ms(name))
 
+    def _is_stored(self, name: str) -> bool:
+        """True if the catalog's record alone says that a service is down."""
+        catalog = self._catalog
+        is_down = name in catalog.outages.down and not catalog.may_be_empty(name)
+        return is_down and catalog.failover(name) is None
+
     def judge(self, name: str, now_ms: int) -> None:
         """Begin or end the outage of a service by its verdict."""
         catalog = self._catalog
-        is_stored = name in catalog.outages.down and not catalog.may_be_empty(name)
-        if is_stored and name in self.down:
+        if self._is_stored(name) and name in self.down:
             return
         if name not in self.down and not _may_be_down(catalog, ServiceName(name)):
             return

@@ -146,3 +146,12 @@ async def test_a_stand_in_does_not_hide_the_loss_at_its_address():
         await linked(at)
         await at.crash("shop", "10.1.0.1")
         assert (await at.get("/failures"))["total"] == 1
+
+
+async def test_the_chart_of_a_failed_over_service_has_no_outage():
+    async with bed() as at:
+        await linked(at)
+        await at.crash("shop")
+        marks = (await at.get("/services/shop/traffic/history"))["marks"]
+
+    assert "outage" not in [one["kind"] for one in marks]

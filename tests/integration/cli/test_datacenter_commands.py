@@ -111,10 +111,12 @@ async def test_commands_show_what_is_remote():
         remote = await piped(at, "services --datacenter west")
         instances = await shown(at, "services shop")
         pick, history = await piped(at, "route shop"), await shown(at, "history shop")
+        refused = await piped(at, "drain 10.1.0.1:80")
         drained = await piped(at, f"drain {await at.start('shop')}")
 
     assert remote.stdout.split()[3:] == ["shop@west", "1", "1"]
     assert "datacenter" in instances
+    assert (refused.exit_code, "datacenter west" in refused.stderr) == (1, True)
     assert "this instance is in the datacenter west" in pick.stderr
     assert "failed over to west" in history
     assert "lists no instance here now, and is failed over to west" in drained.stderr

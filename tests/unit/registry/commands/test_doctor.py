@@ -726,6 +726,7 @@ def test_every_finding_has_a_row_here() -> None:
 
     assert codes - {code for code, _, _ in FINDINGS} == {
         "clock_skew",
+        "default_datacenter",
         "clusters_differ",
         "clusters_not_compared",
         "histories_differ",
