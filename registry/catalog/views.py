@@ -759,9 +759,9 @@ class Catalog:
         """Return the last transitions, newest first; see ``History.latest``."""
         wanted = None if names is None else list(map(ServiceName, names))
         lines = self._state.history.latest(count, wanted)
-        if remote := self._state.remote_history.latest(count, wanted, datacenters):
-            return nlargest(count, lines + remote, key=lambda line: line[1].position)
-        return lines
+        if wanted or datacenters:
+            lines += self._state.remote_history.latest(count, wanted, datacenters)
+        return nlargest(count, lines, key=lambda line: line[1].position)
 
     def historic_names(self) -> tuple[ServiceName, ...]:
         """Return the names of all services that have a history."""
