@@ -3,7 +3,7 @@
 import pytest
 from structlog.testing import capture_logs
 
-from tests.integration.cli.test_state_commands import doctor, piped, shown
+from tests.integration.cli.invoking import doctor, piped, shown
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
 from tests.support.api.tokens import by

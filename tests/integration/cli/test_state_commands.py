@@ -5,22 +5,19 @@ import json
 from collections.abc import Iterator
 from unittest import mock
 
-import click
 import pytest
-from click.testing import CliRunner, Result
 from structlog.testing import capture_logs
 
 from registry.commands import service_list
-from registry.commands.all_replicas import ClusterState, Place, Replica
+from registry.commands.all_replicas import Place
 from registry.commands.replicas import authorization_for
-from registry.commands.root import root
 from registry.commands.states import Headlines, Problem, State, descriptions
 from registry.commands.why import MAX_DESCRIBED, merged_lines
+from tests.integration.cli.invoking import doctor, piped, shown
 from tests.support import command_line
 from tests.support.api.outages import Bed, bed
 from tests.support.api.tokens import TOKENS
 from tests.support.fakes.canned_server import canned_server
-from tests.support.fakes.cluster_documents import status
 
 CONTACT = {"owner": "team-pay", "runbook": "https://wiki.example/checkout"}
 
@@ -30,20 +27,6 @@ def _no_log() -> Iterator[None]:
     """The replica logs to the same stdout as the commands."""
     with capture_logs():
         yield
-
-
-async def piped(at: Bed, line: str, token: str = "") -> Result:
-    env = {"SERVICE_REGISTRY_URL": at.api.url, "SERVICE_REGISTRY_TOKEN": token}
-    env |= {"COLUMNS": "120", "NO_COLOR": "1"}
-    return await asyncio.to_thread(
-        CliRunner().invoke, root, line.split(), env=env, catch_exceptions=False
-    )
-
-
-async def shown(at: Bed, line: str, token: str = "") -> str:
-    """Return what a terminal shows."""
-    with mock.patch("click.testing._NamedTextIOWrapper.isatty", return_value=True):
-        return click.unstyle((await piped(at, line, token)).output)
 
 
 async def unhealthy(at: Bed, name: str, host: str) -> None:
@@ -338,12 +321,6 @@ async def test_a_check_without_a_report_has_not_failed(is_terminal: bool) -> Non
 
 
 # -- the doctor, and the others
-
-
-async def doctor(at: Bed, options: str = "") -> str:
-    state = ClusterState((Replica("a", at.api.url, status("a")),))
-    with mock.patch("registry.commands.doctor.cluster_state", return_value=state):
-        return await shown(at, f"doctor {options}")
 
 
 async def test_the_doctor_reports_the_states() -> None:
