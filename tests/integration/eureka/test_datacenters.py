@@ -21,7 +21,7 @@ ID = "host:shop:8080"
 HERE, THERE = "10.0.0.1", "10.1.0.1"
 
 
-async def register(api: Harness, app: str = "SHOP", **fields: object) -> None:
+async def announce(api: Harness, app: str = "SHOP", **fields: object) -> None:
     names = {"vipAddress": "shop", "secureVipAddress": "shop"}
     body = instance_body(app, **{"instanceId": ID} | names | fields)
     assert (await api.request("POST", f"/eureka/apps/{app}", body=body)).status == 204
@@ -76,7 +76,7 @@ class Callers:
 
 async def test_callers_reach_the_west_and_come_back() -> None:
     async with running_eureka() as api:
-        await register(api)
+        await announce(api)
         west = await Link(api).report(failover=["*"])
         first = await copy(west)
         callers = Callers(api)
@@ -91,11 +91,11 @@ async def test_callers_reach_the_west_and_come_back() -> None:
         await west.remove(first)
         assert await callers.call() == ["10.1.0.2"]
         await copy(west)
-        await register(api, status="DOWN")
+        await announce(api, status="DOWN")
         assert await callers.call() == [THERE, "10.1.0.2"]
         assert (await read(api, "apps"))["apps__hashcode"] == "DOWN_1_UP_2_"
 
-        await register(api)
+        await announce(api)
         assert await callers.call() == [HERE]
         await cancel(api)
         assert await callers.call() == [THERE, "10.1.0.2"]
@@ -125,7 +125,7 @@ async def test_new_replica_tells_of_the_stand_ins_that_have_gone() -> None:
         await copy(west)
         await west.remove(await copy(west, "10.1.0.2", instance_id="second"))
         await west.remove(await west.put("10.1.0.3", name="cart"))
-        await register(api)
+        await announce(api)
 
         delta = instances_of(await read(api, "apps/delta"))
         deleted = [each for each in delta if each["actionType"] == "DELETED"]
@@ -134,7 +134,7 @@ async def test_new_replica_tells_of_the_stand_ins_that_have_gone() -> None:
 
 async def test_our_instance_keeps_an_id_that_a_stand_in_has_too() -> None:
     async with running_eureka() as api:
-        await register(api, instanceId=f"{ID}@west", status="STARTING")
+        await announce(api, instanceId=f"{ID}@west", status="STARTING")
         await copy(await Link(api).report(failover=["*"]))
         (shown,) = instances_of(await read(api, "apps"))
         assert shown["hostName"] == HERE
@@ -142,7 +142,7 @@ async def test_our_instance_keeps_an_id_that_a_stand_in_has_too() -> None:
 
 async def test_stand_in_leaves_names_to_the_instances_that_are_listed_here() -> None:
     async with running_eureka() as api:
-        await register(api, vipAddress="other,all", secureVipAddress="safe")
+        await announce(api, vipAddress="other,all", secureVipAddress="safe")
         west = await Link(api).report(failover=["*"])
         await copy(west, vip_address="shop, ALL", secure_vip_address="safe")
         java = JavaClient()
@@ -161,7 +161,7 @@ async def test_stand_in_leaves_names_to_the_instances_that_are_listed_here() -> 
             await cancel(api)
             assert await names() == ("SHOP", "shop, ALL", "safe")
             assert await listed(api, "vips/all") == [THERE]
-            await register(api, vipAddress="other,all", secureVipAddress="safe")
+            await announce(api, vipAddress="other,all", secureVipAddress="safe")
         assert java.full_reads == 1
 
 
@@ -189,13 +189,13 @@ async def test_no_id_reaches_a_remote_instance(app: str) -> None:
                 assert answer.status == 404, (method, target)
         assert "only a link changes" in answer.headers[CAUSE_HEADER]
         assert await read(api, "apps") == before
-        await register(api)
+        await announce(api)
         assert await listed(api) == [HERE]
 
 
 async def test_regions_add_the_instances_of_linked_datacenters() -> None:
     async with running_eureka() as api:
-        await register(api)
+        await announce(api)
         asking, others = Callers(api, "?regions=mars,WEST"), Callers(api)
         # The repeated reads are cached, and must notice the link.
         for _ in range(3):
@@ -223,15 +223,15 @@ async def test_regions_add_the_instances_of_linked_datacenters() -> None:
 
 async def test_regions_and_a_failover_show_an_instance_once() -> None:
     async with running_eureka() as api:
-        await register(api)
+        await announce(api)
         await copy(await Link(api).report(failover=["*"]))
         callers = Callers(api, "?regions=west")
         assert await callers.call() == [HERE, THERE]
         await cancel(api)
         assert await callers.call() == [THERE]
-        await register(api, vipAddress="other")
+        await announce(api, vipAddress="other")
         assert await callers.call() == [HERE, THERE]
-        await register(api)
+        await announce(api)
         assert await callers.call() == [HERE, THERE]
 
 

@@ -15,7 +15,7 @@ from registry.protocols.xds.resources import (
     ResourceType,
 )
 from tests.integration.xds.grpc.serving import serving
-from tests.integration.xds.test_rest import NODE, document, names_in, running_envoy
+from tests.integration.xds.rest_client import NODE, document, names_in, running_envoy
 from tests.support.api.links import Link
 from tests.support.api.tokens import by, gate_of
 from tests.support.dns_bed import ScriptedResolver
