@@ -224,7 +224,8 @@ class Catalog:
 
     def has_link(self, datacenter: str) -> bool:
         """True if this is one of ``datacenters``."""
-        record = self._state.syncs.records.get(link_name(datacenter))
+        links = self._state.failovers.records
+        record = links.get(link_name(datacenter)) if links else None
         return record is not None and not record.is_removed
 
     def _stand_ins(self, key: Key) -> list[Instance]:

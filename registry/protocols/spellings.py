@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from registry.catalog.name_claims import SPELLING
 from registry.catalog.views import Catalog
 from registry.fields import NAME
+from registry.model import MARK
 from registry.remote_names import is_remote, plain_name
 
 
@@ -36,7 +37,7 @@ class Spellings:
 
     def of(self, lower: str) -> tuple[str, ...]:
         """Return the services that have this name in lower case; also `shop@west`."""
-        if is_remote(lower):
+        if MARK in lower:  # Without a call, as each invented DNS name comes here.
             found = self._catalog.remote_spellings(plain_name(lower))
             return tuple(sorted(name for name in found if name.lower() == lower))
         others = self._capitalized.get(lower, ())

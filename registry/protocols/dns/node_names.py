@@ -22,9 +22,8 @@ from registry.pacer import Pacer
 from registry.ports import MemberView
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
-from registry.protocols.dns.service_names import stored_name
 from registry.protocols.host_addresses import HostAddresses, packed_address
-from registry.remote_names import is_remote
+from registry.remote_names import is_remote, link_name
 
 # Annotations that Consul's API writes. They are stored in the log, and never change.
 _NODE = "consul.node"
@@ -56,8 +55,8 @@ class Node(NamedTuple):
     name: str
     # IP addresses or host names.
     hosts: tuple[str, ...]
-    # The linked datacenter that it is in; empty: ours.
-    there: str = ""
+    # `@west` for a node of the west; empty for ours.
+    link: str = ""
 
 
 def dns_name(host: str) -> str:
@@ -74,7 +73,7 @@ class NodeNames:
         # A text is the host of an instance that says no more about its node.
         self._by_key: dict[InstanceKey, Node | str] = {}
         self._plain: Counter[str] = Counter()
-        # By name and datacenter.
+        # By name and link.
         self._described: dict[tuple[str, str], Counter[Node]] = {}
         self._replicas: set[Node] = set()
         # A node of the west is `NAME@west` here.
@@ -83,11 +82,11 @@ class NodeNames:
         # Each callback gets the name of a node that may have come, moved or gone.
         self.on_change: list[Callable[[str], None]] = []
 
-    def hosts_of(self, name: str, there: str = "") -> tuple[str, ...]:
+    def hosts_of(self, name: str, link: str = "") -> tuple[str, ...]:
         """Return the IP addresses or host names of a node; none if it is unknown."""
         name = host_value(name)
-        nodes = list(self._described.get((name, there), ()))
-        if not there and name in self._plain:
+        nodes = list(self._described.get((name, link), ()))
+        if not link and name in self._plain:
             nodes.append(Node(Rank.INSTANCE, name, (name,)))
         return min(nodes).hosts if nodes else ()
 
@@ -119,12 +118,13 @@ class NodeNames:
     def _node_at(
         self, key: InstanceKey, registration: Registration
     ) -> Node | str | None:
-        if not (there := registration.datacenter):
+        if not (datacenter := registration.datacenter):
             return _node_of(registration)
         if not is_remote(key[0]):  # A stand-in is on no node of ours.
             return None
         name, address = _name_and_address(registration)
-        return Node(Rank.INSTANCE, name, (self._hosts.name_of(address, there),), there)
+        host = self._hosts.name_of(address, datacenter)
+        return Node(Rank.INSTANCE, name, (host,), link_name(datacenter))
 
     def follow_replicas(self, members: Iterable[MemberView]) -> None:
         """Each replica is a node, too."""
@@ -140,17 +140,17 @@ class NodeNames:
     def count(self, node: Node | str, change: int) -> None:
         """Add a description of a node (1), or take it back (-1)."""
         if isinstance(node, str):
-            name, there = node, ""
+            name, link = node, ""
             _add(self._plain, name, change)
         else:
-            name, there = node.name, node.there
-            _add(self._described.setdefault((name, there), Counter()), node, change)
-            if not self._described[name, there]:
-                del self._described[name, there]
+            name, link = node.name, node.link
+            _add(self._described.setdefault((name, link), Counter()), node, change)
+            if not self._described[name, link]:
+                del self._described[name, link]
             for host in node.hosts:
                 self._hosts.count_node(host, change)
-        exists = (name, there) in self._described or (not there and name in self._plain)
-        self.dotted.update(stored_name(name, there), exists=exists)
+        exists = (name, link) in self._described or (not link and name in self._plain)
+        self.dotted.update(name + link, exists=exists)
         for notify in self.on_change:
             notify(name)
 

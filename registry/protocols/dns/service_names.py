@@ -5,11 +5,12 @@ from string import ascii_lowercase, digits
 
 from registry.catalog.name_claims import is_claimed, possible_rivals
 from registry.catalog.views import Catalog
+from registry.model import MARK
 from registry.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
 from registry.protocols.spellings import Spellings, vanished_as
-from registry.remote_names import is_remote, remote_name
+from registry.remote_names import is_remote
 
 # A search for similar names takes up to a millisecond or two.
 MAX_SEARCHES_PER_S = 20
@@ -33,14 +34,14 @@ class ServiceNames:
         self.dotted = DottedNames()
         self.scan = CatalogScan(self.follow, pacer.lane("DNS names"))
 
-    def spellings(self, name: str, there: str = "") -> tuple[str, ...]:
+    def spellings(self, name: str, link: str = "") -> tuple[str, ...]:
         """Return the services that this name in lower case reaches.
 
-        ``there`` is a linked datacenter; empty: ours.
+        ``link`` is `@west` for the services of the west, and empty for ours.
         """
-        if is_remote(name):
+        if MARK in name:
             return ()
-        name = stored_name(name, there)
+        name += link
         # Most invented names end at the first call, which is the cheaper one.
         return self._spellings.of(name) and self._spellings.unbarred(name)
 
@@ -101,11 +102,6 @@ class ServiceNames:
         if "." in name:
             lower = name.lower()
             self.dotted.update(lower, exists=bool(self._spellings.of(lower)))
-
-
-def stored_name(name: str, there: str) -> str:
-    """Return the catalog's name for a service of a linked datacenter, or of ours."""
-    return remote_name(name, there) if there else name
 
 
 def _edits(name: str) -> Iterator[str]:

@@ -7,8 +7,8 @@
     [TAG.]NAME.service[.DC].ZONE        listed instances
     _NAME._TAG[.service][.DC].ZONE      the same by RFC 2782; the tag ``tcp`` means all
 
-DC is our own datacenter, or a linked one. The parameter ``there`` names a linked one,
-and is empty for ours.
+DC is our own datacenter, or a linked one. The parameter ``link`` is what the names of
+that datacenter end with in the catalog: `@west`, or nothing for ours.
 
 A name that only has names below it exists, too (RFC 8020): resolvers ask for
 ``service.consul`` first, and would take NXDOMAIN there for all services.
@@ -40,8 +40,8 @@ from registry.protocols.dns.records import (
     RecordSet,
     Renderer,
 )
-from registry.protocols.dns.service_names import ServiceNames, stored_name
-from registry.remote_names import datacenter_of, plain_name
+from registry.protocols.dns.service_names import ServiceNames
+from registry.remote_names import datacenter_of, link_name, plain_name
 
 SERVICES_LABEL = "service"
 NODES_LABEL = "node"
@@ -189,17 +189,17 @@ class Zone:
         instance, and means what it does in the west.
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
-        there = datacenter_of(host)
-        has_datacenter = labels and labels[-1] in (self._datacenter, there)
+        remote = datacenter_of(host)
+        has_datacenter = labels and labels[-1] in (self._datacenter, remote)
         inner = labels[:-1] if has_datacenter else labels
         if len(inner) < 2 or not (inner[-1] in _BRANCHES or inner[-1][:1] == "_"):
             return None
-        return inner if there else labels
+        return inner if remote else labels
 
-    def hosts_at(self, labels: tuple[str, ...], there: str) -> tuple[str, ...]:
+    def hosts_at(self, labels: tuple[str, ...], datacenter: str) -> tuple[str, ...]:
         """Return the IP addresses and host names that a relative name points to."""
-        if there:
-            meaning = self._in_datacenter(labels, set(), there)
+        if datacenter:
+            meaning = self._in_datacenter(labels, set(), link_name(datacenter))
         else:
             meaning = self._meaning(labels, set())
         match meaning:
@@ -221,75 +221,71 @@ class Zone:
             if labels[-1] == self._datacenter:
                 return self._in_datacenter(labels[:-1], sources)
             if self._services.has_link(labels[-1]):
-                return self._in_datacenter(labels[:-1], sources, labels[-1])
+                return self._in_datacenter(labels[:-1], sources, link_name(labels[-1]))
         return found
 
     def _in_datacenter(
-        self, labels: tuple[str, ...], sources: set[str], there: str = ""
+        self, labels: tuple[str, ...], sources: set[str], link: str = ""
     ) -> Meaning:
         if not labels or (len(labels) == 1 and labels[0] in _BRANCHES):
             return Lack.NO_DATA
         last = labels[-1]
         if last == SERVICES_LABEL:
-            return self._service(labels[:-1], sources, there)
+            return self._service(labels[:-1], sources, link)
         if last == NODES_LABEL:
-            return self._node(".".join(labels[:-1]), sources, there)
+            return self._node(".".join(labels[:-1]), sources, link)
         if last == ADDRESSES_LABEL:
             if len(labels) == 2 and _HEX_ADDRESS.fullmatch(labels[0]):
                 return bytes.fromhex(labels[0])
         elif last.startswith("_"):
-            return self._by_rfc_2782(labels, sources, there)
+            return self._by_rfc_2782(labels, sources, link)
         return Lack.NO_NAME
 
-    def _node(self, name: str, sources: set[str], there: str) -> Meaning:
+    def _node(self, name: str, sources: set[str], link: str) -> Meaning:
         sources.add(host_value(name))
         if not self._nodes.scan.is_done:
             return Lack.UNKNOWN
-        if hosts := self._nodes.hosts_of(name, there):
+        if hosts := self._nodes.hosts_of(name, link):
             return _Node(hosts)
-        is_parent = self._nodes.dotted.is_parent(stored_name(name, there))
+        is_parent = self._nodes.dotted.is_parent(name + link)
         return Lack.NO_DATA if is_parent else Lack.NO_NAME
 
     def _service(
-        self, labels: tuple[str, ...], sources: set[str], there: str
+        self, labels: tuple[str, ...], sources: set[str], link: str
     ) -> Meaning:
         """Names and tags may have dots: the longest name that is not barred wins."""
         whole, have_claim = ".".join(labels), self._services.have_claim
-        names = self._spellings(whole, sources, there)
+        names = self._spellings(whole, sources, link)
         if names and have_claim(names, WHOLE, sources):
             return Instances(names, "", WHOLE)
-        is_parent = self._services.dotted.is_parent(stored_name(whole, there))
+        is_parent = self._services.dotted.is_parent(whole + link)
         for cut in range(1, len(labels)):
-            if names := self._spellings(".".join(labels[cut:]), sources, there):
+            if names := self._spellings(".".join(labels[cut:]), sources, link):
                 tag, tags = ".".join(labels[:cut]), self._listings.tags(names)
                 if tag in tags and have_claim(names, tag, sources):
                     return Instances(names, tag, tag)
                 ending = f".{tag}"
                 is_parent = is_parent or any(each.endswith(ending) for each in tags)
-        found = self._by_rfc_2782(labels, sources, there)
+        found = self._by_rfc_2782(labels, sources, link)
         return Lack.NO_DATA if found is Lack.NO_NAME and is_parent else found
 
     def _by_rfc_2782(
-        self, labels: tuple[str, ...], sources: set[str], there: str
+        self, labels: tuple[str, ...], sources: set[str], link: str
     ) -> Meaning:
         name, protocol = ".".join(labels[:-1]), labels[-1]
         if not protocol.startswith("_") or protocol == "_":
             return Lack.NO_NAME
-        if name.startswith("_") and (
-            names := self._spellings(name[1:], sources, there)
-        ):
+        if name.startswith("_") and (names := self._spellings(name[1:], sources, link)):
             if protocol in _ANY_TAG:
                 return Instances(names)
             if protocol[1:] in self._listings.tags(names):
                 return Instances(names, protocol[1:])
-        is_parent = not name or self._services.dotted.is_parent(
-            stored_name(name, there)
-        )
+        is_parent = not name or self._services.dotted.is_parent(name + link)
         return Lack.NO_DATA if is_parent else Lack.NO_NAME
 
-    def _spellings(self, name: str, sources: set[str], there: str) -> Names:
-        sources.add(stored_name(name, there))
-        return self._services.spellings(name, there)
+    def _spellings(self, name: str, sources: set[str], link: str) -> Names:
+        sources.add(name + link)
+        return self._services.spellings(name, link)
 
     def _render_address(self, address: bytes, kind: int) -> Found:
         if address and kind in (ANY, A if len(address) == 4 else AAAA):
