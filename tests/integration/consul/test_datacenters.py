@@ -151,6 +151,23 @@ async def test_datacenter_is_unknown_again_when_its_link_ends():
         assert await consul.json("catalog/datacenters") == ["dc1"]
 
 
+async def test_replica_that_has_not_caught_up_denies_no_datacenter():
+    async with reader() as consul:
+        consul.api.consensus.not_caught_up()
+        assert (await consul.get(f"{PASSING}&dc=west")).status == 503
+
+
+async def test_reads_of_another_datacenter_make_no_caller():
+    async with reader() as consul:
+        await (await Link(consul.api).report(failover=["*"])).put("10.1.0.1")
+        lookups = consul.api.context.lookups
+        await consul.json(f"{PASSING}&dc=west")
+        await consul.json("health/service/shop@west")
+        assert not lookups.pending
+        await consul.json(PASSING)
+        assert lookups.pending
+
+
 async def test_reading_another_datacenter_needs_discover_for_the_plain_name():
     async with reader(gate=gate_of("guest", "ops")) as consul:
         west = await Link(consul.api, headers=by("ops")).report()
