@@ -165,6 +165,7 @@ BOUNDS = {
     "registrations, including": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "size of all": _size(limits.MAX_BYTES),
+    "share of these three": f"{limits.LINKS_SHARE:.0%}",
     "instances of one service": "none",
     "tags of one registration": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)})",
     "metadata of one registration": (
@@ -243,6 +244,7 @@ BOUNDS = {
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
     "changes that a stream": f"{MAX_REMEMBERED:,}",
+    "services or datacenters that": f"{options.MAX_WATCHED}",
     "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy"
     " or in tags",
     "wait of the library's calls": f"{HAND_OVER_S:g} s",
@@ -406,6 +408,7 @@ BOUNDS = {
     # History and logs
     "history of one service": f"{limits.MAX_HISTORY_OF_SERVICE} transitions",
     "history of all": f"{limits.MAX_HISTORY:,} transitions",
+    "history of other": f"{limits.MAX_REMOTE_HISTORY:,} transitions",
     "remembered registrations that have": f"{limits.MAX_GONE:,} "
     f"({_size(limits.MAX_GONE_BYTES)})",
     "remembered registrations that ended": f"{limits.MAX_ENDED:,} "
