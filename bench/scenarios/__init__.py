@@ -54,6 +54,7 @@ SCENARIOS = {
     "dns": Scenario("dns", peers=("coredns",)),
     "eureka": Scenario("eureka"),
     "sync-kubernetes": Scenario("sync_kubernetes"),
+    "link": Scenario("link"),
     "protocols": Scenario("protocols"),
     "beside-consul": Scenario("beside_consul", peers=("consul",)),
     "keys": Scenario("keys", peers=("consul",)),

@@ -13,8 +13,10 @@ from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
 from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
 from registry.client.watching.view import HAND_OVER_S
+from registry.commands.syncing.datacenter import MAX_SERVICES_CHARS
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
+from registry.copying.sync.datacenter.source import MAX_LOGGED
 from registry.copying.sync.docker.sharing import MAX_OWNERS
 from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.copying.sync.kubernetes.pods import LABELS_S
@@ -97,6 +99,7 @@ from registry.protocols.native.messages import (
 )
 from registry.protocols.native.openapi.problems import leaves
 from registry.protocols.native.stream import catch_up, event_source
+from registry.protocols.registrations import shared_annotations
 from registry.protocols.xds import (
     former_policies,
     rejections,
@@ -114,6 +117,7 @@ from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
 from registry.services import (
     client_troubles,
+    export,
     lock_watches,
     machine_list,
     refusals,
@@ -427,6 +431,12 @@ BOUNDS = {
     f"{node.FOLLOWER_GONE_S:g} s without an answer",
     # Syncs
     "syncs": f"{limits.MAX_SYNCS:,}",
+    "links to other": f"{limits.MAX_LINKS}",
+    "patterns of a link": f"{limits.MAX_LINK_PATTERNS} each; those of `--service` "
+    f"{MAX_SERVICES_CHARS:,} characters together",
+    "annotations of a link": _size(shared_annotations.MAX_BYTES),
+    "page of `GET /export`": f"{_size(export.PAGE_BYTES)} and one address",
+    "copies and problems that a link": f"{MAX_LOGGED} each",
     "names that all syncs": f"{limits.MAX_RESERVED_NAMES:,}",
     "rights of a sync's token": _size(MAX_RIGHTS_BYTES),
     "syncs with metrics": f"{MAX_WITH_METRICS}",

@@ -25,7 +25,7 @@ async def test_copies_follow_the_source_with_its_status():
         await west.add("shop", 3, service_id="twin", separate=True)
         await west.add("cafe", 4)
         link = await sites.link(east, "west", west, services=["sh*"]).round()
-        first = (await east.get("/services/shop@west")).json["instances"][0]
+        (first,) = (await east.get("/services/shop@west?tag=a")).json["instances"]
         wanted = {"tags": ["a"], "zone": "z", "version": "2", "metadata": {"k": 1}}
         assert wanted.items() <= first.items()
 
