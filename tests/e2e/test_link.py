@@ -33,8 +33,9 @@ def test_copies_outlast_their_source_for_the_ttl_and_return_with_it(cluster, tmp
 
     with process_cluster(tmp_path / "west", size=1) as west:
         west.wait_ready()
-        ask(west.urls[0], "/register", method="POST", body=SHOP)
-        link = ("datacenter", "west", "--from", west.urls[0], "--failover", *at)
+        (source,) = west
+        ask(source.url, "/register", method="POST", body=SHOP)
+        link = ("datacenter", "west", "--from", source.url, "--failover", *at)
         assert sync(*link, "--dry-run").stdout.startswith("+ shop@west 10.0.0.1:80")
         own = sync("datacenter", "west", "--from", url, *at)
         assert (own.returncode, "this very cluster" in own.stderr) == (2, True)
@@ -45,13 +46,13 @@ def test_copies_outlast_their_source_for_the_ttl_and_return_with_it(cluster, tmp
             with sync_process(*link, "--listen", listen, log=tmp_path / "2") as second:
                 second.wait_for_log(STANDS_BY)
                 assert ask(f"http://{listen}", "/ready").status == 200
-                west["a"].kill()
+                source.kill()
                 first.wait_for_log("Cannot read the source")
                 assert first.stop() == 0
                 second.wait_for_log(WRITES)
                 lists(0)
                 wait_until(lambda: "stale" in sync("list", *at).stdout, "stale")
-                west["a"].start()
+                source.start()
                 lists(1)
                 assert second.stop() == 0
 

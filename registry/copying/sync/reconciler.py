@@ -32,6 +32,7 @@ from registry.copying.sync.target_registry import (
     is_too_large,
 )
 from registry.errors import BodyTooLarge, CatalogFull, SelfRegistered
+from registry.remote_names import is_remote
 
 # How many refused copies are tried again with each report.
 MAX_RETRIED = 500
@@ -183,6 +184,8 @@ class Reconciler:
                 put.append(one)
         if not self._is_dry_run:
             await reserved.reserve(self._target, name, self._term, listing.owners)
+        elif is_remote(name):  # The registry may refuse the link itself.
+            await self._preview(())
         for batch in batches(put):
             await self._put(batch)
         by_crash: dict[str, list[Known]] = {}

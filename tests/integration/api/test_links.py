@@ -93,14 +93,11 @@ async def test_the_number_of_links_is_bounded():
         await last.report()
 
 
-async def test_a_link_reserves_no_names_and_previews_no_copy_of_ourselves():
+async def test_a_link_reserves_no_names():
     async with running() as api:
         body = {"term": (await Link(api).report()).term, "step": 1, "names": []}
         answer = await api.request("POST", "/syncs/@west/names", body=body)
         assert answer.code == "invalid_field"
-        body = {"identity": api.context.discovery.cluster_id(), "put": []}
-        answer = await api.request("POST", "/syncs/@west/preview", body=body)
-        assert answer.code == "link_to_itself"
 
 
 async def test_any_token_with_the_right_takes_over_or_removes_a_link():

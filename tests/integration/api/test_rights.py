@@ -44,6 +44,12 @@ PERMITTED = {
     "`register`": {"register", "admin"},
     "`register` for any service": {"other service", "register", "admin"},
     "`discover`": {"discover", "discover all", "admin"},
+    "`discover` for any service": {
+        "other service",
+        "discover",
+        "discover all",
+        "admin",
+    },
     '`discover = ["*"]`': {"discover all", "admin"},
     "`report` or `discover`": {"report", "discover", "discover all", "admin"},
     "`policy`": {"policy", "admin"},

@@ -34,13 +34,17 @@ def copies(api):
 class Process:
     """One process of a link."""
 
-    def __init__(self, target, name, replicas, **options):
+    def __init__(self, target, name, replicas, *, is_dry_run=False, **options):
         self.clock, self.changes = FakeClock(), []
         self.source = DatacenterSource(
             name, replicas, now_s=self.clock.now_s, **options
         )
         self.reconciler = Reconciler(
-            self.source, target, self.changes.append, ttl_s=3600.0
+            self.source,
+            target,
+            self.changes.append,
+            ttl_s=3600.0,
+            is_dry_run=is_dry_run,
         )
 
     async def read(self):

@@ -7,6 +7,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from structlog.testing import capture_logs
 
+from registry.client import Refused
 from registry.client.credentials import Authorization
 from registry.copying.errors import UnusableSetting
 from registry.copying.sync.datacenter import source
@@ -127,6 +128,14 @@ async def test_a_link_to_its_own_datacenter_ends_with_an_error(name, said):
         with pytest.raises(UnusableSetting, match=said):
             await link.run()
         await transport.close()
+
+
+async def test_a_dry_run_without_any_copy_is_refused_like_the_link():
+    async with datacenters() as (sites, east, _):
+        link = sites.link(east, "west", east, is_dry_run=True)
+        await link.read()
+        with pytest.raises(Refused, match="link_to_itself"):
+            await link.reconciler.reconcile()
 
 
 async def test_a_waiting_link_gets_a_change_and_logs_only_the_first_copies():
