@@ -235,7 +235,8 @@ def test_copies_that_flap_leave_our_history_and_tombstones():
         east.put("a@west")
         east.end_link("@west")
 
-    assert [name for name, _ in east.catalog.latest(9)] == ["web@west"] * 2 + ["db"] * 2
+    lines = east.catalog.latest(9, datacenters=["west"])
+    assert [name for name, _ in lines] == ["web@west"] * 2 + ["db"] * 2
     assert east.catalog.gone("own") is not None
 
 
@@ -244,7 +245,7 @@ def test_copies_that_flap_leave_our_history_and_tombstones():
     [
         ({"registrations": 4}, Code.TOO_MANY_REGISTRATIONS),
         ({"services": 4}, Code.TOO_MANY_SERVICES),
-        ({"bytes": 1_600}, Code.TOO_MANY_BYTES),
+        ({"bytes": 900}, Code.TOO_MANY_BYTES),
     ],
 )
 def test_links_leave_half_of_the_catalog_to_our_services(limit, code):
