@@ -187,8 +187,8 @@ class Catalog:
 
     def service(self, name: str) -> ServiceView | None:
         """Return the service; None if it has no instances."""
-        service: Service | None = self._state.services.get(name)  # type: ignore[call-overload]
-        if service is None and (service := self._empty(name)) is None:
+        service = self._state.services.get(ServiceName(name)) or self._empty(name)
+        if service is None:
             return None
         if service.view is not None:
             return service.view
@@ -209,8 +209,8 @@ class Catalog:
 
     def _empty(self, name: str) -> Service | None:
         """Return what holds the index and view of a service with only stand-ins."""
-        entries = self._state.failovers.entries
-        return entries[ServiceName(name)].empty if name in entries else None
+        failover = self._state.failovers.entries.get(ServiceName(name))
+        return None if failover is None else failover.empty
 
     def failover(self, name: str) -> Failover | None:
         """Return the failover of a service. Read-only; valid until the next entry."""
@@ -297,7 +297,7 @@ class Catalog:
         service = self._state.services.get(ServiceName(name))
         if service is not None and (service.cut_off or service.crowds):
             return True
-        failover = self.failover(name) if self._state.failovers.entries else None
+        failover = self.failover(name)
         return failover is not None and self.hides_instances(failover.source)
 
     def removal_index(self, name: str) -> int:
@@ -759,9 +759,8 @@ class Catalog:
         """Return the last transitions, newest first; see ``History.latest``."""
         wanted = None if names is None else list(map(ServiceName, names))
         lines = self._state.history.latest(count, wanted)
-        if not (wanted or datacenters):
-            return lines
-        lines += self._state.remote_history.latest(count, wanted, datacenters)
+        if wanted or datacenters:
+            lines += self._state.remote_history.latest(count, wanted, datacenters)
         return nlargest(count, lines, key=lambda line: line[1].position)
 
     def historic_names(self) -> tuple[ServiceName, ...]:
