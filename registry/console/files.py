@@ -6,6 +6,7 @@ forbids that to the browser, too, in case the name of a service contains HTML.
 """
 
 import hashlib
+import html
 from importlib import resources
 from pathlib import PurePath
 
@@ -38,12 +39,14 @@ _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
 # not load through a load balancer while older replicas lack that file.
 _WORDS = "/page/words.js"
 _WORDING_PLACEHOLDER = b"{ /* wording of causes */ }"
+# The page itself holds the name of the datacenter, so that the login can show it.
+_DATACENTER_PLACEHOLDER = b"{datacenter}"
 
 
 class Console:
     """The page's files, read once."""
 
-    def __init__(self) -> None:
+    def __init__(self, datacenter: str) -> None:
         assets = resources.files("registry.console") / "assets"
         # Path -> content and type.
         self._files = {
@@ -53,6 +56,9 @@ class Console:
         for file in (file for name in FOLDERS for file in (assets / name).iterdir()):
             if (kind := _TYPES.get(PurePath(file.name).suffix)) is not None:
                 self._files[f"/page/{file.name}"] = file.read_bytes(), kind
+        page, kind = self._files["/"]
+        name = html.escape(datacenter).encode()
+        self._files["/"] = page.replace(_DATACENTER_PLACEHOLDER, name), kind
         script, kind = self._files[_WORDS]
         wording = orjson.dumps({"rewordings": REWORDINGS, "before": BEFORE})
         self._files[_WORDS] = script.replace(_WORDING_PLACEHOLDER, wording), kind

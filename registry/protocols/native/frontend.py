@@ -78,7 +78,7 @@ class NativeFrontend(Frontend):
         events = EventsApi(context)
         groups = (events, *(make(context) for make in _GROUPS))
         handlers = [h for group in groups for h in group.handlers().items()]
-        handlers += Console().handlers().items()
+        handlers += Console(context.config.consul.datacenter).handlers().items()
 
         def end_watches() -> None:
             events.stop()

@@ -3,6 +3,7 @@
 import { Access, ChooseService, Who } from "./access.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { cluster, useCluster } from "./cluster.js";
+import { OwnDatacenter, datacenterStyle, givenName } from "./datacenter.js";
 import { Dialogs } from "./dialog.js";
 import { html, render, useEffect, useLayoutEffect, useRef, visible } from "./dom.js";
 import { Instance } from "./instance.js";
@@ -55,10 +56,10 @@ function alarm() {
 }
 
 // Tells tabs, bookmarks and the entries of the back button apart: "shop-7 · shop · service-registry".
-// Outages come first, so that a tab in the background shows them.
+// The datacenter and outages come first, so that a narrow tab in the background shows them.
 function titleOf([view, ...names], warning) {
   const own = names.length ? names.reverse() : [TITLES.get(view)];
-  return visible([warning, ...own, "service-registry"].filter(Boolean).join(" · "));
+  return visible([givenName(), warning, ...own, "service-registry"].filter(Boolean).join(" · "));
 }
 
 // How many services are down or degraded, on every page.
@@ -117,9 +118,10 @@ function Header() {
   const tab = (place, text) => html`
     <a href=${link(place ? [place] : [])} aria-current=${view === place ? "page" : undefined}>${text}</a>`;
   return html`
-    <header>
+    <header style=${datacenterStyle()}>
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
+      <${OwnDatacenter} />
       <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks.current && tab("locks", "Locks")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
@@ -176,6 +178,7 @@ function App() {
 }
 
 export async function start(element) {
+  document.title = titleOf([]);
   render(html`<${App} />`, element);
   await entered();
   const query = followed();

@@ -1,5 +1,6 @@
 // The form for a token. The token stays in this tab: sessionStorage, and nowhere else.
 
+import { OwnDatacenter, givenName } from "./datacenter.js";
 import { html, useEffect, useRef, useState } from "./dom.js";
 import { logIn, useSession } from "./session.js";
 
@@ -35,6 +36,7 @@ export function Login() {
   const { trouble } = useSession();
   return html`
     <main id="main" class="login">
+      ${givenName() && html`<p><${OwnDatacenter} /></p>`}
       <h1>This registry requires a token</h1>
       <${TokenForm} trouble=${trouble} isFirst />
       <p class="dim">The token is kept in this tab only, until you close it. The operator of this registry creates tokens with${" "}
