@@ -16,6 +16,8 @@ export class Picture {
     this.isRefused = false;
     this.doubt = ""; // the registry's warning about the query
     this.ageMs = 0;
+    this.lateLinks = new Map(); // datacenter -> the age of its copies in ms, while its link is not current
+    this.isEnded = false;
     this.heardAt = 0;
     this.tell = tell; // called with (event, before) for each change or reset, and without arguments for any other news
     this.lastId = "";
@@ -23,7 +25,7 @@ export class Picture {
   }
 
   async run() {
-    for (let wait = 500; ; wait = Math.min(wait * 2, MAX_WAIT_MS)) {
+    for (let wait = 500; !this.isEnded; wait = Math.min(wait * 2, MAX_WAIT_MS)) {
       const began = Date.now();
       try {
         await this.follow();
@@ -39,8 +41,13 @@ export class Picture {
     }
   }
 
+  end() {
+    this.isEnded = true;
+    this.cut?.abort();
+  }
+
   async follow() {
-    const cut = new AbortController();
+    const cut = this.cut = new AbortController();
     let timer;
     const alive = () => {
       clearTimeout(timer);
@@ -52,6 +59,7 @@ export class Picture {
       const headers = this.lastId ? { "Last-Event-ID": this.lastId } : {};
       const answer = await request(this.path, { headers, signal: cut.signal });
       if (!answer.ok) throw await refusal(answer);
+      this.lateLinks.clear();
       this.doubt = answer.headers.get("X-Registry-Warning") ?? "";
       const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
       for (let text = ""; ; ) {
@@ -74,6 +82,10 @@ export class Picture {
       const event = { kind: fields.event, ...JSON.parse(fields.data) };
       if (event.kind === "age") {
         this.ageMs = event.age_ms;
+        this.tell();
+      } else if (event.kind === "link") {
+        if (event.age_ms) this.lateLinks.set(event.datacenter, event.age_ms);
+        else this.lateLinks.delete(event.datacenter);
         this.tell();
       } else if (event.kind !== "end") this.block.push(event);
     }

@@ -47,6 +47,7 @@ export function Access() {
     <dl class="rights">${Object.entries(RIGHTS).map(([right, words]) => html`
       <dt>${words}</dt><dd data-right=${right}><b>${services(access[right])}</b></dd>`)}
       <dt>Hold the locks</dt><dd data-right="lock"><b>${access.lock?.includes("*") ? "all" : access.lock?.join(", ") || "none"}</b></dd>
+      ${access.link?.length > 0 && html`<dt>Run the links to the datacenters</dt><dd data-right="link"><b>${access.link.join(", ")}</b></dd>`}
       <dt>Drain hosts, set circuit breakers, break locks, change the cluster</dt><dd><b>no</b></dd>
     </dl>`;
   const isPartly = access.tokens && access.discover.some((pattern) => pattern !== "*" && pattern.endsWith("*"));

@@ -9,6 +9,7 @@ import { catalog, useCatalog } from "./catalog.js";
 import { withoutInstances } from "./consequences.js";
 import { openDialog } from "./dialog.js";
 import { html } from "./dom.js";
+import { links } from "./links.js";
 import { may, pageRefusal, session } from "./session.js";
 import { Since, causeText, plural, some } from "./words.js";
 
@@ -254,12 +255,12 @@ export function reset(one) {
 
 // -- a whole host
 
-// The instances on a host, by service.
+// Our own instances on a host, by service. Another datacenter may use the same addresses.
 export function onHost(host) {
   const found = new Map();
   for (const [name, instances] of catalog.picture.services) {
     for (const one of instances.values()) {
-      if (one.host === host) found.set(name, [...found.get(name) ?? [], one]);
+      if (one.host === host && !one.datacenter) found.set(name, [...found.get(name) ?? [], one]);
     }
   }
   return found;
@@ -275,7 +276,7 @@ function withoutAll(found) {
   const unseen = found.map(([name]) => name).filter((name) => !catalog.picture.services.has(name));
   const facts = [{ key: "count", isBad: false, affects, text: `${plural(count, "instance")} of ${some(found.map(([name]) => name))} will get no new calls.` }];
   if (failing.length) {
-    facts.push({ key: `last ${failing}`, isBad: true, affects: failing, text: `${some(failing)} will have no healthy instance: calls to ${failing.length === 1 ? "it" : "them"} will fail.` });
+    facts.push({ key: `last ${failing}`, isBad: true, affects: failing, text: `${some(failing)} will have no healthy instance: calls to ${failing.length === 1 ? "it" : "them"} will fail${failing.some((name) => links.failoversOf(name).length) ? ", unless another datacenter takes them" : ""}.` });
   }
   if (unseen.length) facts.push({ key: "unseen", isBad: true, text: `This page cannot tell whether other instances of ${some(unseen)} take the calls.` });
   return facts.length > 1 ? facts : [...facts, { key: "others", isBad: false, text: "No service loses its last healthy instance." }];

@@ -16,6 +16,8 @@ import { MapPage } from "./map.js";
 import { outages } from "./outages.js";
 import { Overview } from "./overview.js";
 import { Register } from "./register.js";
+import { RemoteService } from "./remote.js";
+import { isRemote } from "./remotenames.js";
 import { Replica } from "./replica.js";
 import { formerScrollY, link, replace, route, useRoute } from "./router.js";
 import { Service } from "./service.js";
@@ -30,7 +32,7 @@ const VIEWS = {
   "": () => html`<${Overview} />`,
   services: ([, name, id], query) =>
     id ? html`<${Instance} key=${id} name=${name} id=${id} />`
-      : name ? html`<${Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
+      : name ? html`<${isRemote(name) ? RemoteService : Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
   map: ([, name]) => html`<${MapPage} name=${name} />`,
   machines: ([, name], query) => name ? html`<${Machine} key=${name} name=${name} />` : html`<${Machines} query=${query} />`,
   keys: (_, query) => html`<${Keys} view="keys" query=${query} />`,

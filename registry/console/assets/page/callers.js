@@ -4,6 +4,7 @@ import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { catalog } from "./catalog.js";
 import { html, useState } from "./dom.js";
+import { plainName } from "./remotenames.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
 import { countsText } from "./verdicts.js";
@@ -16,6 +17,7 @@ const MAX_SERVICES = 6; // at a time in a dialog; each costs a request
 const MANY_ERRORS = 0.05;
 
 export const isServiceName = (name) => /^[A-Za-z0-9_][A-Za-z0-9._:~-]{0,254}$/.test(name);
+export const isRemoteService = (name) => /^[^@]+@[a-z0-9_-]{1,63}$/.test(name) && isServiceName(plainName(name));
 
 export const useCallers = (name, state) => useAnswer(name && path("services", name, "callers"), state, ASK_EACH_MS);
 
@@ -29,7 +31,8 @@ export function whyUnknown(refused) {
 // those that this page does not follow; null if an older replica has left it out; undefined for a caller, which need not be a service.
 export function healthOf(name, told) {
   if (catalog.has(name)) {
-    const health = catalog.health(name);
+    const health = catalog.health(name), there = catalog.failedOverTo(name);
+    if (there && ["degraded", "healthy"].includes(health)) return [levelOf(health), `failed over to ${there}`, ""];
     return [levelOf(health), health, health === "unknown" ? "" : states.unwell.get(name)?.summary ?? countsText(catalog.instancesOf(name))];
   }
   if (told === undefined) return ["calm", "caller", ""];

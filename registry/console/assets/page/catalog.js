@@ -1,10 +1,12 @@
 // The catalog in this page: a live copy, with what the views derive from it. Derived values are kept until their service changes.
 
 import { Picture } from "../stream.js";
-import { useListener } from "./dom.js";
+import { useEffect, useListener, useMemo } from "./dom.js";
 import { ask } from "./api.js";
+import { links } from "./links.js";
 import { outages } from "./outages.js";
-import { maySeeAny } from "./session.js";
+import { isRemote } from "./remotenames.js";
+import { may, maySeeAny } from "./session.js";
 import { HEALTHS, states } from "./states.js";
 import { describe } from "./verdicts.js";
 
@@ -23,6 +25,7 @@ class Catalog {
     this.names = null; // sorted; null: to be sorted again
     this.groups = null; // see grouped(); null: to be grouped again
     this.chosen = new URLSearchParams(location.search).getAll("service"); // by the page's address; empty: all
+    this.datacenters = new URLSearchParams(location.search).getAll("datacenter"); // whose services the page's address adds
     this.emptiedAt = 0; // when a service last lost its last instance, by performance.now()
     this.writes = 0; // how many dismissals and expectations this page has sent
   }
@@ -32,15 +35,21 @@ class Catalog {
     return this.query !== null && !this.tooMany;
   }
 
+  // True if the page asks for all our services.
+  get isWhole() {
+    return this.query !== null && !new URLSearchParams(this.query).has("service");
+  }
+
   // query: of GET /events; empty: all services; null: none.
   async follow(query) {
     this.query = query;
     if (maySeeAny()) for (const copy of [states, outages]) copy.follow(this.chosen, () => this.drawSoon());
+    if (may("discover")) links.follow(() => this.drawSoon());
     if (query === null) {
       this.drawSoon();
       return;
     }
-    if (!query) {
+    if (this.isWhole) {
       const { body } = await ask("health");
       if (body.registered_services > MAX_INSTANCES) {
         this.tooMany = body.registered_services;
@@ -61,6 +70,7 @@ class Catalog {
     const instances = this.picture.services.get(event.service_name);
     if (instances) this.described.delete(instances);
     if (!instances || instances.size === 1) this.names = null;
+    if (isRemote(event.service_name ?? "")) return;
     // A service that has left the list, also by a reset of the whole list, may be down now.
     if (!instances && this.picture.isKnown) this.emptiedAt = performance.now();
     states.refresh(this.picture.lastId.split("-").at(-1));
@@ -117,11 +127,17 @@ class Catalog {
     return this.described.get(instances);
   }
 
-  // The state of a service for which has() is true: one of HEALTHS, or "unknown".
+  // The state of a service for which has() is true: one of HEALTHS, "remote" or "unknown".
   health(name, knowsStates = this.knowsStates) {
+    if (isRemote(name)) return "remote";
     if (!knowsStates) return "unknown";
     // GET /states names no healthy service. One that lists nothing has changed since the answer.
     return states.unwell.get(name)?.health ?? (!states.leftOut && this.instancesOf(name).listed ? "healthy" : "unknown");
+  }
+
+  // The datacenter whose instances one of our services lists; empty: none.
+  failedOverTo(name) {
+    return this.instancesOf(name).failedOverTo || states.unwell.get(name)?.failed_over_to || "";
   }
 
   // The names that callers ask for and that no service ever had.
@@ -137,7 +153,7 @@ class Catalog {
     const counts = Object.fromEntries(HEALTHS.map((health) => [health, this.chosen.length ? 0 : states.counts?.[health] ?? 0]));
     // The registry counts all services, not only those that the page's address has chosen.
     if (this.chosen.length && states.counts) {
-      for (const health of names.map((name) => this.health(name, true))) counts[health] = (counts[health] ?? 0) + 1;
+      for (const health of names.filter((name) => !isRemote(name)).map((name) => this.health(name, true))) counts[health] = (counts[health] ?? 0) + 1;
     }
     this.groups = { names, counts };
     return this.groups;
@@ -148,22 +164,17 @@ class Catalog {
     return this.grouped().names;
   }
 
-  // The services in each state, and the instances with each word.
+  // Our services in each state, and our own instances with each word.
   totals() {
     const { names, counts } = this.grouped();
     const told = { counts, services: Object.values(counts).reduce((sum, count) => sum + count), instances: 0, words: {} };
     for (const name of names) {
+      if (isRemote(name)) continue;
       const { total, words } = this.instancesOf(name);
       told.instances += total;
       for (const word in words) told.words[word] = (told.words[word] ?? 0) + words[word];
     }
     return told;
-  }
-
-  // By its id; undefined if it has gone.
-  instance(name, id) {
-    for (const one of this.picture.services.get(name)?.values() ?? []) if (one.service_id === id) return one;
-    return undefined;
   }
 }
 
@@ -173,4 +184,15 @@ export const catalog = new Catalog();
 export function useCatalog() {
   useListener(catalog.listeners);
   return catalog;
+}
+
+// The picture that has a service. One of another datacenter gets a stream of its own, while a view shows it.
+export function usePicture(name) {
+  const own = useMemo(() => name && isRemote(name) && new Picture(`?${new URLSearchParams({ service: name })}`, () => catalog.drawSoon()), [name]);
+  useEffect(() => {
+    if (!own) return undefined;
+    own.run();
+    return () => own.end();
+  }, [own]);
+  return own || catalog.picture;
 }

@@ -2,6 +2,7 @@
 
 import { address } from "../stream.js";
 import { catalog } from "./catalog.js";
+import { links } from "./links.js";
 import { plural } from "./words.js";
 
 const CUT_OFF = ["open", "half_open", "forced_open"];
@@ -34,8 +35,10 @@ export function withoutInstances(name, removed, policy) {
     const why = others ? ` ${they(others, "The other instance is", "other instances are")} not listed.` : "";
     const failover = policy?.failover?.length
       ? ` Only callers that use GET /route fail over, to ${policy.failover.join(" or ")}.` : "";
+    const elsewhere = links.failoversOf(name);
+    const unless = elsewhere.length ? `, unless it fails over to ${elsewhere.join(" or ")}` : "";
     const last = going.length === 1 ? `This is the last healthy instance of ${name}` : `These are the last healthy instances of ${name}`;
-    return [{ key: "last", isBad: true, affects: [name], text: `${last}: calls to it will fail.${why}${failover}` }];
+    return [{ key: "last", isBad: true, affects: [name], text: `${last}: calls to it will fail${unless}.${why}${failover}` }];
   }
   if (rest.isPanic) {
     return [{ key: "panic", isBad: true, affects: [name],

@@ -2,6 +2,7 @@
 
 import { useAnswer } from "./answer.js";
 import { html, useEffect, useState } from "./dom.js";
+import { Elsewhere } from "./linked.js";
 import { link } from "./router.js";
 import { Registered } from "./sharing.js";
 import { Advice, findingText, plural } from "./words.js";
@@ -21,12 +22,14 @@ export function useTyped(text) {
 
 // state: see useAnswer(). without: codes of findings that the view shows in another way.
 // withMatches: the query was typed, so it may be a client's own id, and what it finds is listed.
-export function Explanation({ query, state, without = [], withMatches = false }) {
+// isService: the query is the name of a service, and the view leads to that service in other datacenters.
+export function Explanation({ query, state, without = [], withMatches = false, isService = false }) {
   const { body } = useAnswer(`why?q=${encodeURIComponent(useTyped(query))}${withMatches ? "" : "&exact=true"}`, state);
   const [isWhole, setWhole] = useState(false);
   const findings = [...body?.outages ?? [], ...body?.findings ?? []].filter((one) => !without.includes(one.code));
   const matches = (withMatches && body?.instances) || [];
-  if (!findings.length && !matches.length) return null;
+  const elsewhere = isService && html`<${Elsewhere} name=${query} of=${body?.links} />`;
+  if (!findings.length && !matches.length) return elsewhere;
   const more = findings.length - FIRST;
   const advice = (one) => {
     if (one.code !== "unknown") return one.advice && html`<${Advice}>${one.advice}<//>`;
@@ -43,5 +46,6 @@ export function Explanation({ query, state, without = [], withMatches = false })
       ${findings.slice(0, isWhole ? undefined : FIRST).map((one) => html`
         <p>${findingText(one.text)}<br />${advice(one)}</p>`)}
       ${more > 0 && html`<button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show ${more} more`}</button>`}
-    </section>`;
+    </section>
+    ${elsewhere}`;
 }

@@ -4,10 +4,12 @@ import { Buttons, OBSTACLES, deregister, drain, drainHost, forceClosed, forceOpe
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
-import { useCatalog } from "./catalog.js";
+import { useCatalog, usePicture } from "./catalog.js";
 import { html, useEffect } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { History } from "./history.js";
+import { LateCopies } from "./linked.js";
+import { datacenterOf, isRemote, isStandIn } from "./remotenames.js";
 import { link, replace } from "./router.js";
 import { forbidden, stateOf } from "./service.js";
 import { Sharing } from "./sharing.js";
@@ -62,7 +64,7 @@ export const NamedCheck = ({ one: { name, kind, state, output, since }, probe })
   <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>
   ${probe && html`<div class="dim">${capitalized(planText(probe))}</div><${Body} probe=${probe} />`}`;
 
-const originOf = ({ origin, sync }) => sync && html`${origin}, by the sync <code>${sync}</code>`;
+const originOf = ({ origin, sync }) => sync && (isRemote(sync) ? `the datacenter ${datacenterOf(sync)}` : html`${origin}, by the sync <code>${sync}</code>`);
 
 function Facts({ told }) {
   const { check, checks, drain: drained, lease, registrations } = told;
@@ -73,10 +75,10 @@ function Facts({ told }) {
       <${Known} rows=${[
         ["Id", html`<code>${told.service_id}</code>`],
         ["Client's id", told.client_id && html`<code>${told.client_id}</code>`],
-        ["Machine", html`<a href=${link(["machines", told.host])}>${told.host}</a>`],
+        ["Machine", !told.datacenter && html`<a href=${link(["machines", told.host])}>${told.host}</a>`],
         ["Origin", originOf(told)],
         ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
-        ["Lease", told.sync ? "renewed by its sync: the instance stays while its source has it" : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
+        ["Lease", told.sync ? `renewed by its ${told.datacenter ? "link" : "sync"}: the instance stays while its source has it` : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
         ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && (told.sync ? "none: its source decides whether it is healthy" : "none: heartbeats only")],
         ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
@@ -148,7 +150,8 @@ function Gone({ told, now }) {
   const isExpired = told.cause_kind === "lease_expired";
   return html`
     <section class="card" aria-label="Registration">
-      <p>${told.sync ? "A sync copied this instance from another source. The sync brings it back if the source still has it, unless the instance has registered itself."
+      <p>${isRemote(told.service_id) ? "This was a copy from another datacenter. The link brings it back if that datacenter has it."
+        : told.sync ? "A sync copied this instance from another source. The sync brings it back if the source still has it, unless the instance has registered itself."
         : isExpired ? "The instance stopped sending heartbeats. A heartbeat within about a day brings it back."
         : told.revivable && told.cause_kind !== "replaced" ? "A heartbeat brings the instance back."
         : told.revivable ? "Another service took its address. If the instance still runs, a heartbeat or a new registration under its id brings it back, and then both stay."
@@ -167,7 +170,8 @@ function Gone({ told, now }) {
 
 export function Instance({ name, id }) {
   const catalog = useCatalog();
-  const instances = catalog.picture.services.get(name) ?? new Map();
+  const hindrance = forbidden(catalog, name), picture = usePicture(!hindrance && name);
+  const instances = picture.services.get(name) ?? new Map();
   const state = stateOf(instances);
   const { body: told, refused } = useAnswer(path("instances", id), state, LOOK_EACH_MS);
   // An id can pass to another service, so a link may name the former service.
@@ -176,13 +180,15 @@ export function Instance({ name, id }) {
   }, [told, name]);
   const at = told && address(told);
   const isGone = told?.status === "gone";
+  // A stand-in may have taken the address of an instance that has gone.
+  const ours = (one) => one && isStandIn(one) ? undefined : one;
   // Events show one instance of each address, which may be another one than this.
-  const speaker = told ? instances.get(at) : catalog.instance(name, id);
+  const speaker = told ? ours(instances.get(at)) : [...instances.values()].find((one) => one.service_id === id);
   const isOther = speaker && told?.instances_at_address > 1 && speaker.service_id !== id;
   const now = isOther ? { ...told, breaker_cause: speaker.breaker_cause, listed: speaker.listed && told.status === "healthy" } : speaker;
   const [level, word] = isGone ? ["warn", "gone"] : now ? judge(now) : ["calm", refused ? "unknown" : "…"];
   const site = now && !isGone && siteOf(now);
-  const hindrance = forbidden(catalog, name);
+  const isOurs = !isRemote(id);
   const breaker = useBreakers(name, state, Boolean(now?.breaker))(now ?? {});
   const isCut = now && hasBreakerCause(now);
   return html`
@@ -193,17 +199,18 @@ export function Instance({ name, id }) {
       ${site && html`<a href=${site} target="_blank" rel="noreferrer noopener">Open ${site}</a>`}
     </div>
     ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No instance has the id ${id}. Removed instances are remembered for about a day.` : `This instance cannot be shown now: ${refused.message}.`}</p>`)}
+    <${LateCopies} picture=${picture} name=${isOurs ? "" : name} />
     ${now && !isGone && html`
       <p>${now.listed ? `This instance is listed: callers of ${name} can use it.` : `This instance is not listed: callers of ${name} ${speaker.listed ? "still get its address, because another instance there is healthy" : "do not see it"}.`}${" "}
         <span class="dim">${reason(now)} · <${Since} time=${isCut ? breaker?.since : now.since} /> ago</span></p>
-      <${Buttons} id="instance" of=${[
+      ${isOurs ? html`<${Buttons} id="instance" of=${[
         now.drain ? { label: "End the drain …", act: () => undrain(now), why: OBSTACLES.drain(name) }
           : { label: "Drain …", act: () => drain(now), why: OBSTACLES.drain(name) },
         told && { label: "Deregister …", act: () => deregister(told), why: OBSTACLES.register(name) },
-      ].filter(Boolean)} />`}
+      ].filter(Boolean)} />` : html`<p>It runs in the datacenter ${datacenterOf(id)}. To drain or deregister it, use the registry there.</p>`}`}
     <${Explanation} query=${id} state=${state} without=${TOLD} />
     ${told && (isGone ? html`<${Gone} told=${told} now=${now} />` : html`<${Facts} told=${told} />`)}
     ${(told?.instances_at_address > 1 || told?.registrations > 1) && html`<${Sharing} key=${at} name=${name} at=${at} state=${state} />`}
-    ${now && !isGone && html`<${Breaker} one=${now} found=${breaker} /><${Host} one=${now} />`}
+    ${now && !isGone && isOurs && html`<${Breaker} one=${now} found=${breaker} /><${Host} one=${now} />`}
     <${History} name=${name} state=${state} of=${(line) => line.service_id === id || (address(line) === at && !told?.instances_at_address)} />`;
 }

@@ -2,7 +2,7 @@
 // A node is { id, label, level, words, details, href, traffic }; an edge is { from, to, traffic }, with the ids of two nodes.
 
 import { useAnswer } from "./answer.js";
-import { ASK_EACH_MS, Notes, alphabetically, hasManyErrors, healthOf, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
+import { ASK_EACH_MS, Notes, alphabetically, hasManyErrors, healthOf, isRemoteService, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./dom.js";
@@ -25,7 +25,7 @@ const around = (name) => link(["map", name]);
 // told: see healthOf().
 function namedNode(name, told) {
   const [level, words, details] = healthOf(name, told);
-  return { id: `name ${name}`, label: name, level, words, details, isUnknown: words === "unknown name", href: isServiceName(name) ? around(name) : undefined };
+  return { id: `name ${name}`, label: name, level, words, details, isUnknown: words === "unknown name", href: isServiceName(name) || (told !== undefined && isRemoteService(name)) ? around(name) : undefined };
 }
 
 // One node for all callers that are known only by their address.
@@ -210,7 +210,7 @@ function Whole({ nodes, edges }) {
   const drawn = new Set(nodes.map((node) => node.label));
   return html`
     <${Drawing} nodes=${nodes} edges=${edges} place=${place} />
-    <${Links} title="No known callers or calls" names=${catalog.sorted().filter((name) => !drawn.has(name))} />`;
+    <${Links} title="No known callers or calls" names=${catalog.sorted().filter((name) => !drawn.has(name) && !isRemoteService(name))} />`;
 }
 
 const Empty = () => html`

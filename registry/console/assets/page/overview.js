@@ -4,6 +4,7 @@ import { useCatalog } from "./catalog.js";
 import { Changes } from "./changes.js";
 import { html } from "./dom.js";
 import { clock } from "./graph.js";
+import { Links } from "./linked.js";
 import { FailureSummary, useFailures } from "./machines.js";
 import { outages } from "./outages.js";
 import { Problems, Together, UnknownNames } from "./problems.js";
@@ -30,7 +31,7 @@ function headline(catalog, { services, counts: { down, degraded, healthy } }) {
   if (!outages.areRecorded) return ["warn", "It is unknown whether a service is down", "Outages are recorded only after the upgrade is finalized."];
   if (catalog.chosen.length && states.leftOut) return ["warn", "The current state of the services is unknown", "Too many other services have problems to list them all."];
   if (catalog.isChecking || (catalog.chosen.length && !catalog.picture.isKnown)) return ["calm", "Checking whether a service is down …", ""];
-  const shown = catalog.query === "" ? "" : catalog.chosen.length ? " shown on this page" : " that your token may see";
+  const shown = catalog.isWhole ? "" : catalog.chosen.length ? " shown on this page" : " that your token may see";
   if (!services) return ["calm", `No service${shown} is registered`, ""];
   if (healthy < services) return [healthy ? "ok" : "calm", `No service${shown} is down or degraded`, ""];
   return ["ok", services === 1 ? `The only service${shown} is healthy` : `All ${services.toLocaleString("en")} services${shown} are healthy`, ""];
@@ -70,7 +71,7 @@ export function Overview() {
   const catalog = useCatalog();
   const totals = catalog.totals();
   const failures = useFailures(), isCurrent = catalog.knowsStates;
-  const isEmpty = catalog.picture.isLive && isCurrent && !catalog.isChecking && !totals.services && !totals.instances && !catalog.query;
+  const isEmpty = catalog.picture.isLive && isCurrent && !catalog.isChecking && !totals.services && !totals.instances && catalog.isWhole;
   return html`
     <h1 tabindex="-1">Overview</h1>
     <${Together} isCurrent=${isCurrent} />
@@ -83,6 +84,7 @@ export function Overview() {
     <${Problems} health="degraded" count=${totals.counts.degraded} isCurrent=${isCurrent} />
     <${UnknownNames} names=${catalog.unknownNames()} />
     ${isEmpty && html`<${Welcome} />`}
+    <${Links} />
     <${Replicas} />
     <${Traffic} />
     <${Changes} />`;

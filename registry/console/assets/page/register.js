@@ -10,6 +10,7 @@ import { html, useEffect, useRef, useState } from "./dom.js";
 import { Field, Options } from "./field.js";
 import { choices } from "./filter.js";
 import { bodyOf, fieldOf, future } from "./registration.js";
+import { isRemote } from "./remotenames.js";
 import { go, link } from "./router.js";
 import { LABELS, address, capitalized } from "./words.js";
 
@@ -22,7 +23,7 @@ const newId = () => [...crypto.getRandomValues(new Uint8Array(16))].map((byte) =
 
 // Service names that contain the typed text; those that begin with it come first.
 function namesLike(typed) {
-  const found = [...catalog.picture.services.keys()].filter((name) => name.includes(typed));
+  const found = [...catalog.picture.services.keys()].filter((name) => name.includes(typed) && !isRemote(name));
   return found.sort((a, b) => b.startsWith(typed) - a.startsWith(typed) || (a < b ? -1 : 1)).slice(0, MAX_NAMES);
 }
 
@@ -30,7 +31,7 @@ function namesLike(typed) {
 function replaced(body) {
   const at = address({ host: body.host.toLowerCase(), port: body.port }), told = [];
   for (const [name, instances] of catalog.picture.services) {
-    const there = instances.get(at);
+    const there = !instances.get(at)?.datacenter && instances.get(at);
     if (there && name !== body.name) {
       told.push(`${at} is also registered as ${name}. Both services will list this address. If this registry allows only one service per address, ${name} will lose it.`);
     } else if (there && there.service_id !== body.service_id) {

@@ -4,7 +4,7 @@ import { DismissButton, OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
-import { CallerNames, Callers, Calls, ReportedCalls, figures, isServiceName, useCallers } from "./callers.js";
+import { CallerNames, Callers, Calls, ReportedCalls, figures, isRemoteService, isServiceName, useCallers } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useMemo } from "./dom.js";
@@ -13,8 +13,10 @@ import { FIELDS, filterOf } from "./filter.js";
 import { LineSample } from "./graph.js";
 import { History } from "./history.js";
 import { LastHour, chartedOf, useLastHour } from "./lasthour.js";
+import { LateCopies } from "./linked.js";
 import { Leader } from "./locks.js";
 import { Policy } from "./policy.js";
+import { homeOf, isRemote, plainName } from "./remotenames.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
 import { Expectation, Headline, StateCard, useServiceState } from "./servicestate.js";
@@ -38,8 +40,8 @@ export function stateOf(instances) {
 }
 
 // True if this page follows the service. The page's address or the token may limit it to other services.
-const isFollowed = ({ query, tooMany }, name) =>
-  query !== null && !tooMany && (!query || new URLSearchParams(query).getAll("service").includes(name));
+const isFollowed = ({ query, tooMany, isWhole }, name) =>
+  query !== null && !tooMany && (isWhole || new URLSearchParams(query).getAll("service").includes(name));
 
 const places = new WeakMap(); // instance -> its address, padded so that 10.0.0.9 comes before 10.0.0.10
 
@@ -84,7 +86,7 @@ const FIGURES = ["Calls", "Errors", "p95"];
 const Cell = ({ title, children, ...rest }) => html`<span ...${rest}>${children && html`<span class="spoken">${title} </span>`}${children}</span>`;
 
 // traffic: see useVersions(). styleOf: the result of useLineStyles().
-function Instances({ name, instances, query, traffic, styleOf }) {
+export function Instances({ name, instances, query, traffic, styleOf }) {
   const isNarrow = useNarrow();
   const state = stateOf(instances), text = query.toString();
   const bad = new Map(traffic?.versions.filter(isBadVerdict).map((one) => [one.version, one]));
@@ -96,7 +98,7 @@ function Instances({ name, instances, query, traffic, styleOf }) {
   const extras = useMemo(() => EXTRAS.filter(([, of]) => sorted.some(of)), [sorted]);
   const known = useMemo(() => new Map([[name, instances]]), [name, instances]);
   const breakerOf = useBreakers(name, state, sorted.some((one) => one.breaker));
-  const heartbeatOf = useHeartbeats(name, isNarrow ? 0 : instances.size);
+  const heartbeatOf = useHeartbeats(name, isNarrow || isRemote(name) ? 0 : instances.size);
   const changed = (next) => replace(["services", name], next);
   const hasCalls = Boolean(traffic?.versions.some((one) => one.traffic));
   const trafficOf = useInstanceTraffic(name, hasCalls);
@@ -109,7 +111,7 @@ function Instances({ name, instances, query, traffic, styleOf }) {
     const [level, word, why] = stateIn(bad, one), calls = trafficOf(address(one), one.version);
     const [rate, errors, p95] = figures(calls);
     return html`
-      <a class="row instance" data-level=${level} style=${grid} href=${link(["services", name, one.service_id])}>
+      <a class="row instance" data-level=${level} style=${grid} href=${link(["services", homeOf(one), one.service_id])}>
         <b>${address(one)}</b>
         <${Mark} level=${level}>${word}<//>
         <span class="why" title=${why}>${why}</span>
@@ -180,15 +182,15 @@ function HowToRegister({ name }) {
 
 // Why this page cannot show a service; null if it can.
 export function forbidden(catalog, name) {
-  if (!isServiceName(name)) return html`<p>This is not a valid service name: only letters, digits and ._:~- are allowed.</p>`;
+  if (!isServiceName(name) && !isRemoteService(name)) return html`<p>This is not a valid service name: only letters, digits and ._:~- are allowed.</p>`;
   if (!may("discover", name)) return html`
-    <p>Your token may not see this service. Its entry in the token file needs <code>discover = ["${name}"]</code>; it has ${session.access.discover.join(", ") || "none"}.</p>`;
-  if (!isFollowed(catalog, name)) return html`
+    <p>Your token may not see this service. Its entry in the token file needs <code>discover = ["${plainName(name)}"]</code>; it has ${session.access.discover.join(", ") || "none"}.</p>`;
+  if (!isRemote(name) && !isFollowed(catalog, name)) return html`
     <p>This page has not loaded this service. <a href=${`?${new URLSearchParams({ service: name })}${location.hash}`}>Load only ${name}</a></p>`;
   return null;
 }
 
-const Up = () => html`<nav class="up" aria-label="Up"><a href=${link(["services"])}>Services</a></nav>`;
+export const Up = () => html`<nav class="up" aria-label="Up"><a href=${link(["services"])}>Services</a></nav>`;
 
 export function Service({ name, query }) {
   const catalog = useCatalog();
@@ -207,7 +209,7 @@ export function Service({ name, query }) {
   const isTypo = isUnknown && Boolean(usage.nearest);
   // Without a state, as from an older replica, the findings say that the service is down.
   const onCard = told.trouble ? [] : ["down", "dismissed", ...(health === "down" || told.state?.last_change ? ["gone"] : [])];
-  const shownElsewhere = ["asked_for", ...onCard, ...(hasInstances ? ["gone", "expired", "draining"] : ["none_left"])];
+  const shownElsewhere = ["asked_for", ...(told.state?.failed_over_to ? ["failed_over"] : []), ...onCard, ...(hasInstances ? ["gone", "expired", "draining"] : ["none_left"])];
   const kept = new URLSearchParams(FIELDS.filter((field) => query.get(field)).map((field) => [field, query.get(field)]));
   return html`
     <${Up} />
@@ -217,11 +219,12 @@ export function Service({ name, query }) {
       ${usage?.callers.length + usage?.calls.length > 0 && html`<a class="to-map" href=${link(["map", name])}>Show on the map</a>`}
       ${hasInstances && html`<${Register} name=${name} />`}
     </div>
+    <${LateCopies} picture=${catalog.picture} name=${name} />
     <${StateCard} name=${name} told=${told} />
     <${Leader} name=${name} instances=${instances} state=${told.state} changes=${state} />
     <${Versions} told=${versions} styleOf=${styleOf} />
     ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
-    ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${state} without=${shownElsewhere} />`}
+    ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${`${state} ${[...catalog.picture.lateLinks.keys()]}`} without=${shownElsewhere} isService />`}
     ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
     ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
     <${LastHour} answer=${lastHour} charted=${charted} styleOf=${styleOf} />

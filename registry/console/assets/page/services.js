@@ -6,8 +6,10 @@ import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { FIELDS, choices, filterOf, statusOf, wordsOf } from "./filter.js";
+import { RemoteChoice } from "./linked.js";
 import { outages } from "./outages.js";
 import { StateMark, Together, Unmatched, calledBy, lastChangeText, problemText } from "./problems.js";
+import { isRemote } from "./remotenames.js";
 import { go, link, replace } from "./router.js";
 import { isTroubled, levelOf, states } from "./states.js";
 import { STATE, Table, listColumn } from "./table.js";
@@ -43,7 +45,8 @@ export function Filter({ query, services, changed }) {
 // A row is { name, health, level, state, instances, found }. state: from GET /states, if that names the service.
 // instances: see describe(). found: how many of them match the filter.
 
-function whyOf({ state, health, note }) {
+function whyOf({ state, health, note, instances: { failedOverTo } }) {
+  if (failedOverTo && !state?.problems.length) return `Failed over to ${failedOverTo}.`;
   if (!state) return note ?? "";
   if (!state.problems.length) return state.last_change ? lastChangeText(state.last_change) : "";
   const text = `${state.problems.map(problemText).join(" ")} ${calledBy(state).join("")}${state.owner && ` Owner: ${state.owner}.`}`;
@@ -53,7 +56,7 @@ function whyOf({ state, health, note }) {
 const Name = (row) => html`<b title=${row.name}>${row.name}</b><span class="why" title=${whyOf(row)}>${whyOf(row)}</span>`;
 
 function Instances({ health, state, instances, found }) {
-  const text = state && health !== "unknown" ? state.summary : instances.total > 0 && countsText(instances);
+  const text = state && health !== "unknown" ? state.summary : instances.total + instances.standIns > 0 && countsText(instances);
   return text && html`<span title=${text}>${text}</span>${found > 0 && found < instances.total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}`;
 }
 
@@ -107,7 +110,7 @@ export function Services({ query }) {
   for (const name of names) {
     const health = catalog.health(name, knowsStates), state = states.unwell.get(name);
     // A service stays in a filtered list while its state is unknown.
-    if (level && levelOf(state?.health ?? "healthy") !== level) continue;
+    if (level && (isRemote(name) || levelOf(state?.health ?? "healthy") !== level)) continue;
     const instances = services.get(name) ?? new Map();
     let found = instances.size;
     if (matches) {
@@ -138,6 +141,7 @@ export function Services({ query }) {
         onClick=${() => go(["register"])}>Register an instance</button>
     </div>
     <${Filter} query=${query} services=${services} changed=${(next) => replace(["services"], { ...next, sort })} />
+    <${RemoteChoice} count=${names.filter(isRemote).length} />
     <${Together} isCurrent=${knowsStates} />
     ${gap && html`<p class="banner" id="gap">${gap}</p>`}
     ${["down", "degraded"].map((health) => html`<${Unmatched} health=${health} names=${unmatched.filter((row) => row.health === health).map((row) => row.name)} />`)}

@@ -2,6 +2,7 @@
 
 import { Refused, ask, hasToken, keepToken, onUnknownToken, withToken } from "./api.js";
 import { HIDDEN, useListener } from "./dom.js";
+import { plainName } from "./remotenames.js";
 
 // state: "asking", "in", "out" (a token is needed), "unreachable"
 export const session = { state: "asking", access: null, trouble: "" };
@@ -88,13 +89,13 @@ onUnknownToken((refused) => {
   else become({ state: "out", access: null, trouble });
 });
 
-const covers = (patterns, name) => patterns.some((p) => p === name || (p.endsWith("*") && name.startsWith(p.slice(0, -1))));
+export const covers = (patterns, name) => patterns.some((p) => p === name || (p.endsWith("*") && name.startsWith(p.slice(0, -1))));
 
-// may("register", "shop"), may("discover", "*"), may("admin")
+// may("register", "shop"), may("discover", "*"), may("admin"). Rights for shop@west go by shop.
 export function may(right, service = "*") {
   const access = session.access;
   if (!access) return false;
-  return access.admin || (right !== "admin" && covers(access[right] ?? [], service));
+  return access.admin || (right !== "admin" && covers(access[right] ?? [], plainName(service)));
 }
 
 export const maySeeAny = () => session.access.admin || session.access.discover.length > 0;
