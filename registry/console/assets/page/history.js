@@ -13,11 +13,12 @@ const LEVELS = {
   "breaker:open": "bad", "breaker:half_open": "warn", "breaker:forced_open": "warn", "breaker:closed": "ok",
   "leader:elected": "ok", "leader:none": "warn", "failover:on": "warn", "failover:off": "calm",
 };
-const WORDS = { "": "gone", "leader:none": "no leader", "failover:on": "failed over", "failover:off": "failover ended", draining: "drained", "breaker:disabled": "breaker forced closed", "breaker:monitor": "breaker would open" };
+const WORDS = { "": "gone", "leader:none": "no leader", draining: "drained", "breaker:disabled": "breaker forced closed", "breaker:monitor": "breaker would open" };
 
 // [level, new state, cause] of a line of the history. The cause of a policy change ("policy replaced by …") begins with the new state.
 export function changeOf({ to, cause }) {
   if (to.startsWith("policy:")) return ["calm", cause.split(/[ :]/, 2).join(" "), cause.replace(/^\S+ \w+:? ?/, "")];
+  if (to.startsWith("failover:")) return [LEVELS[to], cause, ""];
   return [LEVELS[to] ?? "calm", WORDS[to] ?? to.replace(/[:_]/g, " "), causeText(cause)];
 }
 

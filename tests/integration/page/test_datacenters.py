@@ -1,0 +1,92 @@
+"""Our own datacenter, links and failovers, in a browser."""
+
+import json
+
+import pytest
+
+from registry.config.load import read_unchecked
+from tests.support.api.harness import running
+from tests.support.api.links import Link
+from tests.support.api.outages import bed
+from tests.support.api.tokens import TOKENS, by, gate_of
+from tests.support.machine.browser import browsing
+
+pytestmark = pytest.mark.browser
+
+ROWS = "[...document.querySelectorAll('main .row b')].map(b => b.textContent).join()"
+NO_BUTTON = "!document.querySelector('main button')"
+
+
+def _has(selector: str, *texts: str) -> str:
+    has_all = f"{json.dumps(texts)}.every(text => e.textContent.includes(text))"
+    return f"[...document.querySelectorAll({selector!r})].some(e => {has_all})"
+
+
+async def _log_in(page, name):
+    await page.write(TOKENS[name][0], into="#token")
+    await page.press("Enter")
+
+
+async def test_login_header_and_title_name_the_datacenter():
+    config = read_unchecked({"SERVICE_REGISTRY_DATACENTER": "staging"})
+    async with running(gate=gate_of("guest"), config=config) as api, browsing() as page:
+        await page.open(f"{api.url}/#/map")
+        await page.until(_has(".login #datacenter.named", "staging"))
+        assert await page.tell("document.title") == "staging · service-registry"
+        await _log_in(page, "guest")
+        await page.until("document.querySelector('.brand small')")
+        assert await page.tell(_has("header #datacenter.named", "staging"))
+        assert await page.tell("document.title") == "staging · Map · service-registry"
+
+
+async def test_a_failover_is_shown_and_its_instances_are_not_ours():
+    async with bed() as at, browsing() as page:
+        west = await Link(at.api).report(failover=["shop*"], order=7)
+        await west.put("10.0.0.9")
+        await west.put("10.0.0.9", name="mail")
+        await at.start("web", "10.0.0.9", service_id="web-1", port=81)
+        await at.crash("shop")
+        await at.look_up("shop", "web")
+        await page.open(at.api.url)
+        await page.until(_has("#degraded", "shop", "failed over to west"))
+        await page.until(_has("[data-link=west]", "current", "2shop*7"))
+        await page.until(_has(".history .mark", "failed over to west"))
+        await page.until(_has("#summary", "2 services", "1 instance"))
+
+        await page.click("header a", "Map")
+        await page.until(_has(".map-node", "shop", "failed over to west"))
+        await page.tell("location.hash = '/services/web/web-1'")
+        await page.until(_has("main button", "Drain"))
+        assert not await page.tell(_has("main", "Also on"))
+
+        await page.click("main .up a", "Services")
+        await page.until(f"{ROWS} == 'shop,web'")
+        await page.click(".row", "shop")
+        await page.until(_has("#elsewhere a", "shop@west"))
+        await page.click(".row.instance", "stand-in")
+        await page.until(_has("main", "It runs in the datacenter west", "Registered"))
+        assert await page.tell(f"{NO_BUTTON} && !{_has('dt', 'Machine')}")
+
+        await page.click("header a", "Overview")
+        await page.click("[data-link=west] a")
+        await page.until(_has(".row", "mail@west", "remote"))
+        await page.click("header a", "Overview")
+        await page.until(_has("#summary", "2 services", "1 instance"))
+        assert page.complaints == []
+
+
+async def test_a_narrow_token_follows_a_remote_service_and_sees_its_age():
+    async with bed("ops", "guest") as at, browsing() as page:
+        west = await Link(at.api, headers=by("ops")).report()
+        await west.put("10.1.0.1", name="cafe")
+        await at.start("cafe")
+        await page.open(f"{at.api.url}/#/services/cafe")
+        await _log_in(page, "guest")
+        await page.click("#elsewhere a", "cafe@west")
+        await page.until(f"{ROWS} == '10.1.0.1:80'")
+        await west.report(source_error="no route", source_age_seconds=600)
+        await west.put("10.1.0.2", name="cafe")
+        await page.until(f"{ROWS} == '10.1.0.1:80,10.1.0.2:80'")
+        await page.until(_has("#late", "10 min ago"))
+        assert await page.tell(NO_BUTTON)
+        assert [one for one in page.complaints if "401" not in one] == []
