@@ -3,6 +3,7 @@
 import { Access, ChooseService, Who } from "./access.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { cluster, useCluster } from "./cluster.js";
+import { OwnDatacenter, datacenterStyle, givenName } from "./datacenter.js";
 import { Dialogs } from "./dialog.js";
 import { html, render, useEffect, useLayoutEffect, useRef, visible } from "./dom.js";
 import { Instance } from "./instance.js";
@@ -15,6 +16,8 @@ import { MapPage } from "./map.js";
 import { outages } from "./outages.js";
 import { Overview } from "./overview.js";
 import { Register } from "./register.js";
+import { RemoteService } from "./remote.js";
+import { isRemote } from "./remotenames.js";
 import { Replica } from "./replica.js";
 import { formerScrollY, link, replace, route, useRoute } from "./router.js";
 import { Service } from "./service.js";
@@ -29,7 +32,7 @@ const VIEWS = {
   "": () => html`<${Overview} />`,
   services: ([, name, id], query) =>
     id ? html`<${Instance} key=${id} name=${name} id=${id} />`
-      : name ? html`<${Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
+      : name ? html`<${isRemote(name) ? RemoteService : Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
   map: ([, name]) => html`<${MapPage} name=${name} />`,
   machines: ([, name], query) => name ? html`<${Machine} key=${name} name=${name} />` : html`<${Machines} query=${query} />`,
   keys: (_, query) => html`<${Keys} view="keys" query=${query} />`,
@@ -55,10 +58,10 @@ function alarm() {
 }
 
 // Tells tabs, bookmarks and the entries of the back button apart: "shop-7 · shop · service-registry".
-// Outages come first, so that a tab in the background shows them.
+// The datacenter and outages come first, so that a narrow tab in the background shows them.
 function titleOf([view, ...names], warning) {
   const own = names.length ? names.reverse() : [TITLES.get(view)];
-  return visible([warning, ...own, "service-registry"].filter(Boolean).join(" · "));
+  return visible([givenName(), warning, ...own, "service-registry"].filter(Boolean).join(" · "));
 }
 
 // How many services are down or degraded, on every page.
@@ -117,9 +120,10 @@ function Header() {
   const tab = (place, text) => html`
     <a href=${link(place ? [place] : [])} aria-current=${view === place ? "page" : undefined}>${text}</a>`;
   return html`
-    <header>
+    <header style=${datacenterStyle()}>
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
+      <${OwnDatacenter} />
       <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks.current && tab("locks", "Locks")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
@@ -176,6 +180,7 @@ function App() {
 }
 
 export async function start(element) {
+  document.title = titleOf([]);
   render(html`<${App} />`, element);
   await entered();
   const query = followed();
