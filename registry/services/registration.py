@@ -39,6 +39,7 @@ from registry.catalog.rules import SchemaRules
 from registry.catalog.views import Catalog
 from registry.errors import (
     AddressDenied,
+    CatalogFull,
     ClientGone,
     InternalRefusal,
     InvalidField,
@@ -68,6 +69,7 @@ from registry.model import (
     description_of,
 )
 from registry.ports import Clock
+from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import TOOK_EFFECT, with_schema
 from registry.services.command_groups import CommandGroups
@@ -227,7 +229,13 @@ def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
         )
     if code is Code.SELF_REGISTERED:
         return SelfRegistered("the instance has registered itself, and needs no copy")
-    return _REFUSALS.get(code, InternalRefusal)(f"refused: {code.name.lower()}")
+    error, text = _REFUSALS.get(code, InternalRefusal), f"refused: {code.name.lower()}"
+    if issubclass(error, CatalogFull) and is_remote(service_id):
+        text += (
+            f"; links may fill the catalog only to {limits.LINKS_SHARE:.0%} of this"
+            " limit: copy fewer services with --service"
+        )
+    return error(text)
 
 
 class StatusReport(msgspec.Struct, frozen=True, gc=False):

@@ -1,5 +1,8 @@
 """A service without a listed instance lists those of another datacenter."""
 
+import pytest
+
+from registry.catalog.limits import Limits
 from tests.support.api.harness import running
 from tests.support.api.links import Link
 
@@ -35,3 +38,12 @@ async def test_service_fails_over_and_returns():
         assert await listed(api, query="?status=all") == both
         await api.add("shop", 2)
         assert await listed(api) == [("10.0.0.2", "")]
+
+
+async def test_a_link_is_told_that_it_has_used_its_share_of_the_catalog():
+    async with running(limits=Limits(registrations=2)) as api:
+        west = await Link(api).report()
+        await west.put("10.1.0.1")
+        with pytest.raises(AssertionError, match="only to 50% of this limit"):
+            await west.put("10.1.0.2")
+        await api.add("shop")

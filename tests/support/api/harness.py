@@ -14,6 +14,7 @@ from aiohttp import ClientSession, ClientTimeout
 from multidict import CIMultiDict
 
 from registry.catalog.commands import SCHEMA
+from registry.catalog.limits import LIMITS, Limits
 from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority
@@ -159,6 +160,7 @@ def prepare_for_protocols(cases: UseCases, context: Context) -> None:
 async def running(
     *,
     schema: int = SCHEMA,
+    limits: Limits = LIMITS,
     request_deadline_s: float | None = None,
     stop_within_s: float = 5.0,
     body_within_s: float = 10.0,
@@ -180,7 +182,8 @@ async def running(
 
     ``parts`` returns further parts of the context.
     """
-    cases = UseCases(LoopClock(), AgreedMachine(schema=schema), settings, gathers=True)
+    machine = AgreedMachine(limits, schema)
+    cases = UseCases(LoopClock(), machine, settings, gathers=True)
     context = context_of(
         cases,
         config,
