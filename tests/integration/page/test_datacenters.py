@@ -14,6 +14,10 @@ from tests.support.machine.browser import browsing
 pytestmark = pytest.mark.browser
 
 ROWS = "[...document.querySelectorAll('main .row b')].map(b => b.textContent).join()"
+NOTHING_CUT = (
+    "[...document.querySelectorAll('.map-node .health')]"
+    ".every(e => e.scrollWidth <= e.clientWidth)"
+)
 NO_BUTTON = "!document.querySelector('main button')"
 
 
@@ -41,7 +45,7 @@ async def test_login_header_and_title_name_the_datacenter():
 
 async def test_a_failover_is_shown_and_its_instances_are_not_ours():
     async with bed() as at, browsing() as page:
-        west = await Link(at.api).report(failover=["shop*"], order=7)
+        west = await Link(at.api).report(failover=["shop*", "web"], order=7)
         await west.put("10.0.0.9")
         await west.put("10.0.0.9", name="mail")
         await at.start("web", "10.0.0.9", service_id="web-1", port=81)
@@ -49,20 +53,25 @@ async def test_a_failover_is_shown_and_its_instances_are_not_ours():
         await at.look_up("shop", "web")
         await page.open(at.api.url)
         await page.until(_has("#degraded", "shop", "failed over to west"))
-        await page.until(_has("[data-link=west]", "current", "2shop*7"))
+        await page.until(_has("#summary", "Failed over to west: shop"))
+        await page.until(_has("[data-link=west]", "current", "2shop*, web7"))
         await page.until(_has(".history .mark", "failed over to west"))
         await page.until(_has("#summary", "2 services", "1 instance"))
 
         await page.click("header a", "Map")
         await page.until(_has(".map-node", "shop", "failed over to west"))
+        await page.until(NOTHING_CUT)
         await page.tell("location.hash = '/services/web/web-1'")
-        await page.until(_has("main button", "Drain"))
+        await page.click("main button", "Drain")
+        await page.until(_has("dialog", "will fail, unless it fails over to west"))
+        await page.press("Escape")
         assert not await page.tell(_has("main", "Also on"))
 
         await page.click("main .up a", "Services")
         await page.until(f"{ROWS} == 'shop,web'")
         await page.click(".row", "shop")
         await page.until(_has("#elsewhere a", "shop@west"))
+        assert await page.tell(_has("main", "runs in west"))
         await page.click(".row.instance", "stand-in")
         await page.until(_has("main", "It runs in the datacenter west", "Registered"))
         assert await page.tell(f"{NO_BUTTON} && !{_has('dt', 'Machine')}")

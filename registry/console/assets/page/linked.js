@@ -7,6 +7,7 @@ import { datacenterOf, isRemote, remoteName } from "./remotenames.js";
 import { link } from "./router.js";
 import { Advice, capitalized, duration, findingText, Mark, plural, some } from "./words.js";
 
+const MAX_NAMED = 5;
 const LEVELS = { current: "ok", stale: "warn", gone: "warn", expired: "bad" };
 const COLUMNS = [
   ["Datacenter"],
@@ -58,6 +59,23 @@ export function Links() {
     </section>`;
 }
 
+// The overview's lines of all services that are failed over, also of those for which that is no problem.
+export function FailedOver() {
+  const names = new Map();
+  for (const name of catalog.knowsStates ? catalog.sorted() : []) {
+    const there = catalog.failedOverTo(name);
+    if (there) (names.get(there) ?? names.set(there, []).get(there)).push(name);
+  }
+  const item = (name, place) => html`${place > 0 && ", "}<a href=${link(["services", name])}>${name}</a>`;
+  return [...names].map(
+    ([there, all]) => html`
+      <p class="failed-over" key=${there}>
+        <span class="dim">Failed over to ${there}:</span> ${all.slice(0, MAX_NAMED).map(item)}
+        ${all.length > MAX_NAMED && html` <a href=${link(["services"], { status: "stand-in" })}>and ${plural(all.length - MAX_NAMED, "more", "more")}</a>`}
+      </p>`,
+  );
+}
+
 // Above the list of services. count: how many remote services the page has.
 export function RemoteChoice({ count }) {
   const others = links.all.map((one) => one.datacenter).filter((name) => !catalog.datacenters.includes(name));
@@ -67,7 +85,7 @@ export function RemoteChoice({ count }) {
   return html`
     <p class="dim remote-choice">
       ${isShown && html`<span>This page also has ${plural(count, "service")} of other datacenters.</span> <a href=${listWith("")}>Show only our own</a>`}
-      ${offered.map((name) => html` <a key=${name} href=${listWith(name)}>Show those of ${name}</a>`)}
+      ${offered.map((name) => html` <a key=${name} href=${listWith(name)}>Show the services of ${name}</a>`)}
     </p>`;
 }
 

@@ -1,5 +1,6 @@
 // The map of who calls whom: all services while they fit, and otherwise the neighbours of one (#/map/NAME).
 // A node is { id, label, level, words, details, href, traffic }; an edge is { from, to, traffic }, with the ids of two nodes.
+// A box is as wide as its label needs, or its longWords: the usual changes of state must not move it.
 
 import { useAnswer } from "./answer.js";
 import { ASK_EACH_MS, Notes, alphabetically, hasManyErrors, healthOf, isRemoteService, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
@@ -25,7 +26,7 @@ const around = (name) => link(["map", name]);
 // told: see healthOf().
 function namedNode(name, told) {
   const [level, words, details] = healthOf(name, told);
-  return { id: `name ${name}`, label: name, level, words, details, isUnknown: words === "unknown name", href: isServiceName(name) || (told !== undefined && isRemoteService(name)) ? around(name) : undefined };
+  return { id: `name ${name}`, label: name, level, words, details, longWords: catalog.failedOverTo(name) && words, isUnknown: words === "unknown name", href: isServiceName(name) || (told !== undefined && isRemoteService(name)) ? around(name) : undefined };
 }
 
 // One node for all callers that are known only by their address.
@@ -203,8 +204,8 @@ function Whole({ nodes, edges }) {
   useEffect(() => {
     import("./dagre.js").then((loaded) => setLibrary({ dagre: loaded }), (failure) => setLibrary({ error: failure }));
   }, []);
-  // Boxes move only when an arrow comes or goes.
-  const place = useMemo(() => dagre && layered(dagre, nodes, edges), [dagre, edges.flatMap(({ from, to }) => [from, to]).join("\n")]);
+  // Boxes move only when an arrow or a failover comes or goes.
+  const place = useMemo(() => dagre && layered(dagre, nodes, edges), [dagre, edges.flatMap(({ from, to }) => [from, to]).join("\n"), nodes.map((node) => node.longWords).join()]);
   if (error) return html`<p class="refused">The map could not be loaded. Reload this page.</p>`;
   if (!place) return html`<${Loading} />`;
   const drawn = new Set(nodes.map((node) => node.label));

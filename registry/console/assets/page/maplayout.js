@@ -55,7 +55,7 @@ export function layered(dagre, nodes, edges) {
   for (const { from, to } of edges) graph.setEdge(from, to, {});
   dagre.layout(graph);
   const widths = new Map(); // dagre's x -> width of that column
-  for (const { id, label } of nodes) widths.set(graph.node(id).x, Math.max(widths.get(graph.node(id).x) ?? 0, widthFor(label)));
+  for (const { id, label, longWords } of nodes) widths.set(graph.node(id).x, Math.max(widths.get(graph.node(id).x) ?? 0, widthFor(label), widthFor(longWords ?? "")));
   const lines = edges.map(({ from, to }) =>
     [graph.node(from), ...graph.edge(from, to).points.slice(1, -1).filter(({ x }) => widths.has(x)), graph.node(to)]);
   const points = [...new Set(lines.flat())].sort((a, b) => a.y - b.y);

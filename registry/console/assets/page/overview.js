@@ -4,7 +4,7 @@ import { useCatalog } from "./catalog.js";
 import { Changes } from "./changes.js";
 import { html } from "./dom.js";
 import { clock } from "./graph.js";
-import { Links } from "./linked.js";
+import { FailedOver, Links } from "./linked.js";
 import { FailureSummary, useFailures } from "./machines.js";
 import { outages } from "./outages.js";
 import { Problems, Together, UnknownNames } from "./problems.js";
@@ -64,6 +64,7 @@ function ServicesState({ catalog, totals }) {
       <p role="status"><b>${title}</b></p>
       ${more && html`<p class="dim">${more}</p>`}
       ${totals.services + totals.instances > 0 && html`<${Counts} catalog=${catalog} totals=${totals} />`}
+      <${FailedOver} />
     </section>`;
 }
 

@@ -16,7 +16,7 @@ import { LastHour, chartedOf, useLastHour } from "./lasthour.js";
 import { LateCopies } from "./linked.js";
 import { Leader } from "./locks.js";
 import { Policy } from "./policy.js";
-import { homeOf, isRemote, plainName } from "./remotenames.js";
+import { homeOf, isRemote, isStandIn, plainName } from "./remotenames.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
 import { Expectation, Headline, StateCard, useServiceState } from "./servicestate.js";
@@ -78,7 +78,7 @@ function useHeartbeats(name, count) {
 const EXTRAS = [
   ...LABELS.map((label) => [capitalized(label), (one) => one[label], label === "version" ? "minmax(6rem, 1fr)" : "6rem"]),
   ["Weight", (one) => String(one.weight), "4rem"],
-  ["Origin", (one) => one.origin, "minmax(6rem, 1.5fr)"],
+  ["Origin", (one) => !one.datacenter && one.origin, "minmax(6rem, 1.5fr)"],
 ];
 const FIGURES = ["Calls", "Errors", "p95"];
 
@@ -96,6 +96,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
     return matches ? sorted.filter(matches) : sorted;
   }, [sorted, text]);
   const extras = useMemo(() => EXTRAS.filter(([, of]) => sorted.some(of)), [sorted]);
+  const standIns = useMemo(() => sorted.filter(isStandIn).length, [sorted]);
   const known = useMemo(() => new Map([[name, instances]]), [name, instances]);
   const breakerOf = useBreakers(name, state, sorted.some((one) => one.breaker));
   const heartbeatOf = useHeartbeats(name, isNarrow || isRemote(name) ? 0 : instances.size);
@@ -127,6 +128,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
           <${Cell} title="Heartbeat" class="dim">${heartbeatOf(one.service_id)}<//>`}
       </a>`;
   };
+  const counted = plural(sorted.length - standIns, "instance") + (standIns ? ` here, ${plural(standIns, "stand-in")}` : "");
   const isFiltered = shown.length < sorted.length;
   return html`
     <section aria-label="Instances">
@@ -135,7 +137,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
           <input type="search" name="text" aria-label="Search these instances" placeholder="Address, id, cause …" autocomplete="off" spellcheck="false"
             value=${query.get("text") ?? ""} onInput=${(event) => changed({ ...Object.fromEntries(query), text: event.target.value })} />
           <${Filter} query=${query} services=${known} changed=${changed} />
-          <span class="dim" role="status">${isFiltered ? `${shown.length.toLocaleString("en")} of ${plural(sorted.length, "instance")}` : plural(sorted.length, "instance")}</span>
+          <span class="dim" role="status">${isFiltered ? `${shown.length.toLocaleString("en")} of ${counted}` : counted}</span>
         </div>`}
       <div class=${hasCalls && !isNarrow ? "table two-lines" : "table"}>
         ${!isNarrow && shown.length > 0 && html`
