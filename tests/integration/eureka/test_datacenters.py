@@ -106,7 +106,7 @@ async def test_stand_ins_look_as_at_their_source() -> None:
         west = await Link(api).report(failover=["*"])
         await copy(west, app="STORE", app_group_name="G", home_page_url="http://h/")
         await west.put("10.1.0.2", name="Cart", id="cart-1", zone="w1")
-        await west.put("10.1.0.3", name="odd", item={"annotations": {"eureka": "{}"}})
+        await west.put_unchecked("10.1.0.3", {"eureka": "{}"}, name="odd")
 
         found = {each["app"]: each for each in instances_of(await read(api, "apps"))}
         assert sorted(found) == ["CART", "ODD", "STORE"]
@@ -172,7 +172,7 @@ async def test_no_id_reaches_a_remote_instance(app: str) -> None:
         said = dict([as_annotation(Original(app=app, instance_id=ID, host_name=THERE))])
         annotations = said | {STANDS_FOR: f"shop~{ID}"}
         ids = [ID, f"{ID}@west", await west.put("10.1.0.2")]
-        ids.append(await west.put(THERE, item={"annotations": annotations}))
+        ids.append(await west.put_unchecked(THERE, annotations))
         before = await read(api, "apps")
 
         for each in ids:

@@ -3,6 +3,8 @@
 import hashlib
 import itertools
 
+from registry.model import Copy, RegistrationRequest
+
 _steps = itertools.count(1)
 
 
@@ -29,6 +31,18 @@ class Link:
         copy = {"service_id": service_id, "registration": body, "digest": digest}
         await self._write(put=[copy | {"origin": self.datacenter} | dict(item)])
         return service_id
+
+    async def put_unchecked(self, host, annotations, name="shop"):
+        """Store a copy with annotations that `/syncs` would refuse; return its id."""
+        there, context = f"@{self.datacenter}", self.api.context
+        copy = RegistrationRequest(
+            name + there, host, 80, service_id=f"{name}-{host}-80{there}",
+            annotations=tuple(annotations.items()), copy=Copy(there, "test", "1", ""),
+            is_separate=True, shares_address=True, ttl_seconds=0.0,
+        )  # fmt: skip
+        fence, deadline_s = (self.term, next(_steps)), context.deadline_s()
+        await context.registrar.register_copy(copy, fence, deadline_s=deadline_s)
+        return copy.service_id
 
     async def remove(self, *ids):
         await self._write(remove=ids)
