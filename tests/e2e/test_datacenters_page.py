@@ -1,0 +1,42 @@
+"""The example of docs/datacenters.md, run for real."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from tests.support.pages import Shell, blocks, replaced
+from tests.support.processes.cluster import ALONE, process_cluster
+from tests.support.processes.http import ask
+from tests.support.processes.ports import ReservedPorts
+from tests.support.processes.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.e2e
+
+PAGE = "docs/datacenters.md"
+
+
+def test_the_east_finds_the_shop_of_the_west(tmp_path):
+    with ExitStack() as stack:
+        ports = ReservedPorts()
+        stack.callback(ports.close)
+        port = str(ports.take())
+        serve, link, look = (replaced(b, {"8200": port}) for b in blocks("bash", PAGE))
+        east = stack.enter_context(process_cluster(tmp_path, size=1))[ALONE].url
+        shell = Shell(tmp_path)
+        for name, script in (("west", serve), ("link", link)):
+            log = tmp_path / f"{name}.log"
+            process = shell.begin(f"exec env {script}", log, SERVICE_REGISTRY_URL=east)
+            stack.callback(process.wait, PATIENCE_S)
+            stack.callback(process.terminate)
+
+        def states():
+            return [one["state"] for one in ask(east, "/syncs")["syncs"]]
+
+        wait_until(lambda: states() == ["current"], "the link is current")
+        register, _pause, *questions = look.splitlines()
+        shell.run(register)
+        wait_until(lambda: ask(east, "/services/shop")["instances"], "the failover")
+        listed, why = (shell.run(one, SERVICE_REGISTRY_URL=east) for one in questions)
+
+    assert "10.2.0.7" in listed
+    assert "failed over to west" in why
