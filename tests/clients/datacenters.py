@@ -41,7 +41,11 @@ class Datacenter:
         self.ca_file = self.folder / "ca.pem"
         self.programs = []
         self._registry(
-            "certificate", "create", f"all=localhost,{LOOPBACK},{self.address}"
+            "certificate",
+            "create",
+            "all=localhost",
+            f"all={LOOPBACK}",
+            f"all={self.address}",
         )
         self._token("ops", "--admin")
         self._token("caller", "--discover", "*", "--register", "front")

@@ -178,7 +178,7 @@ def test_a_cut_link_and_lost_leaders_harm_no_read(sides, tell):
     east, west = sides
     numbers = iter(range(1, 1_000))
 
-    def register(side):
+    def add(side):
         port = next(numbers)
         body = {"name": "shop", "host": "10.0.0.1", "port": port, "ttl_seconds": 0}
         return side.ask("POST", "/register", body)["service_id"]
@@ -197,7 +197,7 @@ def test_a_cut_link_and_lost_leaders_harm_no_read(sides, tell):
             time.sleep(0.2)
         return times
 
-    first = [[register(side) for _ in range(3)] for side in sides]
+    first = [[add(side) for _ in range(3)] for side in sides]
     wait_until(lambda: _is_copied(east, west) and _is_copied(west, east), "the copies")
     before = reads_s(10.0)
 
@@ -209,7 +209,7 @@ def test_a_cut_link_and_lost_leaders_harm_no_read(sides, tell):
         for side, ids in zip(sides, first, strict=True):
             side.ask("DELETE", f"/deregister/{ids[0]}")
             side.ask("POST", f"/instances/{ids[1]}/drain")
-            register(side)
+            add(side)
         during += reads_s(CUT_S / 3)
         age_ms = east.ask("GET", "/services/shop@west").headers[
             "X-Registry-Link-Age-Ms"
