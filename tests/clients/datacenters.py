@@ -40,13 +40,8 @@ class Datacenter:
         self.folder.mkdir()
         self.ca_file = self.folder / "ca.pem"
         self.programs = []
-        self._registry(
-            "certificate",
-            "create",
-            "all=localhost",
-            f"all={LOOPBACK}",
-            f"all={self.address}",
-        )
+        names = (f"all={self.address}", "--name=localhost", f"--name={LOOPBACK}")
+        self._registry("certificate", "create", *names)
         self._token("ops", "--admin")
         self._token("caller", "--discover", "*", "--register", "front")
         self._token("for-other", "--discover", "shop*")
