@@ -550,7 +550,7 @@ class SyncWriter:
         record, copies = self.record(), self._catalog.syncs.all_of(self._name)
         if record is None or (record.is_removed and not (is_admin and copies)):
             advice = "`registry sync list` shows the names"
-            if self._name in self._catalog.datacenters():
+            if self._catalog.has_link(self._name):
                 advice = f"the link to that datacenter is {link_name(self._name)}"
             raise UnknownSync(f"there is no sync {self._name}; {advice}")
         client = record.report.client

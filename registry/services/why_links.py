@@ -61,7 +61,7 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
     """Say that a service is failed over, or why it is not although it lists nothing."""
     own = catalog.service_record(name)
     if there := datacenter_of(name):
-        if there not in catalog.datacenters():
+        if not catalog.has_link(there):
             yield finding("not_linked", f"there is no link to the datacenter {there}")
         elif own is None:
             yield _not_copied(catalog, f"{name} has no instance", there)

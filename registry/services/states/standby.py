@@ -2,7 +2,7 @@
 
 from registry.catalog.machines import matches
 from registry.catalog.views import Catalog
-from registry.remote_names import datacenter_of, is_remote, link_name, plain_name
+from registry.remote_names import datacenter_of, link_name, plain_name
 from registry.services.syncs import SyncState, state_of
 
 
@@ -24,7 +24,7 @@ def takes_calls(catalog: Catalog, name: str, now_ms: int) -> bool:
     if service is None or not service.lists_any:
         return False
     there = datacenter_of(name)
-    return not is_remote(name) or outdated_since_ms(catalog, there, now_ms) is None
+    return not there or outdated_since_ms(catalog, there, now_ms) is None
 
 
 def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
