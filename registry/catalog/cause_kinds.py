@@ -12,7 +12,7 @@ from enum import StrEnum, auto
 from functools import lru_cache
 
 from registry.catalog import cause_texts as texts
-from registry.model import CheckResult, Drain, Instance
+from registry.model import CheckResult, Drain, Instance, Status
 
 
 class CauseKind(StrEnum):
@@ -108,6 +108,8 @@ _BY_BEGINNING = (
     (texts.FLAPPING, _K.FLAPPING),
     (texts.UNREACHABLE, _K.PARTLY_REACHABLE),
     (texts.by_source(""), _K.UNHEALTHY_AT_SOURCE),
+    (texts.by_source("", Status.STARTING), _K.STARTING_AT_SOURCE),
+    (texts.by_source("", Status.DRAINING), _K.ENDING_AT_SOURCE),
     (f"{texts.REPORTED}unhealthy", _K.REPORTED_UNHEALTHY),
     (texts.REPORTED, _K.REPORTED),
     (texts.PORT_CLOSED, _K.PORT_CLOSED),

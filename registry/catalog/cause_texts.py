@@ -232,9 +232,9 @@ def with_former(cause: str, former: str) -> str:
     return f"{cause}{BEFORE}{former}"[:MAX_CAUSE_LENGTH]
 
 
-def by_source(problem: str) -> str:
-    """Return the cause of a copy that its source finds unhealthy."""
-    return f"{REPORTED}unhealthy by its source: {problem}"[:MAX_CAUSE_LENGTH]
+def by_source(problem: str, status: Status = Status.UNHEALTHY) -> str:
+    """Return the cause of a copy that its source does not list."""
+    return f"{REPORTED}{status.value} by its source: {problem}"[:MAX_CAUSE_LENGTH]
 
 
 def failed_over(datacenter: str) -> str:

@@ -222,7 +222,7 @@ def first_status(
         status = Status.UNHEALTHY
         if command.datacenter and command.initial_status is not Status.HEALTHY:
             status = command.initial_status
-        return status, cause_texts.by_source(command.copy.trouble)
+        return status, cause_texts.by_source(command.copy.trouble, status)
     former = None if slot is None else state.leases[command.service_id].registration
     if slot and former and former.is_probed and _checks(former) == _checks(command):
         return slot.status, slot.cause

@@ -43,6 +43,12 @@ async def test_copies_follow_the_source_with_its_status():
             "shop-6@west": "draining",
         }
         assert east.context.catalog.copy("twin@west").host == "10.0.0.5"
+        shown = (await east.get("/services/shop@west?status=all")).json["instances"]
+        assert {(i["cause"].split(":")[0], i["cause_kind"]) for i in shown} == {
+            ("reported draining by its source", "ending_at_source"),
+            ("reported starting by its source", "starting_at_source"),
+            ("registered", "registered"),
+        }
 
 
 async def test_a_change_costs_one_copy_and_a_heartbeat_or_restart_none():

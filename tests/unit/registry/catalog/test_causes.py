@@ -35,6 +35,8 @@ STORED = {
     "reported unhealthy by its source: the container is being killed": (
         "ending_at_source"
     ),
+    "reported starting by its source: registered": "starting_at_source",
+    "reported draining by its source: drained: new disk": "ending_at_source",
     "drained": "drained",
     "drained: maintenance: new disk": "drained",
     "drained: time limit reached": "undrained",
