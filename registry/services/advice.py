@@ -357,8 +357,8 @@ ADVICE = {
     " `--abort` only if the other versions have enough instances for all calls",
     "service_calls_fail": "`registry callers {service}` shows each caller's errors",
     "service_failed_over": "bring an instance back here; the calls return by"
-    " themselves. If it need not run here: `registry expect {service} 0`, which also"
-    " ends its pages",
+    " themselves. If it need not run here: `registry expect {service} 0`; then only a"
+    " broken link pages for it",
     "service_link_outdated": "bring an instance back here, or mend the link: `registry"
     " sync list` says what is wrong with it",
     "asked_for": "correct the name in these callers, or `registry dismiss {service}`",

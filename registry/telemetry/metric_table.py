@@ -52,6 +52,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " missed", "reason"),
         "registry_services_failed_over": (GAUGE, "Services that are degraded because"
             " they are failed over to this linked datacenter", "to"),
+        "registry_link_services_needed": (GAUGE, "Services that run only in the"
+            " datacenter of this link, and have had callers here within the last hour",
+            "sync"),
         "registry_services_unserved": (GAUGE, "Services whose calls fail, and unknown"
             " names that callers ask for; not those that may be empty"),
         "registry_instances_failed": (GAUGE, "Instances that are lost or unhealthy,"

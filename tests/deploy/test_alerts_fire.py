@@ -62,6 +62,7 @@ WELL: Series = {
     "registry_raft_slow_syncs_total": _for_ever("0"),
     'registry_sync_age_seconds{sync="vm"}': _for_ever("5"),
     'registry_sync_age_seconds{sync="@west"}': _for_ever("5"),
+    'registry_link_services_needed{sync="@west"}': _for_ever("0"),
     'registry_sync_problems{sync="vm"}': _for_ever("0"),
     'registry_service_down{service_name="shop"}': _for_ever("_"),
     "registry_raft_disk_free_bytes": _for_ever("2e9"),
@@ -210,6 +211,17 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "a broken link": (
         {'registry_sync_age_seconds{sync="@west"}': _lately("5", "65+60")},
         {"RegistryLinkBroken"},
+    ),
+    "a link that callers need works": (
+        {'registry_link_services_needed{sync="@west"}': _for_ever("1")},
+        set(),
+    ),
+    "a link that callers needed has expired": (
+        {
+            'registry_sync_age_seconds{sync="@west"}': _for_ever("5+60"),
+            'registry_link_services_needed{sync="@west"}': "1 " + _for_ever("0"),
+        },
+        {"RegistryLinkBroken", "RegistryNeededLinkBroken"},
     ),
     "a sync with a broken file": (
         {'registry_sync_problems{sync="vm"}': _for_ever("1")},

@@ -444,7 +444,7 @@ groups:
           try: "`registry sync list` says which of the two, and what to do."
           runbook: docs/operations.md#a-sync-is-stale-or-gone
       - alert: RegistryLinkBroken
-        # A link is the sync `@DATACENTER`. The services that depend on a broken one page by themselves.
+        # A link is the sync `@DATACENTER`. If callers depend on a broken one, their services or the next rule page.
         expr: >-
           max by (job, sync) (registry_sync_age_seconds{job="service-registry", sync=~"@.+"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1) > 60
         for: 2m
@@ -453,6 +453,20 @@ groups:
         annotations:
           summary: "The link {{ $labels.sync }} is gone or cannot read the other datacenter, so its copies may be outdated"
           try: "`registry why {{ $labels.sync }}` says which of the two, and what to do."
+          runbook: docs/operations.md#a-link-is-broken
+      - alert: RegistryNeededLinkBroken
+        # A service that runs only in the other datacenter is never down here. It is not counted once its copies have expired,
+        # so the alert stays for as long as the link is broken. The youngest age counts, as a replica may be cut off.
+        expr: >-
+          min by (job, sync) (registry_sync_age_seconds{job="service-registry", sync=~"@.+"}) > 60
+          and on (job, sync) (ALERTS{job="service-registry", alertname="RegistryNeededLinkBroken"}
+            or max_over_time(registry_link_services_needed{job="service-registry"}[5m]) > 0)
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "The link {{ $labels.sync }} is broken, and callers here need it: they get no instance once its copies expire"
+          try: "`registry why {{ $labels.sync }}` says until when the copies stay, and what to do."
           runbook: docs/operations.md#a-link-is-broken
       - record: registry:totals
         # While no current replica can be read, the last numbers stay. So there is always something to compare with.

@@ -15,10 +15,11 @@ from msgspec.structs import asdict
 from registry.catalog.declarations import NO_CONTACT
 from registry.catalog.outages import Reason, ServiceState
 from registry.model import ServiceName
-from registry.remote_names import is_remote
+from registry.remote_names import is_remote, link_name, plain_name
 from registry.replication.context import ReplicaContext
 from registry.services.callers.traffic import Traffic, TrafficMeter
 from registry.services.states.answers import link_in
+from registry.services.states.standby import is_called, only_there
 from registry.services.states.survey import (
     TOGETHER_MS,
     Survey,
@@ -103,6 +104,7 @@ class ServiceSeries:
             "registry_service_was_down": {(name,): 1 for name in back},
             **await self._totals(survey, verdicts),
             **await self._harm(survey),
+            **await self._needed_links(),
         }
         async for verdict in self._lane.paced(verdicts):
             of_contact = self._of_contact(verdict.name) if with_details else ()
@@ -212,6 +214,20 @@ class ServiceSeries:
             "registry_services_down": {(r.value,): reasons[r] for r in Reason},
             "registry_services_in_state": _by_state(survey.counts),
             "registry_services_left_out": _by_state(left_out),
+        }
+
+    async def _needed_links(self) -> Samples:
+        catalog, now_ms = self._catalog, self._context.clock.wall_ms()
+        needs: dict[str, set[str]] = {there: set() for there in catalog.datacenters()}
+        called = list(catalog.callers.of_service) if needs else []
+        async for name in self._lane.paced(called):
+            there = only_there(catalog, name)
+            if there in needs and is_called(catalog, name, now_ms):
+                needs[there].add(plain_name(name))
+        return {
+            "registry_link_services_needed": {
+                (link_name(there),): len(names) for there, names in needs.items()
+            }
         }
 
     async def _harm(self, survey: Survey) -> Samples:

@@ -1,9 +1,36 @@
-"""Whether another datacenter can be trusted with the calls of a service."""
+"""Whether the calls of a service need another datacenter, and can trust it."""
 
 from registry.catalog.machines import matches
+from registry.catalog.outages import ServiceState
 from registry.catalog.views import Catalog
 from registry.remote_names import datacenter_of, link_name, plain_name
 from registry.services.syncs import SyncState, state_of
+
+# Callers depend on a service if one of them has asked for it within this time.
+CALLED_WITHIN_MS = 3_600_000
+
+
+def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True if a caller has asked for a service lately."""
+    callers = catalog.callers
+    stored = (callers.entries[key] for key in callers.of_service.get(name, ()))
+    return any(callers.seen_ms(one) > now_ms - CALLED_WITHIN_MS for one in stored)
+
+
+def only_there(catalog: Catalog, name: str) -> str:
+    """Return the only datacenter that serves a name, by intent; empty: none.
+
+    Such a service is never down here, so its link must page for it. While ``shop``
+    lists instances here, ``shop@west`` is only a reserve, as in a policy's failover.
+    """
+    if there := datacenter_of(name):
+        own, copies = map(catalog.service_record, (plain_name(name), name))
+        return there if copies and not (own and own.lists_any) else ""
+    if (failover := catalog.failover(name)) is None:
+        return ""
+    outage = catalog.outage_of(name)
+    is_accepted = outage is None or outage.state is ServiceState.DISMISSED
+    return failover.datacenter if is_accepted or catalog.may_be_empty(name) else ""
 
 
 def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | None:

@@ -34,14 +34,17 @@ from registry.model import Instance, Registration, ServiceName, Status
 from registry.remote_names import is_remote
 from registry.selection.steps import is_in, subsets_of
 from registry.services.callers.traffic import Calls, TrafficMeter
-from registry.services.states.standby import has_standby, outdated_since_ms, takes_calls
+from registry.services.states.standby import (
+    has_standby,
+    is_called,
+    outdated_since_ms,
+    takes_calls,
+)
 
 # So many outages, crashes, or failures at one address, each soon after the last.
 CRASHES = 3
 # Calls fail if at least this share, and so many, of the last minute's have failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
-# A failover that does not serve is an outage if a caller has asked within this time.
-CALLED_WITHIN_MS = 3_600_000
 
 
 class HealthState(StrEnum):
@@ -258,9 +261,7 @@ class _Judge:
         return HealthState.DEGRADED, (own, *others)
 
     def _is_called(self) -> bool:
-        callers, after_ms = self._catalog.callers, self._now_ms - CALLED_WITHIN_MS
-        stored = (callers.entries[k] for k in callers.of_service.get(self._name, ()))
-        return any(callers.seen_ms(one) > after_ms for one in stored)
+        return is_called(self._catalog, self._name, self._now_ms)
 
     def _health(self) -> tuple[HealthState, tuple[Problem, ...]]:
         outage = self._outage

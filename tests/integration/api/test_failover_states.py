@@ -130,6 +130,24 @@ async def test_an_accepted_failover_is_shown_without_a_problem(request_, health)
         assert (await at.state("shop"))["failed_over_to"] == "west"
 
 
+async def test_a_link_is_needed_for_called_services_that_cannot_page_themselves():
+    names = ("never", "empty", "dismissed", "direct", "pages", "reserve", "uncalled")
+    async with bed() as at:
+        await linked(at, *names)
+        for name in ("empty", "dismissed", "pages"):
+            await at.crash(name)
+        await at.start("reserve", "10.0.0.9")
+        await at.send("PUT", "/services/empty/expectation", {"instances": 0})
+        await at.send("POST", "/services/dismissed/dismiss")
+        counts = []
+        for name in ("pages", "reserve@west", *names[:3], "direct@west"):
+            await at.look_up(name, "web")
+            found = await metrics(at)
+            counts.append(found['registry_link_services_needed{sync="@west"}'])
+
+    assert counts == [0, 0, 1, 2, 3, 4]
+
+
 async def test_a_remote_service_has_no_problem_and_no_failure_here():
     async with bed() as at:
         await linked(at, item={"trouble": "check failed"})
