@@ -2,9 +2,10 @@
 
 from registry.catalog.machines import matches
 from registry.catalog.outages import ServiceState
+from registry.catalog.syncs import GONE_S
 from registry.catalog.views import Catalog
 from registry.remote_names import datacenter_of, link_name, plain_name
-from registry.services.syncs import SyncState, state_of
+from registry.services.syncs import silence_s
 
 # Callers depend on a service if one of them has asked for it within this time.
 CALLED_WITHIN_MS = 3_600_000
@@ -34,11 +35,15 @@ def only_there(catalog: Catalog, name: str) -> str:
 
 
 def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | None:
-    """Return when the copies of a link were last current; None: they still are."""
+    """Return when the copies of a link were last current; None: they still are.
+
+    A link that was stopped gets as much time to restart as one that was killed.
+    """
     record = catalog.syncs.records.get(link_name(datacenter))
     if record is None:
         return 0
-    if state_of(record, now_ms) is SyncState.CURRENT:
+    is_recent = silence_s(record, now_ms) <= GONE_S
+    if record.term and is_recent and not record.report.source_error:
         return None
     return max(0, record.at_ms - int(record.report.source_age_s * 1000))
 

@@ -173,7 +173,7 @@ def verdict_of(
 ) -> Verdict:
     """Judge one service. It reads each instance only if some are not listed.
 
-    Without ``now_ms``, a link is as its last report says, however old that is.
+    Without ``now_ms``, the last report of a link counts as new.
     """
     worse = [
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)

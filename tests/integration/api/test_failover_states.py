@@ -2,8 +2,10 @@
 
 import pytest
 
+from registry.catalog.syncs import GONE_S
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
+from tests.support.api.syncs import Bed
 
 STALE = {"source_error": "connection refused", "source_age_seconds": 30}
 V1_ONLY = {"routes": [{"subset": {"version": "v1"}}]}
@@ -45,14 +47,23 @@ async def test_a_failed_over_service_is_degraded_and_keeps_its_cause():
     assert not any(name.startswith("registry_service_down{") for name in found)
 
 
-@pytest.mark.parametrize("report", [STALE, {"stopping": True}])
-async def test_it_is_down_while_its_link_is_not_current(report):
+async def test_a_restart_of_its_link_is_no_outage():
+    async with bed() as at:
+        west = await linked(at)
+        await at.crash("shop")
+        await west.report(failover=["*"], stopping=True)
+        assert await judged(at) == ("degraded", ["failed_over"])
+        Bed(at.api).later(int(GONE_S) + 1)
+        assert await judged(at) == ("down", ["failed_over"])
+
+
+async def test_it_is_down_while_its_link_is_not_current():
     names = [f"shop{n}" for n in range(5)]
     async with bed() as at:
         west = await linked(at, *names)
         for name in names:
             await at.crash(name)
-        await west.report(failover=["*"], **report)
+        await west.report(failover=["*"], **STALE)
         assert await judged(at, "shop0") == ("down", ["failed_over"])
         assert "west, whose link" in (await at.get("/outages"))["together"]["text"]
         await west.report(failover=["*"])
