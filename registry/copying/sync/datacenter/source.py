@@ -6,7 +6,8 @@
    would look like a lost source, and move the failovers to another link.
 4. A source that was founded again or restored lacks instances that still run. So copies
    from a former cluster stay for ``GRACE_S``. Each digest begins with a mark of its
-   cluster, by which a new process finds them, too; it begins the time again.
+   cluster, by which a new process finds them, too; it begins the time again. These
+   copies may as well be dead, so meanwhile the link reports the last order.
 """
 
 import asyncio
@@ -63,7 +64,7 @@ class DatacenterSource(Source):
         super().__init__("")
         self._datacenter = datacenter
         self._replicas = replicas
-        self._settings = {"failover": failover, "order": order}
+        self._failover, self._order = failover, order
         self._grace_s = grace_s
         self._now_s = now_s
         self._cursor: str | None = None
@@ -81,6 +82,8 @@ class DatacenterSource(Source):
         self._warnings: list[str] = []
         # When the copies from a former cluster end; None: there are none.
         self._grace_ends_s: float | None = None
+        # True if the last listing has kept some of them.
+        self._keeps = False
         # The times of the last page, and of the last complete one.
         self._page_at_s = self._complete_at_s = now_s()
         # The age of the list when the source began to count as lost.
@@ -199,9 +202,9 @@ class DatacenterSource(Source):
             problems.append(
                 f"{self._datacenter} is a new or restored cluster. The copies that it"
                 f" lacks stay for {self._grace_s:g} s, so that their instances can"
-                " register again"
+                " register again. Meanwhile this link is the last in the order"
             )
-        self._touched = None if kept else set()
+        self._touched, self._keeps = None if kept else set(), bool(kept)
         return SourceListing(
             self._copies(self._wanted), problems, kept.__contains__, self._warnings
         )
@@ -234,5 +237,8 @@ class DatacenterSource(Source):
 
     def report_fields(self) -> dict[str, object]:
         """The registry counts the age on, since a standby's own says nothing of it."""
-        age_s = self._age_s if self.error else 0.0
-        return {**self._settings, "source_age_seconds": age_s}
+        return {
+            "failover": self._failover,
+            "order": limits.MAX_LINK_ORDER if self._keeps else self._order,
+            "source_age_seconds": self._age_s if self.error else 0.0,
+        }

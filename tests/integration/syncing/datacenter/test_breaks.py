@@ -112,6 +112,23 @@ async def test_a_running_link_notices_that_its_source_has_lost_its_data(cluster_
         assert "a new or restored cluster" in link.reconciler.problems()[0]
 
 
+async def test_copies_that_a_new_source_lacks_take_no_calls_from_another_link():
+    async with datacenters() as (sites, east, west):
+        north, new = await sites.add("n"), await sites.add("w2")
+        for source_site in (west, north):
+            await source_site.add("shop")
+        await sites.link(east, "north", north, failover=["*"], order=1).round()
+        link = await sites.link(east, "west", west, new, failover=["*"]).round()
+        west.consensus.silent_leader(2.0)
+
+        await (await link.round()).round()
+        assert east.context.catalog.failover("shop").datacenter == "north"
+
+        await new.add("shop")
+        await (await link.round()).round()
+        assert east.context.catalog.failover("shop").datacenter == "west"
+
+
 def follower(api, name, *sources):
     target = TargetRegistry([api.url], Authorization([api.url]), None)
     link = source.DatacenterSource(name, Replicas([one.url for one in sources]))
