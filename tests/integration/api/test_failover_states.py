@@ -2,8 +2,10 @@
 
 import pytest
 
+from registry.catalog.syncs import GONE_S
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
+from tests.support.api.syncs import Bed
 
 STALE = {"source_error": "connection refused", "source_age_seconds": 30}
 V1_ONLY = {"routes": [{"subset": {"version": "v1"}}]}
@@ -45,14 +47,23 @@ async def test_a_failed_over_service_is_degraded_and_keeps_its_cause():
     assert not any(name.startswith("registry_service_down{") for name in found)
 
 
-@pytest.mark.parametrize("report", [STALE, {"stopping": True}])
-async def test_it_is_down_while_its_link_is_not_current(report):
+async def test_a_restart_of_its_link_is_no_outage():
+    async with bed() as at:
+        west = await linked(at)
+        await at.crash("shop")
+        await west.report(failover=["*"], stopping=True)
+        assert await judged(at) == ("degraded", ["failed_over"])
+        Bed(at.api).later(int(GONE_S) + 1)
+        assert await judged(at) == ("down", ["failed_over"])
+
+
+async def test_it_is_down_while_its_link_is_not_current():
     names = [f"shop{n}" for n in range(5)]
     async with bed() as at:
         west = await linked(at, *names)
         for name in names:
             await at.crash(name)
-        await west.report(failover=["*"], **report)
+        await west.report(failover=["*"], **STALE)
         assert await judged(at, "shop0") == ("down", ["failed_over"])
         assert "west, whose link" in (await at.get("/outages"))["together"]["text"]
         await west.report(failover=["*"])
@@ -128,6 +139,24 @@ async def test_an_accepted_failover_is_shown_without_a_problem(request_, health)
         assert (await at.send(*request_)).status == 200
         assert await judged(at) == (health, [])
         assert (await at.state("shop"))["failed_over_to"] == "west"
+
+
+async def test_a_link_is_needed_for_called_services_that_cannot_page_themselves():
+    names = ("never", "empty", "dismissed", "direct", "pages", "reserve", "uncalled")
+    async with bed() as at:
+        await linked(at, *names)
+        for name in ("empty", "dismissed", "pages"):
+            await at.crash(name)
+        await at.start("reserve", "10.0.0.9")
+        await at.send("PUT", "/services/empty/expectation", {"instances": 0})
+        await at.send("POST", "/services/dismissed/dismiss")
+        counts = []
+        for name in ("pages", "reserve@west", *names[:3], "direct@west"):
+            await at.look_up(name, "web")
+            found = await metrics(at)
+            counts.append(found['registry_link_services_needed{sync="@west"}'])
+
+    assert counts == [0, 0, 1, 2, 3, 4]
 
 
 async def test_a_remote_service_has_no_problem_and_no_failure_here():
