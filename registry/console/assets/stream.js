@@ -84,7 +84,7 @@ export class Picture {
         this.ageMs = event.age_ms;
         this.tell();
       } else if (event.kind === "link") {
-        if (event.age_ms) this.lateLinks.set(event.datacenter, event.age_ms);
+        if (event.link_age_ms) this.lateLinks.set(event.datacenter, event.link_age_ms);
         else this.lateLinks.delete(event.datacenter);
         this.tell();
       } else if (event.kind !== "end") this.block.push(event);

@@ -88,7 +88,7 @@ class EventPicture:
             self.age_ms = int(str(event.data["age_ms"]))
         elif event.kind == "link":
             ages = self.link_ages | {
-                str(event.data["datacenter"]): event.data["age_ms"]
+                str(event.data["datacenter"]): event.data["link_age_ms"]
             }
             self.link_ages = {there: age for there, age in ages.items() if age}
         elif event.kind in ("reset", "instance", "gone") or (

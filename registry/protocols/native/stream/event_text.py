@@ -143,8 +143,12 @@ def age_event(age_ms: int) -> Block:
 
 
 def link_event(datacenter: str, age_ms: int) -> Block:
-    """Return the event for the age of a link's copies; 0: it no longer matters."""
-    return Block(_event("link", {"datacenter": datacenter, "age_ms": age_ms}) + b"\n")
+    """Return the event for the age of a link's copies; 0: the link is current again.
+
+    The Kubernetes sync of 0.3.0 takes ``age_ms`` in any event for the replica's age.
+    """
+    fields = {"datacenter": datacenter, "link_age_ms": age_ms}
+    return Block(_event("link", fields) + b"\n")
 
 
 def end_event(reason: str) -> Block:

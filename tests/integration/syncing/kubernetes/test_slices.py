@@ -14,6 +14,8 @@ from registry.copying.sync.kubernetes.instances import Instances
 from registry.copying.sync.kubernetes.objects import Slice
 from registry.copying.sync.target_registry import TargetRegistry
 from tests.integration.syncing.kubernetes.fake import A, B, joined_with
+from tests.support.api.harness import running
+from tests.support.api.links import Link
 from tests.support.until import until
 
 
@@ -101,3 +103,21 @@ async def test_replica_without_a_leader_changes_nothing():
         following.cancel()
     await target.transport.close()
     assert await apply(joined, instances) == ([], [instances.error])
+
+
+async def test_slices_follow_a_failover_whose_link_is_not_current():
+    async with running() as api, asyncio.TaskGroup() as group:
+        cut = {"source_error": "no answer", "source_age_seconds": 5}
+        west = await Link(api).report(failover=["*"], **cut)
+        await west.put(A, name="db")
+        instances, streams = Instances("db", "kubernetes-prod", lambda: None), []
+        target = TargetRegistry([api.url], None, None)
+        stream = target.transport.stream
+        target.transport.stream = lambda *a, **k: streams.append(a) or stream(*a, **k)
+        following = group.create_task(instances.follow(target))
+        await until(lambda: (A, 80) in instances.zones)
+        await west.put(B, name="db")
+        await until(lambda: (B, 80) in instances.zones)
+        assert (instances.is_current, len(streams)) == (True, 1)
+        following.cancel()
+    await target.transport.close()
