@@ -77,6 +77,7 @@ _FOUND_OR_NOT = (NOT_FOUND, 429, 503)
 class _Node(msgspec.Struct, rename="pascal"):
     node: str = ""
     address: str = ""
+    datacenter: str = ""
     id: str = msgspec.field(default="", name="ID")
 
 
@@ -147,6 +148,8 @@ class Details:
     maintenance: str | None
     # The address of the client that the copy belongs to.
     origin: str = field(compare=False)
+    # The datacenter of its node.
+    datacenter: str = field(default="", compare=False)
 
 
 class Consul(ApiAdapter[Details]):
@@ -185,6 +188,10 @@ class Consul(ApiAdapter[Details]):
     def _our_ids(self, record: Registrant[Details]) -> Iterable[str]:
         client = Client(self._origins.get(record.key, record.details.origin))
         return private_id(record.service_id, client), plain_id(record.service_id)
+
+    def _datacenter_of(self, record: Registrant[Details]) -> str:
+        there = record.details.datacenter
+        return there if record.service_id.endswith(f".{there}") else ""
 
     def sharing(self, record: Registrant[Details]) -> Registrant[Details]:
         service = record.details.service
@@ -441,6 +448,7 @@ def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
         checks=_checks(service.id, checks),
         maintenance=maintenance[0].notes[:MAX_OUTPUT_LENGTH] if maintenance else None,
         origin=next(filter(_is_ip_address, origins), "") or _made_up_address(key),
+        datacenter=node.datacenter,
     )
     return Registrant(
         key=(node.node,) if is_source and export_mark else key,

@@ -32,6 +32,7 @@ from registry.copying.importing.losses import GONE
 from registry.labels import (
     PLAIN_NAMES,
 )
+from registry.remote_names import is_remote
 from registry.texts.spelling import Names
 
 # Two heartbeat intervals of the clients in the earlier registry's documentation.
@@ -262,6 +263,8 @@ def found_in(
     for fields in instances:
         if not isinstance(fields, dict):
             raise ValueError(f"an instance of {name} that is not an object")
+        if fields.get("datacenter") and is_remote(str(fields.get("service_id"))):
+            continue  # A stand-in of a failover, at a registry like ours.
         fields = {_SPELLINGS.meant(key) or key: v for key, v in fields.items()} | fields
         service_id, host = fields.get("service_id"), fields.get("host")
         if not isinstance(service_id, str) or not isinstance(host, str):

@@ -24,7 +24,7 @@ from registry.copying.importing.adapter import (
 from registry.copying.importing.losses import HIDDEN
 from registry.copying.importing.sides import DENIED, ApiAdapter, Reply, Side
 from registry.copying.importing.source import Source
-from registry.model import COPY_MARK, EXPORT_MARK
+from registry.model import COPY_MARK, EXPORT_MARK, MARK
 from registry.protocols.eureka.stored import service_id_of
 
 API = "Eureka"
@@ -168,6 +168,10 @@ class Eureka(ApiAdapter[Details]):
 
     def _our_ids(self, record: Registrant[Details]) -> Iterable[str]:
         return (service_id_of(record.name, record.service_id),)
+
+    def _datacenter_of(self, record: Registrant[Details]) -> str:
+        _, mark, there = record.service_id.rpartition(MARK)
+        return there if mark else ""
 
     def sharing(self, record: Registrant[Details]) -> Registrant[Details]:
         instance = record.details.instance

@@ -215,12 +215,25 @@ class Side:
         """Return the source's cluster id; None unless it is a registry like ours."""
         ask = partial(self.ask, "GET", "/cluster", within_s=FIRST_ANSWER_S)
         with suppress(RegistryError):
-            reply, secret = await ask(also=DENIED), self.credentials.secrets[-1]
-            # Our own API takes a token only in this header.
-            if reply.is_our_refusal and secret.isascii() and secret.isprintable():
-                reply = await ask(headers={"Authorization": f"Bearer {secret}"})
+            reply = await ask(also=DENIED)
+            if reply.is_our_refusal and (bearer := self._bearer()):
+                reply = await ask(headers=bearer)
             return reply.cluster_id()
         return None
+
+    async def linked(self) -> list[str]:
+        """Return the datacenters to which a registry like ours has a link."""
+        path, bearer = "/v1/catalog/datacenters", self._bearer()
+        reply = await self.ask("GET", path, headers=bearer, also=(NOT_FOUND,))
+        if reply.status == NOT_FOUND:
+            return []
+        return reply.decoded(list[str], "a service registry")[1:]
+
+    def _bearer(self) -> dict[str, str]:
+        """Our own API takes a token only in this header."""
+        secret = self.credentials.secrets[-1]
+        is_token = secret and secret.isascii() and secret.isprintable()
+        return {"Authorization": f"Bearer {secret}"} if is_token else {}
 
     def _problem(self, reply: Reply) -> str:
         text = reply.body.decode(errors="replace").strip()
@@ -262,12 +275,26 @@ class ApiAdapter(MarkingAdapter[D]):
     def _our_ids(self, record: Registrant[D]) -> Iterable[str]:
         """Return the ids that a copy may have in our own API, the most exact first."""
 
+    @abstractmethod
+    def _datacenter_of(self, record: Registrant[D]) -> str:
+        """Return the datacenter that the id would name if it were a stand-in's."""
+
+    async def _drop_stand_ins(self, listing: InstanceList[D], side: Side) -> None:
+        """Leave out what a failover lists: a copy of it would pass for a local one."""
+        named = {key: self._datacenter_of(one) for key, one in listing.records.items()}
+        linked = await side.linked() if any(named.values()) else ()
+        for key, there in named.items():
+            if there in linked:
+                del listing.records[key]
+
     async def read_here(self) -> InstanceList[D]:
         if not self.separates:
             reply = await self.here.ask("GET", "/upgrade", also=(NOT_FOUND,))
             if reply.status != NOT_FOUND:
                 self.separates = reply.decoded(Upgrade, "a service registry").separates
-        return await self._list_here()
+        listing = await self._list_here()
+        await self._drop_stand_ins(listing, self.here)
+        return listing
 
     async def cause_of_end(self, record: Registrant[D]) -> str:
         for our_id in self._our_ids(record):
@@ -287,7 +314,9 @@ class ApiAdapter(MarkingAdapter[D]):
         self._last_id, self.leads_here = cluster, cluster == self.own_cluster_id
         if self.leads_here:
             raise Unavailable("its address leads to this registry now")
-        if cluster:  # A registry like ours gets another id when it loses its list.
+        if cluster:
+            await self._drop_stand_ins(there, self.root)
+            # A registry like ours gets another id when it loses its list.
             there.witnesses.append(cluster)
             for key, record in there.records.items():
                 there.records[key] = replace(record, stamp=f"{cluster} {record.stamp}")

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from typing import Any
 
 import orjson
@@ -14,11 +15,12 @@ from registry.commands.root import root
 from registry.copying.importing.adapter import ImportEvent
 from registry.copying.importing.connecting import Options, connected
 from registry.copying.importing.following import Run
-from registry.copying.importing.source import CONSUL, Source
+from registry.copying.importing.source import Source
+from registry.protocols.consul.frontend import ConsulFrontend
+from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.services.registration import Settings
-from tests.support.api.consul import running_consul
-from tests.support.api.eureka import running_eureka
 from tests.support.api.harness import Harness
+from tests.support.api.protocols import running_protocol
 
 # Longer than a look takes, so that the next one is due.
 STEP_S = 2.0
@@ -84,7 +86,7 @@ async def rig_of(
     **options: Any,
 ) -> AsyncIterator[Rig]:
     """``schema`` is the target's. ``options`` go to ``running``, for both."""
-    running = running_consul if kind == CONSUL else running_eureka
+    running = partial(running_protocol, ConsulFrontend, EurekaFrontend)
     async with (
         running(**options) as there,
         running(settings=settings_here, **options) as here,
