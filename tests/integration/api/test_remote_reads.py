@@ -242,6 +242,8 @@ async def test_answers_show_the_age_of_a_link_that_is_not_current(monkeypatch):
 
         async def ages():
             answers = [await api.get(path) for path in (*paths, "/services") * 2]
+            picks = {"picks": [{"service": "shop"}]}
+            answers.append(await api.request("POST", "/route", body=picks))
             assert not any("X-Registry-Age-Ms" in one.headers for one in answers)
             return {int(one.headers.get(AGE, 0)) // 1_000_000 for one in answers}
 

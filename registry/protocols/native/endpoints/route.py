@@ -46,6 +46,7 @@ from registry.routing.picks.request import Picked, PickRequest, Verdict
 from registry.selection.pools import ROUND_ROBIN
 from registry.services.callers.lookups import FOUND, PICK
 from registry.services.discovery import EVERY, PLAIN, Consistency
+from registry.services.linked import source_of
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
@@ -120,6 +121,9 @@ class RouteApi(Endpoints):
             self._answer(request, pick, is_fresh=is_fresh) async for pick in paced
         ]
         headers = NO_STORE | age_headers(provenance)
+        catalog = self._context.catalog
+        sources = {source_of(catalog, str(one.get("service", ""))) for one in answers}
+        headers |= datacenters.oldest_link(self._context, sources - {""})
         return json_response(orjson.dumps({"picks": answers}), headers)
 
     @handles("POST /route/{service_name}/trial")

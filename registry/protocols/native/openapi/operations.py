@@ -209,6 +209,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             _READ,
             route_options.SCHEMA,
             example={"picks": [{"service": "my-service"}]},
+            headers=_LINK_AGE,
         ),
         "POST /route/{service_name}/trial": Operation(
             "Get the permit for a trial call to a half-open instance",
