@@ -14,12 +14,14 @@ from msgspec.structs import replace
 from registry.catalog import limits
 from registry.catalog.name_claims import EUREKA, SPELLING
 from registry.fields import invalid
-from registry.model import Registration
+from registry.model import CheckState, Instance
 from registry.protocols.registrations.eureka_original import Original
 from registry.texts.redaction import redact_url
 
 # The text that stands for a secret in a URL can be longer than the secret.
 MAX_BYTES = 2 * limits.MAX_ANNOTATIONS_BYTES
+# Only on a copy: "true" if a check of the instance warns. Copies have no checks.
+WARNS = "consul.warns"
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=limits.MAX_PORT)]
 _Scalar = str | int | float | bool
@@ -46,14 +48,18 @@ SHARED: dict[str, Any] = {
     "consul.ports": list[_Port],
     "consul.warning_weight": _Number,
     "consul.tag_override": bool,
+    WARNS: bool,
     EUREKA: Original,
 }
 _DECODERS = {key: msgspec.json.Decoder(kind) for key, kind in SHARED.items() if kind}
 
 
-def exported(registration: Registration) -> dict[str, str]:
+def exported(instance: Instance) -> dict[str, str]:
     """Return the annotations that another datacenter gets."""
+    registration = instance.registration
     found = {key: value for key, value in registration.annotations if key in SHARED}
+    if any(result.state is CheckState.WARNING for result in instance.results):
+        found[WARNS] = "true"
     if EUREKA in found:
         barred = {b.name.lower() for b in registration.bars if b.tag == SPELLING}
         said = _public(_DECODERS[EUREKA].decode(found[EUREKA]), barred)

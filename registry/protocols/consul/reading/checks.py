@@ -25,6 +25,7 @@ from registry.catalog.cause_kinds import (
 from registry.model import Check, CheckState, Instance, NamedCheck, Status
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading.entries import ServiceEntry
+from registry.protocols.registrations.shared_annotations import WARNS
 
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
 
@@ -68,6 +69,9 @@ def checks_of(entry: ServiceEntry) -> list[ShownCheck]:
         checks.append(_shown(check.id, usual_name, status, result.output, check))
     status, cause = (PASSING if entry.is_listed else CRITICAL), cause_of(entry)
     if not checks:
+        is_listed_copy = registration.datacenter and entry.is_listed
+        if is_listed_copy and annotations.text(registration, WARNS) == "true":
+            status = WARNING
         probed = registration.probed
         checks.append(_shown(f"service:{own_id}", usual_name, status, cause, probed))
     elif not entry.is_listed and not _is_explained(entry, checks):

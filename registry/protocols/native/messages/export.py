@@ -86,7 +86,7 @@ def _instance(instance: Instance, *, is_panic: bool) -> dict[str, object] | None
         "registration": body | {name: value for name, value in more.items() if value},
         "status": instance.status,
         "trouble": trouble,
-        "annotations": shared_annotations.exported(r),
+        "annotations": shared_annotations.exported(instance),
     }
 
 

@@ -223,3 +223,16 @@ async def test_each_side_gets_only_its_own_token(tmp_path, monkeypatch):
         with pytest.raises(Refused, match="token_required"):
             await link.round()
         assert link.source.error == ""
+
+
+async def test_a_warning_of_a_consul_check_crosses():
+    async with datacenters() as (sites, east, west):
+        service = {"Name": "db", "Address": "10.0.0.7", "Check": {"TTL": "1h"}}
+        await west.request("PUT", "/v1/agent/service/register", body=service)
+        link = sites.link(east, "west", west)
+        for verb, status in [("pass", "passing"), ("warn", "warning")] * 2:
+            await west.request("PUT", f"/v1/agent/check/{verb}/service:db")
+            await link.round()
+            (check,) = (await east.get("/v1/health/checks/db?dc=west")).json
+            assert check["Status"] == status
+        assert (await east.get("/v1/health/service/db?dc=west&passing")).json == []
