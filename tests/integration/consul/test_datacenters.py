@@ -157,6 +157,12 @@ async def test_replica_that_has_not_caught_up_denies_no_datacenter():
         assert (await consul.get(f"{PASSING}&dc=west")).status == 503
 
 
+async def test_unknown_datacenter_is_refused_before_any_wait(monkeypatch):
+    async with reader() as consul:
+        monkeypatch.setattr(consul.api.context.discovery, "reach", None)
+        assert (await consul.get(f"{PASSING}&dc=west&consistent")).status == 400
+
+
 async def test_reads_of_another_datacenter_make_no_caller():
     async with reader() as consul:
         await (await Link(consul.api).report(failover=["*"])).put("10.1.0.1")

@@ -114,6 +114,8 @@ class CatalogPaths:
 
     async def _read(self, listing: AnswerShape, request: Request) -> Answer:
         query, blocking = self._query(listing, request), options.blocking(request)
+        if query.is_remote and self._context.view().caught_up:
+            self._require_link(request)  # This refusal needs no leader.
         max_stale_s = options.duration_s(request, "max_stale") or inf
         is_consistent = await self._reach(request, max_stale_s)
         known = await self._confirmed(request, blocking.index)
