@@ -99,3 +99,10 @@ async def test_a_narrow_token_follows_a_remote_service_and_sees_its_age():
         await page.until(_has("#late", "10 min ago"))
         assert await page.tell(NO_BUTTON)
         assert [one for one in page.complaints if "401" not in one] == []
+
+
+async def test_the_overview_counts_a_service_that_only_runs_elsewhere():
+    async with bed() as at, browsing() as page:
+        await (await Link(at.api).report(failover=["*"])).put("10.1.0.1")
+        await page.open(at.api.url)
+        await page.until(_has("#summary", "The only service is healthy"))

@@ -155,6 +155,10 @@ class Catalog {
     if (this.chosen.length && states.counts) {
       for (const health of names.filter((name) => !isRemote(name)).map((name) => this.health(name, true))) counts[health] = (counts[health] ?? 0) + 1;
     }
+    // It does not count a healthy service that only has stand-ins.
+    if (!this.chosen.length && states.counts) {
+      counts.healthy += names.filter((name) => !this.instancesOf(name).total && this.health(name, true) === "healthy").length;
+    }
     this.groups = { names, counts };
     return this.groups;
   }
