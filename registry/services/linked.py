@@ -12,15 +12,9 @@ def source_of(catalog: Catalog, name: str) -> str:
     return datacenter_of(name) if failover is None else failover.datacenter
 
 
-def has_link(catalog: Catalog, datacenter: str) -> bool:
-    """True if a datacenter has a link, in any state."""
-    record = catalog.syncs.records.get(link_name(datacenter))
-    return record is not None and not record.is_removed
-
-
 def refuse_copy(catalog: Catalog, service_id: str) -> None:
     """Raise RemoteInstance if an id is one of those that only a link writes."""
-    if (there := datacenter_of(service_id)) and has_link(catalog, there):
+    if (there := datacenter_of(service_id)) and catalog.has_link(there):
         raise RemoteInstance(f"the instance {only_its_link(there)}")
 
 

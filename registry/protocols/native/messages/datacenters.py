@@ -6,7 +6,7 @@ from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.protocols.frontend import Context
 from registry.remote_names import ALL_DATACENTERS, datacenter_of
-from registry.services.linked import has_link, link_age_ms, source_of
+from registry.services.linked import link_age_ms, source_of
 from registry.texts.enumerations import listed
 
 DATACENTER_HEADER = "X-Registry-Datacenter"
@@ -42,7 +42,7 @@ def asked_for(
     named = datacenters.union(filter(None, map(datacenter_of, names or ())))
     if not named:
         return []
-    found = [there for there in sorted(named) if has_link(catalog, there)]
+    found = [there for there in sorted(named) if catalog.has_link(there)]
     for there in sorted(named.difference(found, (ALL_DATACENTERS,))):
         if there == context.config.consul.datacenter:
             rest = "it is our own, whose services need no datacenter"
