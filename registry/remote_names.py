@@ -13,6 +13,8 @@ from registry.model import MARK, ServiceName
 
 # One label of DNS, in lower case as in Consul.
 DATACENTER_PATTERN = r"[a-z0-9_-]{1,63}"
+# The name of a datacenter that has not been given one.
+UNNAMED = "dc1"
 DATACENTER_RULE = "must have 1 to 63 lower-case letters, digits, - and _"
 MAX_SUFFIX_LENGTH = len(MARK) + 63
 # The ``kind`` in the reports of a link.

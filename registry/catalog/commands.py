@@ -499,6 +499,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     # prefixes with `*`, and its place among the links. The lowest comes first.
     failover: tuple[str, ...] = ()
     order: int = 0
+    # Of a link: what its source calls itself; empty: not known.
+    source_name: str = ""
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):

@@ -58,6 +58,7 @@ MAX_PAUSES = 3
 # If a replica has heard no leader for so long, another one is asked, too.
 OLD_MS = 3_000
 AGE_HEADER = "X-Registry-Age-Ms"
+LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
 # How long that second replica may take.
 BETTER_ANSWER_S = 3.0
 PAGE = 1000
@@ -161,8 +162,14 @@ def ask(
 
     def read_with_age(response: HTTPResponse) -> bytes:
         nonlocal age_ms
-        age = response.headers.get(AGE_HEADER, "")
-        age_ms = int(age) if age.isascii() and age.isdigit() else 0
+        age_ms = _milliseconds(response, AGE_HEADER)
+        if link_age_ms := _milliseconds(response, LINK_AGE_HEADER):
+            _say_once(
+                LINK_AGE_HEADER,
+                f"the instances of the other datacenter are as of"
+                f" {link_age_ms / 1000:.0f} s ago: its link is not current;"
+                " `registry sync list` says why",
+            )
         return read(response)
 
     def send(url: str) -> tuple[int, bytes]:
@@ -209,19 +216,27 @@ def ask(
             raise CommandFailed(answer.problem(), answer.document())
     if old:
         newest = min(old, key=lambda one: one.age_ms)
-        _warn_of_age(newest.age_ms)
+        _say_once(
+            AGE_HEADER,
+            f"as of {newest.age_ms / 1000:.0f} s ago: no leader has been heard since"
+            " then; `registry doctor` says why",
+        )
         return newest
     raise no_answer(urls, tried)
 
 
-def _warn_of_age(age_ms: int) -> None:
-    """Say once in a command that what it shows may be old."""
+def _milliseconds(response: HTTPResponse, header: str) -> int:
+    value = response.headers.get(header, "")
+    return int(value) if value.isascii() and value.isdigit() else 0
+
+
+def _say_once(topic: str, warning: str) -> None:
+    """A command may ask several times."""
     context = click.get_current_context(silent=True)
     warned = {} if context is None else context.meta
-    if not warned.setdefault(AGE_HEADER, False):
-        warned[AGE_HEADER] = True
-        text = f"as of {age_ms / 1000:.0f} s ago: no leader has been heard since then"
-        say(f"registry: {text}; `registry doctor` says why", err=True)
+    if not warned.get(topic):
+        warned[topic] = True
+        say(f"registry: {warning}", err=True)
 
 
 def ask_pages(

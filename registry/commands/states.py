@@ -108,7 +108,11 @@ class State(Struct, frozen=True):
     def label(self) -> str:
         """Its name in a list of services."""
         there = self.failed_over_to
-        return self.service_name + (f" (failed over to {there})" if there else "")
+        if not there:
+            return self.service_name
+        is_broken = self.health == DOWN and self.problems[0].code == "failed_over"
+        link = ", but the link is not current" if is_broken else ""
+        return f"{self.service_name} (failed over to {there}{link})"
 
     @property
     def others(self) -> int:

@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from registry.remote_names import UNNAMED
+
 
 class Address(NamedTuple):
     """A host (a name, an IPv4 or a bare IPv6 address) and a port."""
@@ -132,7 +134,7 @@ class TlsConfig(msgspec.Struct, frozen=True):
 class ConsulConfig(msgspec.Struct, frozen=True):
     """How the registry appears to Consul's clients."""
 
-    datacenter: str = "dc1"
+    datacenter: str = UNNAMED
     agent_per_machine: bool = False
 
 

@@ -462,6 +462,9 @@ ADVICE = {
     " has ended. If it is no longer needed: `registry sync remove @{there}`",
     "link_stale": "see whether the replicas in {there} run, and whether {holder}"
     " reaches them with its token; its log has the details",
+    "link_name": "check the name and `--from` of `registry sync datacenter`",
+    "link_unmatched": "if the other datacenter has instances, check the link's"
+    " `--service` and `--failover-for`, and what its token may discover there",
     "not_linked": "`registry sync list` shows the links; `registry sync datacenter`"
     " runs one",
     "no_failover": "call it as {remote}, or start the link with `--failover-for"

@@ -43,11 +43,18 @@ from registry.errors import (
     UnknownSync,
 )
 from registry.model import ServiceId, ServiceName, Status
-from registry.remote_names import datacenter_of, is_remote, link_name
+from registry.remote_names import (
+    UNNAMED,
+    datacenter_of,
+    is_remote,
+    link_name,
+    plain_name,
+)
 from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE, Finding, finding
 from registry.services.discovery import CONSISTENT, Discovery
 from registry.services.findings import time_of
+from registry.texts.enumerations import listed
 
 # Another source with the same name waits longer than any restart of the holder takes.
 OTHER_SOURCE_S = 300.0
@@ -181,6 +188,8 @@ def sync_findings(
         yield Finding(
             "sync_stale", text, advice.format(holder=report.holder, there=there)
         )
+    elif there and has_details:
+        yield from _doubts_about_link(catalog, name)
     if has_details and (problem := next(filter(concerns, report.problems), "")):
         more = report.problem_count - 1
         text = f"{subject} has a problem: {problem}"
@@ -193,6 +202,23 @@ def _lease_text(catalog: Catalog, name: str) -> str:
     if is_remote(name):
         left_s = max(0.0, left_s - record.report.source_age_s)
     return f", and stay at least until {time_of(record.at_ms + int(left_s * 1000))}"
+
+
+def _doubts_about_link(catalog: Catalog, name: str) -> Iterator[Finding]:
+    """Name options that look like typing errors. They may be meant, so none alerts."""
+    report, there = catalog.syncs.records[name].report, datacenter_of(name)
+    if report.source_name not in ("", there, UNNAMED):
+        text = f"the link to {there} reads a cluster that calls itself"
+        yield finding("link_name", f"{text} {report.source_name}")
+    copied = [*map(plain_name, catalog.syncs.services.get(name, ()))]
+    unmatched = [
+        pattern
+        for pattern in report.failover
+        if not any(matches((pattern,), service) for service in copied)
+    ]
+    if not copied or unmatched:
+        what = f" of {listed(unmatched, MAX_NAMED)}, to fail over to" if copied else ""
+        yield finding("link_unmatched", f"the link to {there} has no copy{what}")
 
 
 def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
@@ -256,6 +282,14 @@ def _lost_right(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> str:
         f"its token may no longer register {names}, whose copies do not follow the"
         f" source and {fate}. Give the right back, or deregister them"
     )
+
+
+def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
+    """Return a warning for a standby that would change the failover."""
+    if set(held.failover) == set(standby.failover):
+        return ()
+    now, then = (", ".join(one.failover) or "no service" for one in (held, standby))
+    return (f"The failover is for {now}; if this process takes over, for {then}",)
 
 
 def _stored(rights: tuple[str, ...]) -> tuple[str, ...]:
@@ -391,6 +425,7 @@ class SyncWriter:
                 record.report.holder != report.holder or not self._owns(record)
             ):
                 if not self._may_take_over(record, report):
+                    self.problems = _other_options(record.report, report)
                     return 0
                 if not self._owns(record):  # It may have further copies by now.
                     await self._catch_up()

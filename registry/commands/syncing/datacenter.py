@@ -1,5 +1,6 @@
 """The command `registry sync datacenter`."""
 
+import os
 import re
 from typing import Any
 from urllib.parse import quote
@@ -7,6 +8,7 @@ from urllib.parse import quote
 import click
 
 from registry.catalog import limits
+from registry.catalog.machines import matches
 from registry.commands.failures import WrongSetting
 from registry.commands.replicas import parse_urls
 from registry.commands.syncing.starting import start, sync_options
@@ -18,7 +20,7 @@ from registry.remote_names import DATACENTER_PATTERN, DATACENTER_RULE
 MAX_SERVICES_CHARS = 4_096
 
 
-@click.command()
+@click.command(context_settings={"allow_extra_args": True})
 @click.argument("name")
 @click.option(
     "--from",
@@ -86,12 +88,20 @@ def datacenter(
     from registry.copying.sync.datacenter.source import GRACE_S, DatacenterSource
 
     name = checked_datacenter(name)
+    if extra := click.get_current_context().args:
+        raise WrongSetting(
+            f"{extra[0]!r} belongs to no option: write each service behind --service or"
+            " --failover-for, and a pattern with * in quotes"
+        )
     if failover and failover_for:
         raise WrongSetting(
             "--failover is for all services, and --failover-for for some: give only one"
         )
     _check_patterns("--service", services)
     _check_patterns("--failover-for", failover_for)
+    for one in failover_for if services else ():
+        if not matches(services, one) and not any(matches((one,), s) for s in services):
+            raise WrongSetting(f"--failover-for {one} needs --service {one}, too")
     if sum(len(quote(one)) for one in services) > MAX_SERVICES_CHARS:
         raise WrongSetting(
             f"all --service together may have {MAX_SERVICES_CHARS} characters: use"
@@ -131,3 +141,9 @@ def _check_patterns(option: str, patterns: tuple[str, ...]) -> None:
     for pattern in patterns:
         if not re.fullmatch(limits.SERVICES_PATTERN, pattern):
             raise WrongSetting(f"{option} {pattern!r} {limits.SERVICES_RULE}")
+        if "." in pattern and os.path.isfile(pattern):
+            raise WrongSetting(
+                f"{option} {pattern!r} is a file here: write a pattern with * in"
+                " quotes, or the shell replaces it. If a service has that name, run"
+                " this command in another folder"
+            )

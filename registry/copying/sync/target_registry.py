@@ -16,7 +16,7 @@ from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.copying.sync.source_listing import Wanted
-from registry.errors import NotFound, SyncHeld, TokenRequired
+from registry.errors import NotFound, SyncHeld, TokenRequired, UnknownToken
 from registry.model import MARK
 from registry.remote_names import datacenter_of, remote_name
 from registry.texts import scalars
@@ -25,6 +25,7 @@ TIMEOUT_S = 8.0
 _HINTS = {
     NotFound.code: "a sync needs replicas of version 0.3.0 or newer",
     TokenRequired.code: f"set {FILE_SETTING} to a token file",
+    UnknownToken.code: f"{FILE_SETTING} must name a token of this cluster",
 }
 
 T = TypeVar("T")
@@ -139,7 +140,7 @@ class TargetRegistry:
                 f"{held.holder} holds the sync {sync}, until it is stopped or has been"
                 f" silent for {TAKE_OVER_S:g} s"
             )
-            raise Refused(detail, code=SyncHeld.code)
+            raise Refused(". ".join((detail, *held.problems)), code=SyncHeld.code)
         return held
 
     async def copies(self, sync: str) -> dict[str, Known]:

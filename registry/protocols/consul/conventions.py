@@ -74,7 +74,7 @@ def other_datacenter(request: Request, own: str) -> tuple[str, str]:
 
 def no_path(option: str, asked: str, own: str, catalog: Catalog) -> InvalidField:
     """Return the error for a request that another datacenter would have to answer."""
-    why = f"this registry is {own} (SERVICE_REGISTRY_CONSUL_DATACENTER)"
+    why = f"this registry is {own} (SERVICE_REGISTRY_DATACENTER), and has no such link"
     if catalog.has_link(asked.lower()):
         why = NOT_COPIED
     return InvalidField(f"No path to datacenter {shown(asked)}: {why}", field=option)

@@ -21,7 +21,7 @@ from registry.client.authorities import trusting
 from registry.client.credentials import file_name, header_from, shown_name
 from registry.client.errors import problem_of
 from registry.copying.errors import UnusableSetting
-from registry.errors import NotFound, TokenRequired
+from registry.errors import NotFound, TokenRequired, UnknownToken
 from registry.texts.visible import visible
 
 TOKEN_OPTION, CA_OPTION = "--from-token-file", "--from-ca-file"
@@ -31,7 +31,10 @@ CONNECT_S = 2.0
 SILENCE_S = 7.0
 PAGE_S = 30.0
 _HEADERS = {"User-Agent": "registry-link", CALLER_HEADER: NO_CALLER}
-_HINTS = {TokenRequired.code: f"give its token with {TOKEN_OPTION}"}
+_HINTS = {
+    TokenRequired.code: f"give its token with {TOKEN_OPTION}",
+    UnknownToken.code: f"{TOKEN_OPTION} must name a token of the other datacenter",
+}
 _REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 _MAX_REASON_CHARS = 300
 

@@ -77,7 +77,7 @@ class DatacenterSource(Source):
         self._ids: dict[Key, list[str]] = {}
         # The ids that have changed since the last listing; None: any may have.
         self._touched: set[str] | None = None
-        self._mark = ""
+        self._mark = self._source_name = ""
         self._problems: list[str] = []
         self._warnings: list[str] = []
         # When the copies from a former cluster end; None: there are none.
@@ -178,11 +178,13 @@ class DatacenterSource(Source):
             f" {self._datacenter}, so nothing of it is copied"
             for pattern in page.denied[: limits.MAX_LINK_PATTERNS]
         ]
+        self._source_name = visible(page.datacenter)[: limits.MAX_LABEL_LENGTH]
         self._warnings = []
         if page.datacenter != self._datacenter:
             self._warnings.append(
                 f"the source calls itself {stored(page.datacenter)}, and here it is"
-                f" {self._datacenter}: check --from, or set consul.datacenter there"
+                f" {self._datacenter}: check --from, or set SERVICE_REGISTRY_DATACENTER"
+                " there"
             )
 
     def _copy_of(self, one: Exported) -> Wanted:
@@ -240,5 +242,6 @@ class DatacenterSource(Source):
         return {
             "failover": self._failover,
             "order": limits.MAX_LINK_ORDER if self._keeps else self._order,
+            "source_name": self._source_name,
             "source_age_seconds": self._age_s if self.error else 0.0,
         }

@@ -135,6 +135,11 @@ _OF_LINKS: Table = (
         integer(0, limits.MAX_LINK_ORDER),
         "Of a link: the lowest one is tried first",
     ),
+    Field(
+        "source_name",
+        text(limits.MAX_LABEL_LENGTH),
+        "Of a link: the name that its source has for its own datacenter",
+    ),
 )
 _ITEM: Table = (
     Field("service_id", any_text(limits.MAX_COPIES_BYTES), is_required=True),

@@ -5,10 +5,13 @@ import asyncio
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
+from click.testing import CliRunner
 from structlog.testing import capture_logs
 
 from registry.client import Refused
 from registry.client.credentials import Authorization
+from registry.commands.root import root
+from registry.config.settings import Config, ConsulConfig
 from registry.copying.errors import UnusableSetting
 from registry.copying.sync.datacenter import source
 from registry.copying.sync.datacenter.replicas import Replicas, Unreadable
@@ -192,3 +195,39 @@ async def test_a_source_that_cannot_export_is_named(status, body, said):
         with pytest.raises(Unreadable, match=said):
             await replicas.page(None, waits=False)
         await replicas.close()
+
+
+async def test_options_that_look_like_typing_errors_are_named_without_an_alert():
+    async with datacenters() as (sites, east, _):
+        config = Config(consul=ConsulConfig(datacenter="west"))
+        west = await sites.add("w2", config=config)
+        await west.add("shop")
+
+        await sites.link(east, "wset", west, failover=["sh*", "dbb"]).round()
+
+        found = await shown(east)
+        assert [one["text"] for one in found["findings"]] == [
+            "the link to wset reads a cluster that calls itself west",
+            "the link to wset has no copy of dbb, to fail over to",
+        ]
+        assert found["problem_count"] == 0
+
+
+async def test_a_standby_hears_that_it_would_change_the_failover():
+    async with datacenters() as (sites, east, west):
+        await sites.link(east, "west", west, failover=["shop"]).round()
+
+        with pytest.raises(Refused, match=r"is for shop; if .* takes over, for \*"):
+            await sites.link(east, "west", west, failover=["*"]).round()
+
+
+async def test_the_command_line_tells_the_age_of_a_broken_links_copies():
+    async with datacenters() as (sites, east, west):
+        await west.add("shop")
+        await sites.link(east, "west", west).round()
+        Bed(east).later(600)
+
+        command = ["services", "shop@west", "--url", east.url]
+        result = await asyncio.to_thread(CliRunner().invoke, root, command)
+
+        assert result.stderr.count("s ago: its link is not current") == 1

@@ -21,11 +21,16 @@ LINK = "west --from https://127.0.0.1:1"
         (f"{LINK} --from-ca-file /nowhere", "--from-ca-file: /nowhere"),
         (f"{LINK} --service a*b", "the start of names"),
         (f"{LINK} --failover --failover-for shop", "give only one"),
+        (f"{LINK} --failover shop", "behind --service or --failover-for"),
+        (f"{LINK} --service db --failover-for shop*", "needs --service shop*"),
+        (f"{LINK} --failover-for shop.token", "the shell replaces it"),
         (LINK + f" --service {'a' * 250}" * 17, "use prefixes"),
     ],
     ids=lambda text: text[-30:],
 )
-def test_a_wrong_option_is_named(words, said):
+def test_a_wrong_option_is_named(words, said, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "shop.token").touch()
     command = ["sync", "datacenter", *words.split(), "--url", "127.0.0.1:1"]
     result = CliRunner().invoke(root, command)
     assert (result.exit_code, "hunter2" in result.output) == (2, False)

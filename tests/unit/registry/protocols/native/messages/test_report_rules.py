@@ -87,7 +87,7 @@ def test_a_valid_report(fields: dict[str, object], report: Report) -> None:
         ({"pick": "a.1.1"}, "outcome"),
         ({**CALL, "service": 7}, "service"),
         ({**CALL, "service": ""}, "service"),
-        ({**CALL, "service": "x" * 256}, "service"),
+        ({**CALL, "service": "x" * 320}, "service"),
         ({**CALL, "instance": "x" * 260}, "instance"),
         ({**CALL, "instance": "a\nb"}, "instance"),
         ({**CALL, "outcome": "fine"}, "outcome"),
