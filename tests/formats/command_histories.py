@@ -60,6 +60,9 @@ class History(msgspec.Struct, array_like=True, frozen=True):
     limits: Limits = LIMITS
 
 
+_OF_NO_LINK = (("order", 0), ("source_name", ""))
+
+
 def read(sample: Path) -> list[History]:
     """Return the histories in a file."""
     return msgspec.msgpack.decode(
@@ -70,8 +73,8 @@ def read(sample: Path) -> list[History]:
 def content(chunks: Iterable[bytes]) -> list[Any]:
     """Return the chunks of a snapshot without the order of their fields.
 
-    Fields with an empty list or False are left out, and a sync's ``order`` of 0: a
-    later version may write a new field, which releases ignore.
+    Fields with an empty list or False are left out, and those of a link in other
+    syncs: a later version may write a new field, which releases ignore.
     """
     return [_without_empty(msgspec.msgpack.decode(chunk)) for chunk in chunks]
 
@@ -81,7 +84,7 @@ def _without_empty(value: Any) -> Any:
         return {
             key: _without_empty(one)
             for key, one in value.items()
-            if one != [] and one is not False and (key, one) != ("order", 0)
+            if one != [] and one is not False and (key, one) not in _OF_NO_LINK
         }
     return list(map(_without_empty, value)) if isinstance(value, list) else value
 

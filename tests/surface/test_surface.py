@@ -34,7 +34,8 @@ LINK_METRICS = {
     "registry_raft_links_rejected_total",
     "registry_raft_links_up",
 }
-# These have samples only with peers, certificates, issuers, probes, calls or trouble.
+# These have samples only with peers, certificates, issuers, probes, calls, links or
+# trouble.
 MAY_BE_EMPTY = {
     "registry_breaker_transitions_total",
     "registry_certificate_ends_soon",
@@ -42,6 +43,7 @@ MAY_BE_EMPTY = {
     "registry_degraded",
     "registry_health_check_duration_seconds",
     "registry_issuer_keys",
+    "registry_link_services_needed",
     "registry_opinions_total",
     "registry_raft_peer_lag",
     "registry_raft_peer_up",
@@ -54,9 +56,11 @@ MAY_BE_EMPTY = {
     "registry_service_down_together",
     "registry_service_error_ratio",
     "registry_service_expected_instances",
+    "registry_service_failed_over",
     "registry_service_latency_seconds",
     "registry_service_problem",
     "registry_service_was_down",
+    "registry_services_failed_over",
     "registry_sync_age_seconds",
     "registry_sync_copies",
     "registry_sync_problems",
