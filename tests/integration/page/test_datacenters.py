@@ -63,7 +63,9 @@ async def test_a_failover_is_shown_and_its_instances_are_not_ours():
         await page.until(NOTHING_CUT)
         await page.tell("location.hash = '/services/web/web-1'")
         await page.click("main button", "Drain")
-        await page.until(_has("dialog", "will fail, unless it fails over to west"))
+        await page.until(
+            _has("dialog[open]", "will fail, unless it fails over to west")
+        )
         await page.press("Escape")
         assert not await page.tell(_has("main", "Also on"))
 

@@ -1,7 +1,7 @@
 """Ports of loopback that stay ours until the test is over."""
 
-import atexit
 import socket
+import weakref
 from contextlib import suppress
 from functools import cache
 from random import Random
@@ -22,6 +22,8 @@ class ReservedPorts:
 
     def __init__(self) -> None:
         self._held: list[socket.socket] = []
+        # Otherwise a forgotten port fails whichever test runs when it is collected.
+        weakref.finalize(self, _close_all, self._held)
 
     def take(self, host: str = LOOPBACK) -> int:
         """Reserve one more port."""
@@ -58,9 +60,12 @@ class ReservedPorts:
 
     def close(self) -> None:
         """Give all ports free."""
-        for sock in self._held:
-            sock.close()
-        self._held.clear()
+        _close_all(self._held)
+
+
+def _close_all(held: list[socket.socket]) -> None:
+    while held:
+        held.pop().close()
 
 
 def _is_free_for_udp(port: int) -> bool:
@@ -71,7 +76,6 @@ def _is_free_for_udp(port: int) -> bool:
 
 
 until_exit = ReservedPorts()
-atexit.register(until_exit.close)
 
 
 def reserved_port() -> int:
