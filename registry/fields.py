@@ -315,7 +315,7 @@ def _flag(value: object, field: str, _: object) -> bool:
 FLAG = Kind(_flag, {"type": "boolean"})
 STRING = Kind(lambda value, field, _: string(value, field), {"type": "string"})
 SERVICE = matching(NAME, limits.NAME_RULE)
-# For reads: it may also be a service of another datacenter.
+# Reads also take the name of another datacenter's service.
 ANY_SERVICE = matching(ANY_NAME, f"{limits.NAME_RULE}; @DATACENTER may follow")
 
 

@@ -495,11 +495,11 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     is_part_empty: bool = False
     # With ``ended_empty``: the address and the machine of one of those copies, if any.
     ended_drained: tuple[tuple[Key, tuple[str, ...]], ...] = ()
-    # Of a link: the services that may fail over to its datacenter, as names and
-    # prefixes with `*`, and its place among the links. The lowest comes first.
+    # Only a link has the fields below. These services, as names and prefixes with `*`,
+    # may fail over to its datacenter. The link with the lowest order comes first.
     failover: tuple[str, ...] = ()
     order: int = 0
-    # Of a link: what its source calls itself; empty: not known.
+    # The name that the source has for its own datacenter; empty: not known.
     source_name: str = ""
 
 

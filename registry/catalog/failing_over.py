@@ -21,7 +21,7 @@ from registry.catalog.state import State
 from registry.model import ServiceId, ServiceName, Status
 from registry.remote_names import plain_name, remote_name
 
-# How much the lists of changes of a state held before a command.
+# The lengths of a state's lists of changes before a command.
 Marks = tuple[int, int, int]
 
 

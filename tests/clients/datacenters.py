@@ -175,7 +175,7 @@ def linked_datacenters(folder, monkeypatch):
         sides = [Datacenter(name, hosts[name], folder, stack) for name in ADDRESSES]
         both = folder / "authorities.pem"
         both.write_text("".join(side.ca_file.read_text() for side in sides))
-        monkeypatch.setenv("SSL_CERT_FILE", str(both))  # For the test's own requests.
+        monkeypatch.setenv("SSL_CERT_FILE", str(both))  # The test asks both sides.
         for side in sides:
             stack.callback(side.host.kill_all)
             delay = (_DELAY, "--queue", "7", "--delay-ms", str(ONE_WAY_MS))

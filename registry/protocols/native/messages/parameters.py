@@ -159,7 +159,7 @@ _PLAIN_ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 NAME = InPath(
     "service_name", Kind(_own_name, SERVICE.schema), "The name of the service"
 )
-# For reads.
+# Reads also take the name of a remote service.
 ANY_NAME = InPath(
     "service_name",
     cast(Kind[ServiceName], ANY_SERVICE),

@@ -242,3 +242,19 @@ async def test_a_warning_of_a_consul_check_crosses():
             (check,) = (await east.get("/v1/health/checks/db?dc=west")).json
             assert check["Status"] == status
         assert (await east.get("/v1/health/service/db?dc=west&passing")).json == []
+
+
+async def test_the_elected_leader_of_the_source_is_found_but_takes_no_failover():
+    async with datacenters() as (sites, east, west):
+        await west.add("shop")
+        body = {"service_id": "shop-1"}
+        lead = await west.request("PUT", "/locks/leader:shop/first", body=body)
+        assert lead.status == 200, lead.body
+
+        await sites.link(east, "west", west, failover=["*"]).round()
+
+        async def found(path):
+            return len((await east.get(f"/services/{path}")).json["instances"])
+
+        assert await found("shop@west?tag=leader") == await found("shop") == 1
+        assert await found("shop?tag=leader") == 0
