@@ -1,5 +1,7 @@
 """Wires the parts of our own API: handlers, hints and the console."""
 
+from functools import partial
+
 from aiohttp.typedefs import Handler
 
 from registry.console.files import Console
@@ -94,7 +96,7 @@ class NativeFrontend(Frontend):
             end_watches=end_watches,
             before_routing=corrected,
             before_guard=leave_out_wrong_values,
-            before_handler=advise,
+            before_handler=partial(advise, context.catalog),
             needs_hints=needs_hints,
             varying=(options.POLICIES.name,),
         )

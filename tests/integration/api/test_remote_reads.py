@@ -79,10 +79,26 @@ async def test_datacenter_without_a_link_gets_a_warning():
             assert text.encode() in watcher.head
         for path, hint in (
             ("/services/shop@dc1", "it is our own"),
-            ("/services/shop?datacenter=west", "write NAME@DATACENTER"),
-            ("/history?service=shop&datacenter=west", "write service=NAME@"),
+            ("/services/shop?datacenter=wset", "write NAME@DATACENTER"),
+            ("/history?service=shop&datacenter=wset", "write service=NAME@"),
         ):
             assert hint in (await api.get(path)).json["warnings"][0]
+
+
+async def test_a_request_for_a_linked_datacenter_never_gets_our_own_data():
+    async with running() as api:
+        await Link(api).report()
+        body = {"name": "shop", "host": "10.0.0.1", "port": 80}
+        answers = [
+            await api.get("/services/shop?datacenter=west"),
+            await api.get("/route/shop?dc=West"),
+            await api.get("/services?dc=west"),
+            await api.get("/history?service=shop&datacenter=west"),
+            await api.request("POST", "/register?dc=west", body=body),
+        ]
+        assert {one.code for one in answers} == {"invalid_field"}
+        assert all("NAME@west" in one.json["detail"] for one in answers)
+        assert api.context.catalog.instances == 0
 
 
 @pytest.mark.parametrize(

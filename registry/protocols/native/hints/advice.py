@@ -7,7 +7,8 @@ proxies add some.
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from registry.fields import unfilled
+from registry.catalog.views import Catalog
+from registry.fields import invalid, unfilled
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.request import PlainRequest, Request
 from registry.http.warnings import warn, warnings_of
@@ -20,13 +21,15 @@ from registry.texts.spelling import MAX_SEARCHED
 # Some libraries send an empty body with a GET: {}, [] or "".
 MAX_EMPTY_BYTES = 2
 _LIST = "GET /services"
+_DATACENTER = ("datacenter", "dc")
 
 # In policies, the attributes of a call that are headers begin with this.
 _HEADER = "header."
 
 
-@web.middleware
-async def advise(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def advise(
+    catalog: Catalog, request: web.Request, handler: Handler
+) -> web.StreamResponse:
     """Refuse unknown paths with advice, and warn of what will be ignored."""
     unmatched = request.match_info.http_exception
     if unmatched is not None:
@@ -35,6 +38,7 @@ async def advise(request: web.Request, handler: Handler) -> web.StreamResponse:
         name = request.match_info["service_name"]
         warn(request, f"the service's name is {name}: a variable has no value")
     if request.rel_url.raw_query_string:
+        _refuse_ignored_link(catalog, request)
         warn_of_options(request, _operation(request))
     if request.method in ("GET", "HEAD") and request.body_exists:
         length = request.content_length
@@ -50,6 +54,21 @@ def needs_hints(request: PlainRequest) -> bool:
     warn_of_options(request, f"{request.method} {request.template}")
     has_body = request.method == "GET" and request.body_exists
     return has_body or bool(warnings_of(request)) or not is_right(request.rel_url)
+
+
+def _refuse_ignored_link(catalog: Catalog, request: web.Request) -> None:
+    """A request for a linked datacenter must not succeed with our own data."""
+    query, options = request.rel_url.query, BY_REQUEST.get(_operation(request))
+    for option in _DATACENTER:
+        is_taken = options and option in options.known and "service" not in query
+        for there in () if is_taken else query.getall(option, ()):
+            if catalog.has_link(there := there.lower()):
+                raise invalid(
+                    option,
+                    f"is no option of this request. Read a service of {there} as"
+                    f" NAME@{there}, and all with GET /services?datacenter={there}."
+                    f" Send other requests to the registry of {there}",
+                )
 
 
 def _operation(request: web.Request) -> str:
@@ -104,12 +123,12 @@ def _warn_of_unknown(
     if near is not None:
         suffix = ".KEY" if options.known[near].is_prefix else ""
         text = f"{shown} is no option of {operation}: did you mean {near}{suffix}?"
-        if option in ("datacenter", "dc") and "{service_name}" in operation:
+        if option in _DATACENTER and "{service_name}" in operation:
             text += " For another datacenter, write NAME@DATACENTER"
         warn(request, text)
     elif operation == _LIST and option in ("name", "service"):
         warn(
             request, f"{shown} has no effect here: for one service, GET /services/NAME"
         )
-    elif ALL.find(option) is not None:
+    elif option in _DATACENTER or ALL.find(option) is not None:
         warn(request, f"{shown} is no option of {operation}, so it has no effect")
