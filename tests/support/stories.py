@@ -43,6 +43,7 @@ class Story(CatalogDriver):
             self.catalog,
             SimpleNamespace(failed=lambda _: self.calls, worse=lambda _: ()),
             "web",
+            now_ms=0,
         )
 
     def said(self):

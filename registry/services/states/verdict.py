@@ -169,12 +169,9 @@ _LAST_LEADER = {
 
 
 def verdict_of(
-    catalog: Catalog, traffic: TrafficMeter, name: str, now_ms: int = 0
+    catalog: Catalog, traffic: TrafficMeter, name: str, now_ms: int
 ) -> Verdict:
-    """Judge one service. It reads each instance only if some are not listed.
-
-    Without ``now_ms``, the last report of a link counts as new.
-    """
+    """Judge one service. It reads each instance only if some are not listed."""
     worse = [
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
         for version, reason in traffic.worse(name)

@@ -55,7 +55,7 @@ _NO_CALLS = SimpleNamespace(failed=lambda _: Calls(), worse=lambda _: ())
 
 def health_of(catalog: Catalog, name: str) -> str:
     """Return the state that the product shows."""
-    return verdict_of(catalog, _NO_CALLS, name).health.value
+    return verdict_of(catalog, _NO_CALLS, name, now_ms=0).health.value
 
 
 @dataclass(slots=True)

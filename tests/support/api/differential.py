@@ -99,6 +99,7 @@ class Side:
         for task in self._tasks:
             task.cancel()
         await asyncio.sleep(0)
+        await asyncio.gather(*self._tasks, return_exceptions=True)
         await self.stop_gently()
 
     async def stop_gently(self) -> None:

@@ -40,7 +40,7 @@ class CalledShop(Shop):
         return self.traffic.comparisons.of(SHOP)[version].verdict
 
     def problems(self):
-        found = verdict_of(self.catalog, self.traffic, SHOP).problems
+        found = verdict_of(self.catalog, self.traffic, SHOP, now_ms=0).problems
         return [(problem.code, problem.version) for problem in found]
 
 
