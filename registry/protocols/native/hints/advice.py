@@ -20,7 +20,7 @@ from registry.texts.spelling import MAX_SEARCHED
 
 # Some libraries send an empty body with a GET: {}, [] or "".
 MAX_EMPTY_BYTES = 2
-_LIST = "GET /services"
+_LIST, _CONSOLE = "GET /services", "GET /"
 _DATACENTER = ("datacenter", "dc")
 
 # In policies, the attributes of a call that are headers begin with this.
@@ -58,7 +58,9 @@ def needs_hints(request: PlainRequest) -> bool:
 
 def _refuse_ignored_link(catalog: Catalog, request: web.Request) -> None:
     """A request for a linked datacenter must not succeed with our own data."""
-    query, options = request.rel_url.query, BY_REQUEST.get(_operation(request))
+    if (operation := _operation(request)) == _CONSOLE:
+        return  # Its script reads the option.
+    query, options = request.rel_url.query, BY_REQUEST.get(operation)
     for option in _DATACENTER:
         is_taken = options and option in options.known and "service" not in query
         for there in () if is_taken else query.getall(option, ()):
