@@ -35,7 +35,7 @@ help:
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
 	@echo "make test-hana        run the tests of logs in SAP HANA (needs npm)"
 	@echo "make install-hana     only install what these need"
-	@echo "make test-clients     run the tests with real clients of Consul, DNS, Eureka and xDS (docs/development.md says what they need)"
+	@echo "make test-clients     run the tests with real clients of Consul, DNS, Eureka and xDS (docs/internals/development.md says what they need)"
 	@echo "make install-clients  only install these clients (needs micromamba, npm, Go and Maven)"
 	@echo "make test-docker      run the tests of the image and of clusters of containers (needs docker)"
 	@echo "make test-kubernetes  test the Helm chart and the kustomize files on a real Kubernetes (needs Linux, root, docker and micromamba)"
@@ -45,13 +45,13 @@ help:
 	@echo "make simulate SEEDS=n simulate whole clusters under faults, once for each of n seeds"
 	@echo "make chaos MINUTES=n  test real replicas under real faults, and write a page about it (SEED=s repeats a run)"
 	@echo "make fuzz MINUTES=n   test requests, frames and files that are changed at random (SEED=s repeats a run)"
-	@echo "make soak             run the long tests (docs/development.md lists them)"
+	@echo "make soak             run the long tests (docs/internals/development.md lists them)"
 	@echo "make bench            measure speed (ARGS=\"--quick discovery\", ARGS=\"compare A.json B.json\", ARGS=--help)"
 	@echo "make bench-gate       check that no request needs over 10 % more CPU than in the last release"
 	@echo "make wheel            build the package for pipx and pip, in dist/"
 	@echo "make image            build the container image (IMAGE=$(IMAGE); HDBCLI=0 for one that may be published)"
 	@echo "make chart-files      copy the alerts and the dashboard into the Helm chart"
-	@echo "make metrics          write docs/metrics.md"
+	@echo "make metrics          write docs/reference/metrics.md"
 	@echo "make pictures         write the pictures of the console in docs/images (needs Chromium)"
 	@echo "make page-libraries   renew the JavaScript libraries of the console (needs npm)"
 	@echo "make lock             pin the dependencies again"
@@ -157,9 +157,9 @@ $(CLIENTS)/node/.installed: $(PROGRAMS)/node/package.json
 
 # `shop` is the program that the page shows. Without optimisation Go compiles in much less time.
 GO_BUILD := CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
-$(CLIENTS)/go/.installed: $(wildcard $(PROGRAMS)/go/*) docs/consul-clients.md
+$(CLIENTS)/go/.installed: $(wildcard $(PROGRAMS)/go/*) docs/guides/consul-clients.md
 	$(call INSTALL_WITH,go); mkdir -p $(@D) && cp $(PROGRAMS)/go/* $(@D) && \
-	  sed -n '/^```go$$/,/^```$$/p' docs/consul-clients.md | grep -v '^```' > $(@D)/shop.go && \
+	  sed -n '/^```go$$/,/^```$$/p' docs/guides/consul-clients.md | grep -v '^```' > $(@D)/shop.go && \
 	  (cd $(@D) && $(GO_BUILD) manage.go && $(GO_BUILD) shop.go) && touch $@
 
 # Maven only fetches the libraries: its plugins for a build would double the downloads.
@@ -245,7 +245,7 @@ chart-files:
 	cp deploy/grafana/dashboards/service-registry.json k8s/chart/files/dashboard.json
 
 metrics: $(VENV)/.installed
-	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/metrics.md
+	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/reference/metrics.md
 
 pictures: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.pictures docs/images

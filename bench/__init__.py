@@ -1,1 +1,1 @@
-"""Measurements of the whole: `python -m bench`. See docs/benchmarking.md."""
+"""Measurements of the whole: `python -m bench`. See docs/internals/benchmarking.md."""

@@ -10,7 +10,7 @@
 `make bench ARGS="…"` is the same, but makes the venv first, and prefers a
 profile-optimised interpreter.
 
-docs/benchmarking.md has the scenarios, and docs/benchmarks.md the method.
+docs/internals/benchmarking.md has the scenarios, and docs/reference/benchmarks.md the method.
 """
 
 import argparse

@@ -6,7 +6,7 @@
 # HTTP is on ports 8100, 8110 and 8120, open to this machine only (see `ports`). Services with a health check must be on the
 # network `service-registry_clients`, or reachable from it.
 #
-# The profile `sync` lists containers by their labels (docs/sync-docker.md), and `example` adds such a container:
+# The profile `sync` lists containers by their labels (docs/guides/sync-docker.md), and `example` adds such a container:
 #
 #   docker compose -f deploy/compose.yaml --profile example up --build --detach --wait
 #   curl http://localhost:8100/services/hello

@@ -79,7 +79,7 @@ CAUSES = (
         "google-re2 has no wheel for Python {version} on this platform, and cannot be"
         " built here",
         "it needs a C++ compiler, RE2 and pybind11:"
-        " see docs/deployment.md#platforms-without-a-wheel-of-re2",
+        " see docs/operations/deployment.md#platforms-without-a-wheel-of-re2",
     ),
     (
         r"(?:command|execute) '?\S*(?:gcc|g\+\+|cc|clang)\S*'? failed"

@@ -2,7 +2,7 @@
 
 A row of ``LABELS`` makes a label a field of registrations, a filter of lists and picks,
 a field of answers, a key in Consul's and Eureka's metadata, and an option and a column
-of the command line. `docs/development.md` lists what else a new label needs.
+of the command line. `docs/internals/development.md` lists what else a new label needs.
 """
 
 from typing import NamedTuple

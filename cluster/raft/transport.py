@@ -1,6 +1,6 @@
 """Translates between the library's messages and ours, and repairs its protocol.
 
-P1 to P7 are the defects of PySyncObj 0.3.17 as docs/raft.md numbers them.
+P1 to P7 are the defects of PySyncObj 0.3.17 as docs/internals/raft.md numbers them.
 """
 
 from cluster.entry import LogEntry

@@ -1,5 +1,5 @@
 # Three voting replicas, their services, disruption budget and network policy. Apply an
-# overlay instead of this folder: ../overlays/dev or ../overlays/prod. See docs/kustomize.md.
+# overlay instead of this folder: ../overlays/dev or ../overlays/prod. See docs/operations/kustomize.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: service-registry
@@ -16,7 +16,7 @@ resources:
   - disruption.yaml
   - network.yaml
 configMapGenerator:
-  # Any setting of docs/configuration.md. A change renames the map, so the pods restart.
+  # Any setting of docs/reference/configuration.md. A change renames the map, so the pods restart.
   - name: service-registry
     literals:
       - SERVICE_REGISTRY_LOG_LEVEL=info

@@ -6,7 +6,7 @@ metadata:
   name: service-registry
 spec:
   serviceName: service-registry-headless
-  # Never scale this by hand or by an autoscaler alone: docs/kustomize.md.
+  # Never scale this by hand or by an autoscaler alone: docs/operations/kustomize.md.
   replicas: 3
   # Started one by one, the first would wait for ever: it is ready only with a quorum.
   podManagementPolicy: Parallel
@@ -122,7 +122,7 @@ spec:
             preStop:
               exec:
                 command: [python, -c, "import time; time.sleep(2)"]
-          # No CPU limit: a throttled replica looks like a dead one. Memory: docs/kubernetes.md.
+          # No CPU limit: a throttled replica looks like a dead one. Memory: docs/operations/kubernetes.md.
           resources:
             requests:
               cpu: 100m

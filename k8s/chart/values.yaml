@@ -1,4 +1,4 @@
-# docs/kubernetes.md is the manual. NAME stands for the name of the release.
+# docs/operations/kubernetes.md is the manual. NAME stands for the name of the release.
 
 image:
   # Your own copy, 0.3.0 or newer: make image HDBCLI=0 IMAGE=YOUR.REGISTRY/service-registry:0.4.0
@@ -17,7 +17,7 @@ fullnameOverride: ""
 # The name of this datacenter, such as east or staging: in the console, for Consul's clients and in DNS. Default: dc1.
 datacenter: ""
 
-# 3 or 5. To change it for a running cluster, follow docs/kubernetes.md.
+# 3 or 5. To change it for a running cluster, follow docs/operations/kubernetes.md.
 replicas: 3
 # Stops the last one or two of five replicas, on the way back to three.
 stoppedReplicas: 0
@@ -27,7 +27,7 @@ secure: false
 
 tokens:
   enabled: null
-  # The [[token]] entries of docs/tokens.md. A change needs no restart. For example:
+  # The [[token]] entries of docs/reference/tokens.md. A change needs no restart. For example:
   #   - {name: shop, service_account: "shop/*", register: ["{name}"], discover: ["*"]}
   #   - {name: jobs, service_account: "*/*", lock: ["{namespace}.*"]}
   #   - {name: patroni, sha256: "2cf2...", write_keys: ["service/pg/*"]}
@@ -81,7 +81,7 @@ networkPolicy:
     - ipBlock: {cidr: 192.168.0.0/16}
     - ipBlock: {cidr: "fc00::/7", except: ["fd00:ec2::254/128"]}
 
-# Environment variables of docs/configuration.md. A change restarts the replicas one by one.
+# Environment variables of docs/reference/configuration.md. A change restarts the replicas one by one.
 settings:
   SERVICE_REGISTRY_LOG_LEVEL: info
   SERVICE_REGISTRY_LOG_FORMAT: json
@@ -133,7 +133,7 @@ monitoring:
   # The scrape job that the alerts and the dashboard look at. Default: NAMESPACE/NAME.
   job: ""
 
-# Lists the pods of Services with the label service-registry/sync=true: docs/sync-kubernetes.md.
+# Lists the pods of Services with the label service-registry/sync=true: docs/guides/sync-kubernetes.md.
 sync:
   enabled: null
   # Your name for this Kubernetes cluster, such as prod. Required.
@@ -160,7 +160,7 @@ sync:
   podLabels: {}
   podAnnotations: {}
 
-# Copies the services of other datacenters: docs/datacenters.md. It needs 0.4.0, finalized.
+# Copies the services of other datacenters: docs/guides/datacenters.md. It needs 0.4.0, finalized.
 # Only `datacenter` and `from` are required. After you remove a link, run `registry sync remove @west`.
 links: []
 #  - datacenter: west
@@ -193,18 +193,18 @@ backup:
   enabled: false
   schedule: "17 * * * *"
   keep: 48
-  # Each snapshot holds all keys. This is enough for 30 MiB of them: docs/backups.md#room-for-keys.
+  # Each snapshot holds all keys. This is enough for 30 MiB of them: docs/operations/backups.md#room-for-keys.
   size: 2Gi
   # Choose one that does not fail together with the replicas' disks.
   storageClass: ""
   existingClaim: ""
 
-# Room for 10,000 instances; docs/kubernetes.md has other sizes, and how to enlarge volumes.
+# Room for 10,000 instances; docs/operations/kubernetes.md has other sizes, and how to enlarge volumes.
 storage:
   size: 2Gi
   storageClass: ""
 # Set no CPU limit: to the others, a throttled replica looks like a dead one.
-# This memory limits keys to 61 MiB. A full store needs 2Gi more: docs/sizing.md#keys
+# This memory limits keys to 61 MiB. A full store needs 2Gi more: docs/operations/sizing.md#keys
 resources:
   requests: {cpu: 100m, memory: 256Mi}
   limits: {memory: 512Mi}

@@ -1,5 +1,5 @@
 # For the loss of two of three volumes: the survivor begins a new cluster with what it holds.
-# docs/kustomize.md has the steps. The job is based on ../restore and uses its image.
+# docs/operations/kustomize.md has the steps. The job is based on ../restore and uses its image.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -34,7 +34,7 @@ from registry.texts.enumerations import listed
 CA_PEM, CA_KEY, OLD_KEY = "ca.pem", "ca.key", "old-ca.key"
 LOOPBACK = ("localhost", "127.0.0.1", "::1")
 _RESERVED_IDS = ("ca", "old-ca")
-_CHANGE = "change the authority: docs/certificates.md#change-the-authority"
+_CHANGE = "change the authority: docs/operations/certificates.md#change-the-authority"
 
 
 class Folder:

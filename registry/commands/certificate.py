@@ -66,7 +66,7 @@ def create(replicas: tuple[str, ...], names: tuple[str, ...], days: int) -> None
     _report(folder, hosts, written)
     say(
         "Next: give each replica ca.pem and its own two files. Keep ca.key here, for"
-        " renewals. See docs/security.md"
+        " renewals. See docs/operations/security.md"
     )
 
 
@@ -85,7 +85,7 @@ def renew(days: int) -> None:
         say(f"skipped {name}: not a replica's certificate from ca.pem", err=True)
     say(
         "Next: copy the files over those of each replica, and run `registry doctor`."
-        " See docs/security.md#renew-the-certificates"
+        " See docs/operations/security.md#renew-the-certificates"
     )
 
 
@@ -102,7 +102,7 @@ def add_authority() -> None:
     say(
         f"wrote {listed(sorted(written))}: ca.pem holds the old and a new authority",
         "Next: give ca.pem to every replica and every client. Only then run `registry"
-        " certificate renew`. See docs/certificates.md#change-the-authority",
+        " certificate renew`. See docs/operations/certificates.md#change-the-authority",
     )
 
 

@@ -55,7 +55,9 @@ def chart_setup(
             raise WrongSetting(str(error)) from None
     pod = Pod.here(os.environ)
     if pod is None:
-        raise WrongSetting("this command runs in a pod; see docs/kubernetes.md")
+        raise WrongSetting(
+            "this command runs in a pod; see docs/operations/kubernetes.md"
+        )
     secrets = Secrets(pod, {LABEL: name})
     by_authority: dict[str, dict[str, list[str]]] = {}
     for secret, authority, hosts in certificates:

@@ -100,7 +100,7 @@ def _print_warnings(loaded: Loaded) -> None:
 
 @config.command()
 def reference() -> None:
-    """Print all settings as a table for docs/configuration.md."""
+    """Print all settings as a table for docs/reference/configuration.md."""
     for line in reference_lines():
         click.echo(line)
 

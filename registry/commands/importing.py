@@ -96,7 +96,7 @@ def import_(
 
     EARLIER_URL is the source: the registry that you move away from. It may also be
     "the earlier registry" (--from earlier): this product's predecessor, written in
-    Rust, whose HTTP API this registry keeps. See docs/migration.md.
+    Rust, whose HTTP API this registry keeps. See docs/guides/migration.md.
 
     The copies keep their ids, so the services can send their heartbeats here. With
     --follow, services that register or leave at the source do so here, too. If the

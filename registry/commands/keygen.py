@@ -24,7 +24,7 @@ def keygen(file: Path | None) -> None:
 
     The key protects the Raft port. It goes to FILE (mode 600) or stdout. Give the same
     file to every member as SERVICE_REGISTRY_RAFT_KEY_FILE. To change the key of a
-    running cluster, follow docs/certificates.md#rotate-the-raft-key.
+    running cluster, follow docs/operations/certificates.md#rotate-the-raft-key.
     """
     line = new_key()
     if file is None:

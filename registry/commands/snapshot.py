@@ -37,12 +37,12 @@ SILENT_S = 60.0
 STALE_HEADER = "X-Registry-Stale"
 WITHOUT_KEYS = (
     "the token that saved it had no `backup = true` in the replica's tokens file. See"
-    " docs/backups.md#the-token-for-backups"
+    " docs/operations/backups.md#the-token-for-backups"
 )
 NO_LOCKS = (
     f"the new cluster grants no lock and elects no leader of a service for its first"
     f" {MAX_TTL_S:g} s. That is safe only if all replicas of the former cluster have"
-    " stopped before: docs/backups.md#locks-after-a-restore"
+    " stopped before: docs/operations/backups.md#locks-after-a-restore"
 )
 END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
@@ -547,7 +547,7 @@ def _print_pruned(pruned: "Pruned", summary: "Summary") -> None:
         _note(
             "this is the first snapshot of this cluster, and the newest of another is"
             f" {pruned.former}. If nobody has set up a new cluster, all disks were"
-            " lost: docs/operations.md#restore-a-snapshot"
+            " lost: docs/operations/on-call.md#restore-a-snapshot"
         )
     elif pruned.misnamed:
         _note(
@@ -673,5 +673,5 @@ def _print_next_steps(summary: "Summary", directory: Path) -> None:
         _note(
             "locks on keys that were granted later are unknown to this cluster. Stop"
             " the programs that hold locks on keys before you start it:"
-            " docs/keys.md#after-a-restore"
+            " docs/guides/keys.md#after-a-restore"
         )

@@ -30,7 +30,7 @@ MAX_NAMED = 10
 FILE_IN_FOLDER = "tokens.toml"
 FIRST_BACKUP = (
     "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
-    " it: upgrade all of them first. See docs/backups.md#the-token-for-backups"
+    " it: upgrade all of them first. See docs/operations/backups.md#the-token-for-backups"
 )
 FIRST_USE = (
     "Replicas before version 0.4.0 refuse a file with {}, and do not start with it:"
@@ -38,7 +38,7 @@ FIRST_USE = (
 )
 NO_BACKUP = (
     "No key can be written while no entry has `backup`; `admin` does not count. See"
-    " docs/backups.md#the-token-for-backups"
+    " docs/operations/backups.md#the-token-for-backups"
 )
 # How the reader of the file begins a mistake of a new entry.
 _IN_ENTRY = re.compile(

@@ -1,6 +1,6 @@
 """Every setting, once: file key, environment name, parser, meaning. A literal table.
 
-`registry serve`, `registry config` and docs/configuration.md all use it, so a setting
+`registry serve`, `registry config` and docs/reference/configuration.md all use it, so a setting
 that is not here does not exist. The defaults are in ``registry.config.settings``. Names
 without our prefix, such as SERVICE_TTL, are those of the earlier registry.
 """

@@ -67,7 +67,7 @@ class CertificateExpiry:
                     purpose=purpose,
                     ends=_day(lifetime),
                     authority=lifetime.ends_with,
-                    hint="docs/security.md#renew-the-certificates",
+                    hint="docs/operations/security.md#renew-the-certificates",
                 )
 
     async def run(self) -> None:

@@ -156,13 +156,13 @@ class Protection:
             _log.warning(
                 "Every client that reaches this port may register services",
                 http=str(where),
-                hint="see docs/security.md",
+                hint="see docs/operations/security.md",
             )
         elif self.certificates is None and not is_loopback(where.host):
             _log.warning(
                 "Tokens are not encrypted, unless a proxy or a mesh does it",
                 http=str(where),
-                hint="see docs/security.md",
+                hint="see docs/operations/security.md",
             )
 
     def problems(self) -> dict[str, str]:
@@ -205,7 +205,7 @@ class Protection:
                 itself=flaws.itself,
                 name=flaws.name,
                 authority=flaws.authority,
-                hint="docs/security.md#renew-the-certificates",
+                hint="docs/operations/security.md#renew-the-certificates",
             )
 
     async def _keep_looking_as_a_client(self) -> None:

@@ -1,6 +1,6 @@
 """What a replica may answer, by its view of the cluster. Pure.
 
-Table I10 in docs/architecture.md says what follows from each state:
+Table I10 in docs/internals/architecture.md says what follows from each state:
 
     not caught up --(has been near the leader's index)--> in contact
     in contact <--(leader silent / heard again)--> leader silent

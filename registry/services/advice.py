@@ -93,11 +93,11 @@ COMPLAINTS = {
 
 _NEW_CERTIFICATE = (
     "replace the certificate and its key; no restart is needed:"
-    " docs/security.md#renew-the-certificates"
+    " docs/operations/security.md#renew-the-certificates"
 )
 _LOST_DISKS = (
     "If their disks are lost for good, go on with a survivor:"
-    " docs/operations.md#continue-from-one-survivor"
+    " docs/operations/on-call.md#continue-from-one-survivor"
 )
 _MAKE_ROOM = (
     "make room on that disk, but delete nothing in the data directory; or give it a"
@@ -105,7 +105,7 @@ _MAKE_ROOM = (
 )
 _REACH_ISSUER = (
     "check the issuer's address in the tokens file, and let the replica reach it or the"
-    " API server; it tries again by itself. See docs/service-accounts.md#keys"
+    " API server; it tries again by itself. See docs/operations/service-accounts.md#keys"
 )
 _MORE_FILES = (
     "allow it more open files (LimitNOFILE in its systemd unit, ulimit -n, --ulimit"
@@ -128,13 +128,13 @@ _FEWER_LOCKS = (
 _FEWER_KEYS = (
     "delete keys or end sessions that are unused; the console's page Keys shows the"
     " size of each folder, and all sessions. With little memory the limits are lower:"
-    " docs/sizing.md#keys"
+    " docs/operations/sizing.md#keys"
 )
 _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
     # The cluster: found by comparing what its replicas say.
-    "cluster_replaced": "restore a snapshot: docs/operations.md#restore-a-snapshot. Or"
+    "cluster_replaced": "restore a snapshot: docs/operations/on-call.md#restore-a-snapshot. Or"
     " wait for the services to register again, restart those that do not, and set the"
     " policies again. If the replicas only ran on the wrong directories, start them on"
     " the right ones. If you have just moved here from another registry, do nothing",
@@ -198,7 +198,7 @@ ADVICE = {
     "clusters_not_compared": "empty no disk yet. Let `registry doctor` ask all of them"
     " first: then it says which data to keep",
     "histories_differ": "empty no disk yet. Save what each side has, and choose the"
-    " side to keep: docs/operations.md#choose-between-two-histories",
+    " side to keep: docs/operations/on-call.md#choose-between-two-histories",
     "restored_apart": "keep {keep}, and empty the others, which then join it: {empty}",
     "restored_beside": "`registry services` shows what the running cluster has. If it"
     " began with empty disks and lacks the catalog, keep {node_id}: stop {others},"
@@ -227,17 +227,17 @@ ADVICE = {
     "stray_address": "correct --url or SERVICE_REGISTRY_URL. If a replica should be"
     " there, start it, and add it with `registry member add`",
     "slow_answer": "ask again; if it stays slow, look at its load and its network",
-    "open_http": "see docs/security.md, or let only your services reach that port",
+    "open_http": "see docs/operations/security.md, or let only your services reach that port",
     "secrets_in_snapshots": "give backups a token of their own; the other tokens then"
     " lose access to snapshots: `registry token create tokens.toml --name backup"
-    " --backup`. docs/backups.md#the-token-for-backups has the steps",
+    " --backup`. docs/operations/backups.md#the-token-for-backups has the steps",
     "keys_not_backed_up": "add `backup = true` to the entry of your backup job, at"
-    " every replica. docs/backups.md#the-token-for-backups has the steps",
+    " every replica. docs/operations/backups.md#the-token-for-backups has the steps",
     "secrets_without_tokens": "set up tokens, one of them with --backup"
-    " (docs/security.md), or keep secrets out of checks",
+    " (docs/operations/security.md), or keep secrets out of checks",
     # Keys and sessions.
     "keys_without_tokens": "set up tokens, and give each program its own keys with"
-    " read_keys and write_keys: docs/security.md",
+    " read_keys and write_keys: docs/operations/security.md",
     "keys_nearly_full": _FEWER_KEYS,
     "keys_full": _FEWER_KEYS,
     "endless_session": "if its program has ended, end the session{effect}: `{command}`",
@@ -245,13 +245,13 @@ ADVICE = {
     " console's page Keys",
     "endless_sessions_hidden": "`GET /sessions?endless=true` lists them for a token"
     " with read_keys, and so does the doctor",
-    "keys_refused": "give each of them a token with write_keys: docs/tokens.md. If the"
+    "keys_refused": "give each of them a token with write_keys: docs/reference/tokens.md. If the"
     " cluster ran 0.3.0 or older, keys also need an upgrade of all replicas, and then"
     " `registry upgrade finalize`",
     "keys_unknown_token": "give each of them a valid token, and every replica the same"
     " tokens file. Such a program may be running on its defaults",
     "keys_need_backup": "`registry token create tokens.toml --name backup --backup`,"
-    " and give that token to your backup job: docs/backups.md#the-token-for-backups",
+    " and give that token to your backup job: docs/operations/backups.md#the-token-for-backups",
     # Locks.
     "locks_delayed": "wait: by then all former holders have given up, provided that no"
     " replica of the former cluster runs",
@@ -263,10 +263,10 @@ ADVICE = {
     "disk_hangs": "look at that disk and its connection; the other replicas go on",
     "files_missing": "save the catalog now: `registry snapshot save FILE`. Find what"
     " deletes files there. Then start it with an empty data directory, one replica at a"
-    " time: docs/operations.md#replace-a-lost-disk. A cluster of one needs that"
+    " time: docs/operations/on-call.md#replace-a-lost-disk. A cluster of one needs that"
     " snapshot restored",
     "high_water_damaged": "check that disk, and what else writes there. If it is"
-    " faulty: docs/operations.md#replace-a-lost-disk. The replica writes the file anew,"
+    " faulty: docs/operations/on-call.md#replace-a-lost-disk. The replica writes the file anew,"
     " and stops reporting this after an hour, or at a restart",
     "disk_low": _MAKE_ROOM,
     "inodes_low": "`df -i` shows it. Delete files on that disk that nobody needs, but"
@@ -324,7 +324,7 @@ ADVICE = {
     "other_history": "empty no disk yet. Stop this replica and save its data: `registry"
     " snapshot save FILE --data-dir DIR`. Then either empty its data directory, and it"
     " joins the others; or go on with its data by `registry recover --data-dir DIR`,"
-    ' and empty the others. See docs/operations.md, "Choose between two histories"',
+    ' and empty the others. See docs/operations/on-call.md, "Choose between two histories"',
     "rolled_back": "wait: it recovers by itself within seconds once the others run. So"
     " start those that are down, each on the disk that it had; use an empty disk only"
     " if the old one is lost for good. Until then, empty no disk",
@@ -379,10 +379,10 @@ ADVICE = {
     " compare the instance's version and tags with `registry policy {name}`",
     "name_barred": "give the service or its tag another name. Let one token register"
     " both only if one team owns both: the later one then gets the other's calls"
-    " (docs/tokens.md#names-that-reach-several-services)",
+    " (docs/reference/tokens.md#names-that-reach-several-services)",
     "name_reserved": "a service keeps its name for a day after its last instance. If it"
     " has gone for good, let this service's token register it, too, and register again"
-    " (docs/tokens.md#names-that-reach-several-services)",
+    " (docs/reference/tokens.md#names-that-reach-several-services)",
     "name_free": "register the instances again, as by a restart: only a registration"
     " ends a bar, or for the tag of an elected leader the next election",
     "barred": "`registry why {service}` says which name it is, and what to do",

@@ -1,6 +1,6 @@
 """Every metric: its name, kind, help text and labels. A literal table.
 
-A scrape and docs/metrics.md (`make metrics`) both use it. No label holds the id or the
+A scrape and docs/reference/metrics.md (`make metrics`) both use it. No label holds the id or the
 address of a service, because the number of series must not grow with the catalog.
 """
 
@@ -476,7 +476,7 @@ def labels_of(name: str) -> tuple[str, ...]:
 
 
 def reference() -> str:
-    """Return docs/metrics.md."""
+    """Return docs/reference/metrics.md."""
     return "\n".join(_reference())
 
 
@@ -489,8 +489,8 @@ def _reference() -> Iterator[str]:
     yield "# Metrics\n"
     yield "<!-- `make metrics` writes this page. -->\n"
     yield "Each replica serves its own metrics at `GET /metrics`, so scrape them all."
-    yield "[Monitoring](monitoring.md) sets up Prometheus and the alerts."
-    yield "The [metrics of services](monitoring.md#the-metrics-of-each-service) are the"
+    yield "[Monitoring](../operations/monitoring.md) sets up Prometheus and the alerts."
+    yield "The [metrics of services](../operations/monitoring.md#the-metrics-of-each-service) are the"
     yield "same at each replica. Begin with these metrics:\n"
     yield "| question | metric | meaning |\n| --- | --- | --- |"
     for question, name in FIRST_QUESTIONS.items():

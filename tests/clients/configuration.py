@@ -12,7 +12,7 @@ from tests.support.pages import replaced, steps
 from tests.support.processes.http import ask
 from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, TRIES
 
-PAGE = "docs/keys-programs.md"
+PAGE = "docs/guides/keys-programs.md"
 # Long enough for a program to act on an answer that it should not have got.
 QUIET_S = 2.0
 

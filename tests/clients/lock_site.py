@@ -20,7 +20,7 @@ from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-PAGE = "docs/keys-programs.md"
+PAGE = "docs/guides/keys-programs.md"
 SHOWN_CA_FILE = "/etc/ssl/registry-ca.pem"
 # The time within which the page's balancer stops using a lost replica.
 BALANCER_S = 10.0

@@ -32,7 +32,7 @@ from tests.support.processes.waiting import (
     wait_until,
 )
 
-PAGE = "docs/consul-clients.md"
+PAGE = "docs/guides/consul-clients.md"
 # Of the TTL checks on that page.
 TTL_S = 5.0
 # From the delisting until a client uses an instance no more, without its own polling.

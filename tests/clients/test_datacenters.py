@@ -84,7 +84,7 @@ def by_spring(east):
     for shown, port in zip((8100, 8110, 8120), east.ports, strict=True):
         ours[f"localhost:{shown}"] = f"localhost:{port}"
     file = east.folder / "spring.yaml"
-    shown = block_with("yaml", "spring:", "docs/eureka-clients.md")
+    shown = block_with("yaml", "spring:", "docs/guides/eureka-clients.md")
     file.write_text(replaced(shown, ours))
     settings = {
         "spring.config.location": str(file),
@@ -92,7 +92,7 @@ def by_spring(east):
         "server.port": str(SPRING_PORT),
         "eureka.instance.ip-address": LOOPBACK,
     }
-    script = block_with("bash", "keytool", "docs/languages.md")
+    script = block_with("bash", "keytool", "docs/guides/languages.md")
     trust = Shell(east.folder).run(script + 'echo "$JAVA_TOOL_OPTIONS"').strip()
     spring = installed("eureka-spring")
     command = spring_command(spring, "example.Shop", east.folder, settings)

@@ -1,4 +1,4 @@
-"""dig, HAProxy and nginx against three replicas, configured as docs/dns.md says.
+"""dig, HAProxy and nginx against three replicas, configured as docs/guides/dns.md says.
 
 All three share one cluster and one story, as starting it takes most of the time.
 """
@@ -27,7 +27,7 @@ from tests.support.processes.waiting import LOOK_EVERY_S, at_best_s, wait_until
 
 pytestmark = pytest.mark.clients
 
-PAGE = "docs/dns.md"
+PAGE = "docs/guides/dns.md"
 PROMISED_S = 1.0
 # How often each asks, by the configurations of the page.
 POLLING_S = {"dig": 0.0, "haproxy": 0.5, "nginx": 1.0}

@@ -25,7 +25,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 
-PAGE = "docs/eureka-clients.md"
+PAGE = "docs/guides/eureka-clients.md"
 # A start of Spring takes about 7 s of a processor, of which it may get a small share.
 START_S = 180.0
 
@@ -82,7 +82,7 @@ class Spring(Client):
     hashes = r"do not match, client : (\w*), server : (\w*)"
 
     def trust(self, ca_file: str) -> dict[str, str]:
-        shown = block_with("bash", "keytool", "docs/languages.md")
+        shown = block_with("bash", "keytool", "docs/guides/languages.md")
         script = replaced(shown, {"ca.pem": ca_file}) + 'echo "$JAVA_TOOL_OPTIONS"'
         printed = Shell(self.site.folder).run(script)
         return {"JAVA_TOOL_OPTIONS": printed.strip()}

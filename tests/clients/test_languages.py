@@ -1,4 +1,4 @@
-"""docs/languages.md: Spring, and the functions in services under `registry run`."""
+"""docs/guides/languages.md: Spring, and the functions in services under `registry run`."""
 
 import re
 import shutil
@@ -18,7 +18,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 
-PAGE = "docs/languages.md"
+PAGE = "docs/guides/languages.md"
 SERVICES = SOURCES / "languages"
 SPRING_START_S = 180.0
 DOTNET_SETTINGS = (

@@ -288,7 +288,7 @@ def test_envoy_passes_grpc_calls_to_instances_with_that_tag(site: XdsSite) -> No
 
 
 def test_the_whole_policy_of_the_docs_is_accepted(site: XdsSite) -> None:
-    policy = orjson.loads(block_with("json", "failover", "docs/routing.md"))
+    policy = orjson.loads(block_with("json", "failover", "docs/guides/routing.md"))
     begin(site, policy, version="v1")
 
 

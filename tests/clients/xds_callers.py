@@ -1,4 +1,4 @@
-"""Envoy and the gRPC programs, configured as docs/envoy.md and docs/grpc.md say.
+"""Envoy and the gRPC programs, configured as docs/guides/envoy.md and docs/guides/grpc.md say.
 
 Envoy calls the HTTP service `web`, and the programs call the gRPC service `shop`.
 """
@@ -21,7 +21,7 @@ from tests.support.pages import block_with, replaced
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
-ENVOY_PAGE, GRPC_PAGE = "docs/envoy.md", "docs/grpc.md"
+ENVOY_PAGE, GRPC_PAGE = "docs/guides/envoy.md", "docs/guides/grpc.md"
 TRANSPORTS = ("rest", "ads", "delta")
 LANGUAGES = ("python", "go")
 # The zone of all callers, as on the pages.

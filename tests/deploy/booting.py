@@ -1,4 +1,4 @@
-"""A machine under systemd, set up by the commands of docs/deployment.md."""
+"""A machine under systemd, set up by the commands of docs/operations/deployment.md."""
 
 import os
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ from tests.support.processes.waiting import wait_until
 IMAGE = "service-registry-machine:test"
 DOCKERFILE = Path(__file__).parent / "machine" / "Dockerfile"
 SETTINGS = "/etc/service-registry/environment"
-# The operator's folder, with the tokens and certificates of docs/security.md.
+# The operator's folder, with the tokens and certificates of docs/operations/security.md.
 CREDENTIALS = "/srv/credentials"
 # The operator's computer and host1 are the same container.
 _SSH = """
@@ -77,10 +77,10 @@ def booted() -> Iterator[Machine]:
 
 
 def _set_up(machine: Machine) -> None:
-    package, start, _ = steps("Under systemd", "docs/deployment.md")
+    package, start, _ = steps("Under systemd", "docs/operations/deployment.md")
     machine.run("echo 127.0.0.1 host1 host2 host3 >> /etc/hosts")
     machine.run(package.splitlines()[-1])  # The image lacks only this link.
-    make = block_with("bash", "--name ops", "docs/security.md")
+    make = block_with("bash", "--name ops", "docs/operations/security.md")
     alone = {
         ",b=host2:8101,c=host3:8101": "",
         " b=host2 c=host3": "",

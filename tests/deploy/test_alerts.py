@@ -75,8 +75,8 @@ def test_every_metric_of_an_alert_exists() -> None:
 
 
 def test_the_prometheus_operator_gets_the_same_alerts() -> None:
-    """The command of docs/kustomize.md sends them."""
-    command = block_with("bash", "PrometheusRule", "docs/kustomize.md")
+    """The command of docs/operations/kustomize.md sends them."""
+    command = block_with("bash", "PrometheusRule", "docs/operations/kustomize.md")
     script = f"kubectl() {{ cat; }}\n{command}"
     sent = subprocess.run(
         ["bash", "-euc", script], cwd=TOP, capture_output=True, check=True

@@ -1,4 +1,4 @@
-"""Containers as docs/deployment.md starts them, and the earlier compose file."""
+"""Containers as docs/operations/deployment.md starts them, and the earlier compose file."""
 
 import os
 import subprocess
@@ -46,7 +46,9 @@ def test_one_command_starts_three_replicas(tmp_path: Path) -> None:
 
 
 def test_one_replica_runs_alone() -> None:
-    build, run = block_with("bash", "docker run", "docs/deployment.md").splitlines()
+    build, run = block_with(
+        "bash", "docker run", "docs/operations/deployment.md"
+    ).splitlines()
     assert build == "make image"
     engine.build_images()
     name = f"registry-{os.urandom(4).hex()}"

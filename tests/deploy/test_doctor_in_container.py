@@ -19,14 +19,16 @@ PORTS = {"a": 8100, "b": 8110, "c": 8120}
 # The user of the image.
 REGISTRY = 10001
 SECRETS = "/run/secrets/tls"
-PAGE, SECTION = "docs/monitoring.md", "What the doctor checks"
+PAGE, SECTION = "docs/operations/monitoring.md", "What the doctor checks"
 DOCTOR = "registry doctor --output json"
 
 
 def secured(shell: Shell) -> Path:
-    """Make certificates and tokens as docs/security.md does, and settings with them."""
+    """Make certificates and tokens as docs/operations/security.md does, and settings with them."""
     names = {f"{one}=host{n}": f"{one}=replica-{one}" for n, one in enumerate("abc", 1)}
-    shell.run(replaced(block_with("bash", "--name ops", "docs/security.md"), names))
+    shell.run(
+        replaced(block_with("bash", "--name ops", "docs/operations/security.md"), names)
+    )
     for file in shell.folder.iterdir():
         os.chown(file, REGISTRY, REGISTRY)
     shell.folder.chmod(0o755)

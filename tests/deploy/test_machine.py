@@ -1,4 +1,4 @@
-"""The systemd unit, on a machine that the commands of docs/deployment.md set up."""
+"""The systemd unit, on a machine that the commands of docs/operations/deployment.md set up."""
 
 from collections.abc import Iterator
 
@@ -30,7 +30,7 @@ def test_the_service_runs_as_its_own_user(machine: Machine) -> None:
 
 
 def test_clients_need_tls_and_a_token(machine: Machine) -> None:
-    *_, check = steps("Under systemd", "docs/deployment.md")
+    *_, check = steps("Under systemd", "docs/operations/deployment.md")
     _, said = machine.tried(f"cd {CREDENTIALS}\n{check}")
     ask = f"curl -si --cacert {CREDENTIALS}/ca.pem https://host1:8100/services"
 
@@ -98,7 +98,7 @@ def test_systemd_shows_the_state_and_ends_a_replica_that_hangs(
 
 
 def test_a_failed_backup_is_a_failed_service(machine: Machine) -> None:
-    (hourly,) = steps("Every hour", "docs/backups.md")
+    (hourly,) = steps("Every hour", "docs/operations/backups.md")
     wrong = replaced(hourly, {"backup.token": "shop.token"})
     code, said = machine.tried(f"cd {CREDENTIALS}\n{wrong}")
     assert code != 0
@@ -106,7 +106,7 @@ def test_a_failed_backup_is_a_failed_service(machine: Machine) -> None:
     assert "service-registry-backup" not in machine.run("systemctl list-timers")
 
     machine.run(f"cd {CREDENTIALS}\n{hourly}")
-    (check,) = steps("Check the backups", "docs/backups.md")
+    (check,) = steps("Check the backups", "docs/operations/backups.md")
     assert "is whole" in machine.run(check)
     save, files = "systemctl start service-registry-backup", "/var/backups/*/*.snap"
     assert int(machine.run(f"ls {files} | wc -l")) >= 2
@@ -125,7 +125,7 @@ def test_the_data_moves_to_a_larger_disk(machine: Machine) -> None:
     register = "registry register moved 10.0.0.1 80 --ttl 0"
     machine.run(register)
     machine.run("install --directory /srv/service-registry")
-    (move,) = steps("A disk is nearly full", "docs/operations.md")
+    (move,) = steps("A disk is nearly full", "docs/operations/on-call.md")
     machine.run(move)
 
     wait_until(machine.is_well, "its return")

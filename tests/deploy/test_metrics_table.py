@@ -1,4 +1,4 @@
-"""docs/metrics.md lists every metric, and none has a label with unbounded values.
+"""docs/reference/metrics.md lists every metric, and none has a label with unbounded values.
 
 tests/e2e/test_insight.py compares the list with a running replica.
 """
@@ -23,7 +23,7 @@ BOUNDED = {
 
 def test_the_metrics_page_is_up_to_date() -> None:
     """If this fails, run `make metrics`."""
-    assert (TOP / "docs" / "metrics.md").read_text() == reference()
+    assert (TOP / "docs/reference/metrics.md").read_text() == reference()
 
 
 def test_no_label_identifies_a_registration() -> None:

@@ -1,4 +1,4 @@
-"""The unit and the Dockerfile of docs/languages.md, with a token and TLS."""
+"""The unit and the Dockerfile of docs/guides/languages.md, with a token and TLS."""
 
 import shlex
 import shutil
@@ -15,7 +15,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
-PAGE = "docs/languages.md"
+PAGE = "docs/guides/languages.md"
 # At SIGTERM it says who sent the signal, and dies of it.
 SHOP = """#!/usr/bin/env python3
 import os, signal, socket

@@ -94,7 +94,7 @@ class Night(Platform):
         section[FAILED_OVER] = "a-service-is-failed-over"
         anchor = section.get(alert, "calls-to-a-service-fail")
         notes = {"summary": summary, "try": advice, "service_runbook": runbook}
-        notes |= {"runbook": f"docs/operations.md#{anchor}", "runbook_url": url}
+        notes |= {"runbook": f"docs/operations/on-call.md#{anchor}", "runbook_url": url}
         expected = {
             "exp_labels": {name: value for name, value in labels.items() if value},
             "exp_annotations": notes,

@@ -1,4 +1,4 @@
-"""The tables of errors in docs/http-api.md say what clients get."""
+"""The tables of errors in docs/reference/http-api.md say what clients get."""
 
 import re
 
@@ -14,7 +14,7 @@ VARIES = "outcome_unknown"
 
 def told() -> set[tuple[str, str, bool]]:
     """Return status, code and whether a retry is safe, as the page has them."""
-    text = (TOP / "docs" / "http-api.md").read_text()
+    text = (TOP / "docs/reference/http-api.md").read_text()
     _, *tables = text.split("| status | code | `retry_safe` |")
     rows = [
         [cell.strip() for cell in line.split("|")]

@@ -1,4 +1,4 @@
-"""The tables of docs/limits.md say what the code does: numbers, codes and metrics."""
+"""The tables of docs/reference/limits.md say what the code does: numbers, codes and metrics."""
 
 import re
 from itertools import chain
@@ -489,7 +489,7 @@ OF_LIMITS: set[type[RegistryError]] = {
 
 
 def _rows() -> list[tuple[str, str, str, str]]:
-    text = (TOP / "docs" / "limits.md").read_text()
+    text = (TOP / "docs/reference/limits.md").read_text()
     _, *tables = text.split("| what | bound | beyond it | metric |\n")
     rows = [table.partition("\n\n")[0].splitlines()[1:] for table in tables]
     cells = [[cell.strip() for cell in line.split("|")[1:-1]] for line in chain(*rows)]

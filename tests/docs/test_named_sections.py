@@ -11,8 +11,8 @@ import yaml
 from tests.support.pages import TOP
 
 DOCS = TOP / "docs"
-OPERATIONS = (DOCS / "operations.md").read_text()
-MONITORING = (DOCS / "monitoring.md").read_text()
+OPERATIONS = (DOCS / "operations/on-call.md").read_text()
+MONITORING = (DOCS / "operations/monitoring.md").read_text()
 _REFERENCE = re.compile(r"docs/([\w/-]+\.md)(?:#([\w-]+))?")
 _HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 

@@ -61,13 +61,11 @@ def test_links_lead_somewhere(page: Path) -> None:
     assert [link for link in links if not leads_somewhere(page, link)] == []
 
 
-def test_every_page_is_in_a_table_of_contents() -> None:
-    for page in PAGES:
-        is_design = page.parent.name == "design"
-        contents = TOP / ("docs/architecture.md" if is_design else "README.md")
-        links = LINK.findall(contents.read_text())
+def test_every_page_is_in_the_table_of_contents() -> None:
+    contents = TOP / "docs" / "index.md"
+    listed = {contents.parent / link for link in LINK.findall(contents.read_text())}
 
-        assert page in {contents.parent / link for link in links}
+    assert [p for p in PAGES if p.parent != contents.parent and p not in listed] == []
 
 
 def test_a_missing_file_is_found() -> None:

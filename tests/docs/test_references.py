@@ -12,11 +12,11 @@ from registry.routing.breakers.transitions import diagram
 from registry.routing.policies import rules as policy_rules
 from tests.support.pages import TOP, blocks
 
-CLIENT, ROUTING = "docs/client.md", "docs/routing.md"
+CLIENT, ROUTING = "docs/guides/python.md", "docs/guides/routing.md"
 
 
 def test_the_tables_of_settings_have_the_rows_of_the_command() -> None:
-    text = (TOP / "docs" / "configuration.md").read_text()
+    text = (TOP / "docs/reference/configuration.md").read_text()
     tables = text.partition("config reference` -->\n")[2].partition("<!-- /settings")[0]
     header, rule, *rows = reference_lines()
     lines = [line for line in tables.splitlines() if line.startswith("|")]
@@ -37,7 +37,7 @@ def test_the_diagram_of_the_breaker_is_the_state_table() -> None:
 
 
 def test_the_page_of_the_command_line_names_every_command() -> None:
-    text = (TOP / "docs" / "cli.md").read_text()
+    text = (TOP / "docs/reference/cli.md").read_text()
 
     assert [name for name in root.commands if f"`{name}" not in text] == []
 

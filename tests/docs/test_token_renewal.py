@@ -50,7 +50,7 @@ def test_pages_advise_to_read_the_token_for_each_request():
 
 
 def test_table_of_lifetimes_has_the_kubelets_numbers():
-    page = (TOP / "docs/service-accounts.md").read_text()
+    page = (TOP / "docs/operations/service-accounts.md").read_text()
     rows = re.findall(r"^\| (\d+)[^|]* \| (\d+) s \| (\d+) s \|$", page, re.MULTILINE)
     assert rows
     for life_s, renewed_s, left_s in (map(int, row) for row in rows):

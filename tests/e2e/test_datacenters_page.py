@@ -1,4 +1,4 @@
-"""The example of docs/datacenters.md, run for real."""
+"""The example of docs/guides/datacenters.md, run for real."""
 
 from contextlib import ExitStack
 
@@ -12,7 +12,7 @@ from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE = "docs/datacenters.md"
+PAGE = "docs/guides/datacenters.md"
 
 
 def test_the_east_finds_the_shop_of_the_west(tmp_path):

@@ -22,7 +22,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE, UPGRADES = "docs/operations.md", "docs/upgrades.md"
+PAGE, UPGRADES = "docs/operations/on-call.md", "docs/operations/upgrades.md"
 TTL_S = 20
 NEWER = (sys.executable, "-m", newer_registry.__name__)
 INSTALL = "make -C /opt/service-registry install"
@@ -99,7 +99,7 @@ def test_all_disks_are_lost_and_a_snapshot_is_restored(machines: Running) -> Non
     made, cluster = machines
     a, b, c = cluster
     beating = register(a.url, "beating", "10.0.0.1", 80, ttl_seconds=TTL_S)
-    (save,) = steps("Save a snapshot", "docs/backups.md")
+    (save,) = steps("Save a snapshot", "docs/operations/backups.md")
     with Load(cluster.urls, per_s=100.0) as load:
         load.wait_acknowledged(30)
         kept = dict(load.listed)

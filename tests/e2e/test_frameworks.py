@@ -1,4 +1,4 @@
-"""The recipes of docs/frameworks.md, with real gunicorn and a real replica."""
+"""The recipes of docs/guides/frameworks.md, with real gunicorn and a real replica."""
 
 import os
 import re
@@ -24,7 +24,7 @@ from tests.support.processes.waiting import PATIENCE_S, wait_for, wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE = "docs/frameworks.md"
+PAGE = "docs/guides/frameworks.md"
 FLASK, DJANGO = "app:app", "mysite.wsgi"
 # A signal that reaches a worker before this hook can get lost.
 SAYS_READY = "post_worker_init = lambda worker: worker.log.info(f'Ready {worker.pid}.')"

@@ -121,7 +121,9 @@ def test_the_demo_works_as_the_page_says(tmp_path: Path) -> None:
     ports = ReservedPorts()
     cap_port, base = ports.take(), free_base()
     ports.close()
-    demo, look = block_with("bash", "make hana-demo", "docs/hana.md").splitlines()
+    demo, look = block_with(
+        "bash", "make hana-demo", "docs/operations/hana.md"
+    ).splitlines()
     target = demo.split()[1]
     options = f"ARGS=--base-port {base} --data-dir {tmp_path / 'dev'}"
     look = replaced(look, {"curl ": "curl -s ", "4004": str(cap_port)})

@@ -1,4 +1,4 @@
-"""Every command and program of docs/locks.md, run for real."""
+"""Every command and program of docs/guides/locks.md, run for real."""
 
 import signal
 import sys
@@ -16,7 +16,7 @@ from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE = "docs/locks.md"
+PAGE = "docs/guides/locks.md"
 
 
 class Site:

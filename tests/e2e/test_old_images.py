@@ -22,7 +22,7 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.e2e
 
 NAME = "shop"
-PAGE, CHOICE = "docs/operations.md", "Choose between two histories"
+PAGE, CHOICE = "docs/operations/on-call.md", "Choose between two histories"
 
 
 def data_of(replica: ReplicaProcess) -> Path:

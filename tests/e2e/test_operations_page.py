@@ -1,4 +1,4 @@
-"""The commands of docs/operations.md and docs/members.md, on replicas in use."""
+"""The commands of docs/operations/on-call.md and docs/operations/members.md, on replicas in use."""
 
 import re
 import shutil
@@ -22,7 +22,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE, MEMBERS = "docs/operations.md", "docs/members.md"
+PAGE, MEMBERS = "docs/operations/on-call.md", "docs/operations/members.md"
 # These sections are run by test_disasters.py.
 DISASTERS = {
     "Continue from one survivor",
@@ -258,7 +258,7 @@ def test_the_prepared_terminal_works_with_tokens_and_tls(tmp_path: Path) -> None
         process_cluster(tmp_path, with_key=True, start=False) as cluster,
         Machines(tmp_path / "m", by_machine(cluster), {}) as made,
     ):
-        made.run(block_with("bash", "--name ops", "docs/security.md"))
+        made.run(block_with("bash", "--name ops", "docs/operations/security.md"))
         for machine, replica in made.replicas.items():
             address = f"localhost:{replica.url.rpartition(':')[2]}"
             made.words[f"{machine}:8100"] = address
@@ -278,7 +278,7 @@ def test_the_prepared_terminal_works_with_tokens_and_tls(tmp_path: Path) -> None
         assert "3 of 3 replicas answer" in said
 
 
-@pytest.mark.parametrize("page", [PAGE, MEMBERS, "docs/upgrades.md"])
+@pytest.mark.parametrize("page", [PAGE, MEMBERS, "docs/operations/upgrades.md"])
 def test_every_section_with_commands_is_run(page: str) -> None:
     """A new section needs a test here, or in one of the others."""
     here = Path(__file__).read_text()

@@ -1,4 +1,4 @@
-"""The commands of docs/security.md and certificates.md that change a cluster in use.
+"""The commands of docs/operations/security.md and certificates.md that change a cluster in use.
 
 test_setting_up.py runs those that set up a new one.
 """
@@ -29,7 +29,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE, CERTIFICATES = "docs/security.md", "docs/certificates.md"
+PAGE, CERTIFICATES = "docs/operations/security.md", "docs/operations/certificates.md"
 ENDS = "raft_certificate_ends"
 IN_FORCE = "Changed Raft key or certificate is in force"
 KEY_IS_GONE = "The Raft key file is gone: new connections need a certificate"
@@ -248,7 +248,7 @@ def test_authority_without_key_usage_works_and_is_signed_again(
 
 
 def test_a_token_is_made_and_listed(tmp_path: Path) -> None:
-    example = block_with("bash", "registry token list", "docs/tokens.md")
+    example = block_with("bash", "registry token list", "docs/reference/tokens.md")
 
     assert "shop web-*" in Shell(tmp_path).run(example)
 

@@ -1,4 +1,4 @@
-"""The commands of docs/deployment.md and docs/security.md that set up a cluster."""
+"""The commands of docs/operations/deployment.md and docs/operations/security.md that set up a cluster."""
 
 import ssl
 import urllib.error
@@ -16,7 +16,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-DEPLOYMENT, SECURITY = "docs/deployment.md", "docs/security.md"
+DEPLOYMENT, SECURITY = "docs/operations/deployment.md", "docs/operations/security.md"
 READY_S = 60.0
 
 

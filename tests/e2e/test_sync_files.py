@@ -11,7 +11,7 @@ pytestmark = pytest.mark.e2e
 
 
 def test_files_are_applied_once_and_then_followed(cluster, closed_port, tmp_path):
-    page = (TOP / "docs/sync-files.md").read_text()
+    page = (TOP / "docs/guides/sync-files.md").read_text()
     example = page.split("```yaml")[1].split("```")[0].replace("5432", str(closed_port))
     (folder := tmp_path / "services").mkdir()
     (file := folder / "a.yaml").write_text(example)

@@ -1,4 +1,4 @@
-"""docs/tutorial.md, typed into one shell beside real replicas."""
+"""docs/getting-started/tutorial.md, typed into one shell beside real replicas."""
 
 import os
 import re
@@ -17,7 +17,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE = "docs/tutorial.md"
+PAGE = "docs/getting-started/tutorial.md"
 PROMPT = "<prompt>"
 
 

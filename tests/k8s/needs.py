@@ -1,6 +1,6 @@
 """Rules for manifests that run a cluster of this registry, in restricted pods.
 
-docs/kubernetes.md gives the reasons.
+docs/operations/kubernetes.md gives the reasons.
 """
 
 import ipaddress

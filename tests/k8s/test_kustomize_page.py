@@ -1,4 +1,4 @@
-"""The commands of docs/kustomize.md name what exists. No cluster runs them here."""
+"""The commands of docs/operations/kustomize.md name what exists. No cluster runs them here."""
 
 import os
 import re
@@ -16,7 +16,7 @@ from tests.support.pages import block_with
 
 pytestmark = pytest.mark.slow
 
-PAGE = (K8S.parent / "docs" / "kustomize.md").read_text()
+PAGE = (K8S.parent / "docs/operations/kustomize.md").read_text()
 BLOCKS = [part.partition("```")[0] for part in PAGE.split("```bash\n")[1:]]
 _COMMAND = re.compile(
     r"(?:^|-- |/dev/stdin |`)registry ([a-z][^`#|&<\n]*)", re.MULTILINE
@@ -68,7 +68,7 @@ def test_each_named_object_is_in_a_manifest(tmp_path: Path) -> None:
 
 
 def test_the_overlay_of_a_user_has_its_settings_and_image(tmp_path: Path) -> None:
-    overlay = block_with("yaml", "configMapGenerator", "docs/kustomize.md")
+    overlay = block_with("yaml", "configMapGenerator", "docs/operations/kustomize.md")
     own = overlay.replace("../k8s", os.path.relpath(K8S, tmp_path.resolve()))
     (tmp_path / "kustomization.yaml").write_text(own)
     manifests = render(tmp_path)
@@ -110,7 +110,7 @@ class NotingKubectl:
 def test_replicas_start_only_after_their_job_has_succeeded(
     job: str, tmp_path: Path
 ) -> None:
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
+    block = block_with("bash", f"apply -k k8s/{job}", "docs/operations/kustomize.md")
     kubectl = NotingKubectl(tmp_path)
     calls = kubectl.paste(block)
 
@@ -130,7 +130,7 @@ def test_replicas_start_only_after_their_job_has_succeeded(
 def test_a_restore_touches_no_replica_unless_its_trial_has_succeeded(
     fails: str, tmp_path: Path
 ) -> None:
-    block = block_with("bash", "apply -k k8s/restore", "docs/kustomize.md")
+    block = block_with("bash", "apply -k k8s/restore", "docs/operations/kustomize.md")
     calls = NotingKubectl(tmp_path).paste(block, fails)
 
     assert any(fails in call for call in calls)
@@ -139,7 +139,7 @@ def test_a_restore_touches_no_replica_unless_its_trial_has_succeeded(
 
 @pytest.mark.parametrize("job", ["recover", "restore"])
 def test_volumes_of_removed_replicas_do_not_survive_their_cluster(job: str) -> None:
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
+    block = block_with("bash", f"apply -k k8s/{job}", "docs/operations/kustomize.md")
 
     assert {f"data-service-registry-{n}" for n in (1, 2, 3, 4)} <= set(block.split())
 
@@ -147,13 +147,13 @@ def test_volumes_of_removed_replicas_do_not_survive_their_cluster(job: str) -> N
 @pytest.mark.parametrize("job", ["recover", "restore"])
 def test_the_steps_can_be_repeated_after_a_failed_job(job: str) -> None:
     """Its pod uses the claim, which would wait for ever to be deleted."""
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/kustomize.md")
+    block = block_with("bash", f"apply -k k8s/{job}", "docs/operations/kustomize.md")
 
     assert block.index("delete job --ignore-not-found") < block.index("delete pvc")
 
 
 def test_the_trial_restore_mounts_no_volume_of_a_replica() -> None:
-    block = block_with("bash", "trial=", "docs/kustomize.md")
+    block = block_with("bash", "trial=", "docs/operations/kustomize.md")
     made = block[block.index("trial=") :].partition(" &&\n")[0]
     script = f'{made}; printf %s "$job"'
     job = yaml.safe_load(
@@ -175,7 +175,7 @@ def test_a_replica_is_removed_only_when_its_pod_is_gone(
     number: int, tmp_path: Path
 ) -> None:
     remove = f"member remove service-registry-{number}"
-    block = block_with("bash", remove, "docs/kustomize.md")
+    block = block_with("bash", remove, "docs/operations/kustomize.md")
     kubectl = NotingKubectl(tmp_path)
     scaled, waited, removed = kubectl.paste(block)
 

@@ -122,7 +122,7 @@ def test_jobs_use_the_volumes_of_the_renamed_cluster(
 
 
 def test_the_documented_restore_makes_the_first_replicas_claim(tmp_path: Path) -> None:
-    overlay = block_with("yaml", "claim-name", "docs/kustomize.md")
+    overlay = block_with("yaml", "claim-name", "docs/operations/kustomize.md")
     own = overlay.replace("../k8s", os.path.relpath(K8S, tmp_path.resolve()))
     (tmp_path / "kustomization.yaml").write_text(own)
 

@@ -1,4 +1,4 @@
-"""The long runs of the simulation; see docs/development.md#long-tests."""
+"""The long runs of the simulation; see docs/internals/development.md#long-tests."""
 
 import os
 import subprocess

@@ -13,7 +13,7 @@ BOUNDS = {
     "maximum", "minItems", "minLength", "minimum", "pattern",
 }  # fmt: skip
 # The generated table of metrics: a scrape shows a label only once it has a value.
-METRICS_PAGES = ("docs/metrics.md", "deploy/METRICS.md")
+METRICS_PAGES = ("docs/reference/metrics.md", "deploy/METRICS.md")
 
 
 def error_names(document: Mapping[str, Any]) -> Names:

@@ -18,7 +18,7 @@ groups:
         annotations:
           summary: No replica leads. Writes and reads of keys fail; reads of services work where a replica runs
           try: "`registry doctor` names the replicas that are missing. Start a majority of them again, with their data."
-          runbook: docs/operations.md#no-replica-leads
+          runbook: docs/operations/on-call.md#no-replica-leads
       - alert: RegistryBeganEmpty
         # A first installation is new, too, but Prometheus has seen no higher index before it.
         expr: >-
@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: The replicas have founded a new cluster on empty disks; the former catalog is gone
           try: Restore a snapshot, or wait for the services to register again.
-          runbook: docs/operations.md#the-cluster-began-again-with-empty-disks
+          runbook: docs/operations/on-call.md#the-cluster-began-again-with-empty-disks
       - alert: RegistryReplicaAlone
         # A replica that has not heard any leader since its start has no contact age.
         expr: registry_raft_contact_age_seconds{job="service-registry"} > 5 or (registry_raft_is_leader{job="service-registry"} == 0 unless registry_raft_contact_age_seconds{job="service-registry"})
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} hears no leader, so its answers get old"
           try: Check the network between this replica and the others; `registry doctor` says which of them it cannot reach.
-          runbook: docs/operations.md#a-replica-hears-no-leader
+          runbook: docs/operations/on-call.md#a-replica-hears-no-leader
       - alert: RegistryReplicaLags
         expr: registry_degraded{job="service-registry", code="lagging"} > 0
         for: 30s
@@ -50,7 +50,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has fallen more than 10 s behind the leader, so its answers are old"
           try: Check whether its network, its disk or its processor is too slow.
-          runbook: docs/operations.md#a-replica-lags
+          runbook: docs/operations/on-call.md#a-replica-lags
       - alert: RegistryReplicaDown
         expr: up{job="service-registry"} == 0
         for: 2m
@@ -59,7 +59,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer; of three replicas, none more may fail"
           try: "Start it again on its data directory. If that is lost, ask `registry doctor` before you start it empty."
-          runbook: docs/operations.md#a-replica-is-down
+          runbook: docs/operations/on-call.md#a-replica-is-down
       - alert: RegistryReplicaRestarts
         # A replica whose disk fails ends, and its supervisor starts it again. Between two scrapes nothing else shows that.
         expr: changes(process_start_time_seconds{job="service-registry"}[1h]) > 3
@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has ended again and again in the last hour"
           try: "Its log says why, in the last line `Replica must end` before each start."
-          runbook: docs/operations.md#a-replica-ends-again-and-again
+          runbook: docs/operations/on-call.md#a-replica-ends-again-and-again
       - alert: RegistryReplicaNotReady
         # One that hears no leader has an alert of its own.
         expr: registry_raft_caught_up{job="service-registry"} == 0 and registry_raft_contact_age_seconds{job="service-registry"} < 5
@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} hears the leader, but does not catch up, so it answers no reads"
           try: "`registry doctor` says what it waits for."
-          runbook: docs/operations.md#a-replica-does-not-start-or-does-not-become-ready
+          runbook: docs/operations/on-call.md#a-replica-does-not-start-or-does-not-become-ready
       - alert: RegistryReplicaDegraded
         # Every problem that a replica knows of itself, but for those that have an alert of their own here.
         expr: registry_degraded{job="service-registry", code!~"leader_silent|lagging|joining|disk_low|evictions_held|checks_late|logs_not_shipped|(http|raft)_certificate_ends"} > 0
@@ -88,7 +88,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a problem of its own: {{ $labels.code }}"
           try: "`registry doctor` says what that means, and what to do."
-          runbook: docs/operations.md#a-replica-reports-a-problem
+          runbook: docs/operations/on-call.md#a-replica-reports-a-problem
       - alert: RegistryReplicaNotWatched
         # Where targets are discovered, as in Kubernetes, a lost replica has no `up` any more.
         expr: count by (job) (up{job="service-registry"}) < max by (job) (count by (job, instance) (registry_raft_peer_up{job="service-registry"})) + 1
@@ -98,7 +98,7 @@ groups:
         annotations:
           summary: "The cluster has more replicas than the {{ $value }} that Prometheus scrapes, so no alert comes for the others"
           try: "`registry status` shows all members. Start the missing one again, or add it to the scrape job."
-          runbook: docs/operations.md#a-replica-is-down
+          runbook: docs/operations/on-call.md#a-replica-is-down
       - alert: RegistryNotWatched
         expr: absent(up{job="service-registry"})
         for: 5m
@@ -107,7 +107,7 @@ groups:
         annotations:
           summary: Prometheus knows no replica, so no other alert of the registry can come
           try: Check that replicas run, and that the scrape job is called service-registry.
-          runbook: docs/operations.md#prometheus-knows-no-replica
+          runbook: docs/operations/on-call.md#prometheus-knows-no-replica
       - alert: RegistryOutcomesUnknown
         expr: sum by (instance) (rate(registry_proposals_total{job="service-registry", result="outcome_unknown"}[5m])) > 0
         for: 5m
@@ -116,7 +116,7 @@ groups:
         annotations:
           summary: "Writes at {{ $labels.instance }} end without an answer from the cluster"
           try: Look for slow syncs and for leader changes at the same time.
-          runbook: docs/operations.md#writes-end-with-an-unknown-outcome
+          runbook: docs/operations/on-call.md#writes-end-with-an-unknown-outcome
       - alert: RegistryDiskSlow
         expr: increase(registry_raft_slow_syncs_total{job="service-registry"}[10m]) > 3
         labels:
@@ -124,7 +124,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is slower than an election, which costs it the leadership"
           try: Find the other programs that write there, or give the data directory a disk of its own.
-          runbook: docs/operations.md#a-disk-is-slow
+          runbook: docs/operations/on-call.md#a-disk-is-slow
       - alert: RegistryDiskNearlyFull
         # It stays for an hour if the replica ends because of it.
         expr: >-
@@ -137,7 +137,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has little room left on its disk (bytes, inodes or a quota); without any it refuses writes"
           try: Make room on that disk, but delete nothing in the data directory; or give it a larger volume.
-          runbook: docs/operations.md#a-disk-is-nearly-full
+          runbook: docs/operations/on-call.md#a-disk-is-nearly-full
       - alert: RegistryDiskNotChecked
         expr: up{job="service-registry"} == 1 unless registry_raft_disk_free_bytes{job="service-registry"}
         for: 15m
@@ -146,7 +146,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not know how much space its disk has left, so no alert comes when it is full"
           try: "Its log says why: `Could not check the free disk space`. Look at the disk of its data directory."
-          runbook: docs/operations.md#a-disk-is-nearly-full
+          runbook: docs/operations/on-call.md#a-disk-is-nearly-full
       - alert: RegistryDiskWentBack
         # It is found at the start, and may be over within a second. So this stays for a day.
         expr: registry_raft_rollbacks_found_total{job="service-registry"} > 0 and on (job, instance) time() - process_start_time_seconds{job="service-registry"} < 86400
@@ -155,7 +155,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} held an older state than before, as after the restore of a machine's image"
           try: "Find out what put the old state there. `registry doctor` says whether something is lost."
-          runbook: docs/operations.md#a-disk-went-back-in-time
+          runbook: docs/operations/on-call.md#a-disk-went-back-in-time
       - alert: RegistryNotBackedUp
         # The time is lost when all replicas restart, so an alert that has come once also stays until there is a new
         # snapshot. What curl or an older `registry` has read counts, too, although nobody knows if it was stored.
@@ -168,7 +168,7 @@ groups:
         annotations:
           summary: No snapshot was saved for more than a day, and there were some before
           try: "Run `registry snapshot save` by hand: it says why it fails. In Kubernetes read the log of the job service-registry-backup."
-          runbook: docs/operations.md#no-snapshot-was-saved-for-a-day
+          runbook: docs/operations/on-call.md#no-snapshot-was-saved-for-a-day
       - alert: RegistryNeverBackedUp
         expr: >-
           count by (job) (up{job="service-registry"})
@@ -180,7 +180,7 @@ groups:
         annotations:
           summary: No snapshot was ever saved, as far as Prometheus knows
           try: "Run `registry snapshot save` every hour, and look whether that job works. If you need no backups, silence this alert."
-          runbook: docs/operations.md#no-snapshot-was-saved-for-a-day
+          runbook: docs/operations/on-call.md#no-snapshot-was-saved-for-a-day
       - alert: RegistryStrangersAtRaftPort
         expr: increase(registry_raft_links_rejected_total{job="service-registry"}[10m]) > 10
         labels:
@@ -188,7 +188,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects connections to its Raft port"
           try: "Its log names their addresses: a replica with another key or member list, or a program that should not reach the port."
-          runbook: docs/operations.md#strangers-connect-to-the-raft-port
+          runbook: docs/operations/on-call.md#strangers-connect-to-the-raft-port
       - alert: RegistryCertificateEnds
         # It stays for a day if the certificate ends and Prometheus can no longer read the metrics.
         expr: last_over_time(registry_certificate_ends_soon{job="service-registry"}[1d]) > 0
@@ -198,7 +198,7 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} for its {{ $labels.purpose }} port ends soon, or has ended"
           try: Replace the certificate and its key; no restart is needed.
-          runbook: docs/security.md#renew-the-certificates
+          runbook: docs/operations/security.md#renew-the-certificates
       - alert: RegistryEvictionsHeld
         # Finished jobs and drained machines fall silent, too. A leader of 0.3.0 does not count the others, so its holds all page.
         expr: >-
@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: Many services went silent at once, or cannot reach the registry
           try: Check the network between the services and the registry; they stay listed for one more TTL.
-          runbook: docs/operations.md#many-services-went-silent-at-once
+          runbook: docs/operations/on-call.md#many-services-went-silent-at-once
       - record: registry:chosen_replica
         # All replicas show the same services, unless one is behind. So the alerts of services read one replica: the leader,
         # else a follower that hears it, else the one that knows most. Replicas of 0.3.0 lack `registry_services_in_state`
@@ -264,7 +264,7 @@ groups:
             {{ range query (printf "topk(1, registry_service_down_together{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             {{ .Value }} services went down within one minute: `registry doctor` looks for a common cause.
             {{ end }}`registry why {{ $labels.service_name }}` says since when, why, and who calls it.
-          runbook: docs/operations.md#a-service-is-down
+          runbook: docs/operations/on-call.md#a-service-is-down
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
@@ -291,7 +291,7 @@ groups:
         annotations:
           summary: "The service {{ $labels.service_name }} holds elections, but has no leader"
           try: "`registry why {{ $labels.service_name }}` says which instance led last, why that ended, and what to do."
-          runbook: docs/operations.md#a-service-has-no-leader
+          runbook: docs/operations/on-call.md#a-service-has-no-leader
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
@@ -321,7 +321,7 @@ groups:
             {{- range query (printf "topk(1, registry_service_error_ratio{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             : {{ humanizePercentage .Value }} in the last minute{{ end }}
           try: "`registry why {{ $labels.service_name }}` names the callers with the most errors."
-          runbook: docs/operations.md#calls-to-a-service-fail
+          runbook: docs/operations/on-call.md#calls-to-a-service-fail
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
@@ -356,7 +356,7 @@ groups:
             {{- range $place, $one := query (printf "max by (problem) (registry_service_problem{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) | sortByLabel "problem" -}}
             {{ if $place }},{{ else }}:{{ end }} {{ $one.Labels.problem | reReplaceAll "_" " " }}{{ end }}
           try: "`registry why {{ $labels.service_name }}` says what is wrong, and what to do."
-          runbook: docs/operations.md#a-service-is-degraded
+          runbook: docs/operations/on-call.md#a-service-is-degraded
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
@@ -388,7 +388,7 @@ groups:
             {{- range query (printf "topk(1, registry_service_failed_over{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}
             to {{ .Labels.to }}{{ end }}
           try: "`registry why {{ $labels.service_name }}` says what has happened to its instances here."
-          runbook: docs/operations.md#a-service-is-failed-over
+          runbook: docs/operations/on-call.md#a-service-is-failed-over
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
           runbook_url: >-
@@ -405,7 +405,7 @@ groups:
         annotations:
           summary: "20 or more services are failed over to {{ $labels.to }}"
           try: "`registry why @{{ $labels.to }}` counts them, and `registry doctor` looks for a common cause."
-          runbook: docs/operations.md#a-service-is-failed-over
+          runbook: docs/operations/on-call.md#a-service-is-failed-over
       - alert: RegistryOutagesLeftOut
         expr: >-
           max by (job) (registry_services_left_out{job="service-registry", state="down"} > 0 and on (job, instance) registry:chosen_replica
@@ -418,7 +418,7 @@ groups:
         annotations:
           summary: More than 200 services are down, and the others have no alert of their own
           try: "`registry services` lists them. Dismiss those that are retired, so that new outages get an alert again."
-          runbook: docs/operations.md#services-have-no-alert-of-their-own
+          runbook: docs/operations/on-call.md#services-have-no-alert-of-their-own
       - alert: RegistryDegradedLeftOut
         expr: >-
           max by (job) (registry_services_left_out{job="service-registry", state="degraded"} > 0 and on (job, instance) registry:chosen_replica
@@ -431,7 +431,7 @@ groups:
         annotations:
           summary: More services are degraded than have metrics, and the others have no alert of their own
           try: "`registry services` lists them. The setting `metrics.max_services` gives more of them metrics."
-          runbook: docs/operations.md#services-have-no-alert-of-their-own
+          runbook: docs/operations/on-call.md#services-have-no-alert-of-their-own
       - alert: RegistrySyncOutdated
         # Only the leader's number counts: a replica that is cut off hears no reports.
         expr: >-
@@ -442,7 +442,7 @@ groups:
         annotations:
           summary: "The sync {{ $labels.sync }} is gone or cannot read its source, so its copies may be outdated"
           try: "`registry sync list` says which of the two, and what to do."
-          runbook: docs/operations.md#a-sync-is-stale-or-gone
+          runbook: docs/operations/on-call.md#a-sync-is-stale-or-gone
       - alert: RegistryLinkBroken
         # A link is the sync `@DATACENTER`. If callers depend on a broken one, their services or the next rule page.
         expr: >-
@@ -453,7 +453,7 @@ groups:
         annotations:
           summary: "The link {{ $labels.sync }} is gone or cannot read the other datacenter, so its copies may be outdated"
           try: "`registry why {{ $labels.sync }}` says which of the two, and what to do."
-          runbook: docs/operations.md#a-link-is-broken
+          runbook: docs/operations/on-call.md#a-link-is-broken
       - alert: RegistryNeededLinkBroken
         # A service that runs only in the other datacenter is never down here. It is not counted once its copies have expired,
         # so the alert stays for as long as the link is broken. The youngest age counts, as a replica may be cut off.
@@ -467,7 +467,7 @@ groups:
         annotations:
           summary: "The link {{ $labels.sync }} is broken, and callers here need it: they get no instance once its copies expire"
           try: "`registry why {{ $labels.sync }}` says until when the copies stay, and what to do."
-          runbook: docs/operations.md#a-link-is-broken
+          runbook: docs/operations/on-call.md#a-link-is-broken
       - record: registry:totals
         # While no current replica can be read, the last numbers stay. So there is always something to compare with.
         expr: >-
@@ -509,7 +509,7 @@ groups:
             ; so soon after an upgrade, this may be a scale-down
             {{- end }}
           try: "`registry services`, then `registry why NAME`: it shows the cause of each change. `registry doctor` looks for a common cause."
-          runbook: docs/operations.md#many-instances-disappeared
+          runbook: docs/operations/on-call.md#many-instances-disappeared
       - alert: RegistryChecksLate
         expr: max by (job) (registry_health_check_lag_seconds{job="service-registry"}) > 5
         for: 5m
@@ -518,7 +518,7 @@ groups:
         annotations:
           summary: The leader cannot keep up with its health checks
           try: Set longer intervals, or give the replicas more processor time.
-          runbook: docs/operations.md#health-checks-run-late
+          runbook: docs/operations/on-call.md#health-checks-run-late
       - alert: RegistryAskedTooMuch
         expr: >-
           sum by (job, instance) (increase(registry_requests_shed_total{job="service-registry"}[5m])) > 0
@@ -529,7 +529,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses requests or connections, as it gets more than it can answer"
           try: "`registry_requests_total` by `route` shows the frequent requests. Clients can watch lists (`GET /events`) instead of polling them."
-          runbook: docs/operations.md#a-replica-refuses-requests
+          runbook: docs/operations/on-call.md#a-replica-refuses-requests
       - alert: RegistryBreakersStayOpen
         expr: max by (job) (registry_breaker_state{job="service-registry", state="open"}) > 0
         for: 10m
@@ -538,7 +538,7 @@ groups:
         annotations:
           summary: Instances have been cut off for ten minutes, as calls to them fail
           try: "`registry breakers` lists them with the reasons."
-          runbook: docs/operations.md#instances-stay-cut-off
+          runbook: docs/operations/on-call.md#instances-stay-cut-off
       - alert: RegistryPanics
         expr: max by (job) (registry_panic{job="service-registry"}) > 0
         for: 1m
@@ -547,7 +547,7 @@ groups:
         annotations:
           summary: Calls to every healthy instance of a service fail; they are listed all the same
           try: Look at what its instances have in common, such as a new version or a slow database; `registry breakers` lists them.
-          runbook: docs/operations.md#every-healthy-instance-is-cut-off
+          runbook: docs/operations/on-call.md#every-healthy-instance-is-cut-off
       - alert: RegistryXdsRejected
         expr: sum by (job, type) (increase(registry_xds_rejections_total{job="service-registry"}[10m])) > 0
         labels:
@@ -555,7 +555,7 @@ groups:
         annotations:
           summary: "Envoy or a gRPC client has rejected a configuration ({{ $labels.type }}), and goes on with an older one"
           try: The log of the replicas names the client and its reason.
-          runbook: docs/operations.md#an-xds-client-rejects-its-configuration
+          runbook: docs/operations/on-call.md#an-xds-client-rejects-its-configuration
       - alert: RegistrySyncIncomplete
         expr: min by (job, sync) (registry_sync_problems{job="service-registry"}) > 0
         for: 10m
@@ -564,7 +564,7 @@ groups:
         annotations:
           summary: "The sync {{ $labels.sync }} cannot list a part of its source"
           try: "`registry sync list` names the problems; mend them at the source."
-          runbook: docs/operations.md#a-sync-is-stale-or-gone
+          runbook: docs/operations/on-call.md#a-sync-is-stale-or-gone
       - alert: RegistryKeysNearlyFull
         expr: >-
           max by (job, kind) (
@@ -578,7 +578,7 @@ groups:
         annotations:
           summary: "The key-value store has {{ humanizePercentage $value }} of the {{ $labels.kind }} that it may have"
           try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
-          runbook: docs/operations.md#the-key-value-store-is-nearly-full
+          runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeysFull
         expr: sum by (job, code) (increase(registry_refusals_total{job="service-registry", code=~"too_many_(keys|key_bytes|sessions)"}[10m])) > 0
         labels:
@@ -586,7 +586,7 @@ groups:
         annotations:
           summary: "The key-value store is full, and refuses writes: {{ $labels.code }}"
           try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
-          runbook: docs/operations.md#the-key-value-store-is-nearly-full
+          runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeyRequestsFail
         # The 500 for an ended session or a wrong TTL counts as 4xx. An election is over before this fires.
         expr: >-
@@ -598,7 +598,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} fails more than 5 % of the requests for keys and sessions"
           try: "`registry doctor` says if the replica is cut off or its disk is slow; `registry_refusals_total` has the codes of failed writes."
-          runbook: docs/operations.md#requests-for-keys-fail
+          runbook: docs/operations/on-call.md#requests-for-keys-fail
       - alert: RegistryLocksNearlyFull
         expr: >-
           max by (job) ((registry_locks_held{job="service-registry"} + registry_locks_delayed{job="service-registry"})
@@ -609,7 +609,7 @@ groups:
         annotations:
           summary: "{{ humanizePercentage $value }} of the locks that there may be are held or delayed"
           try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
-          runbook: docs/operations.md#too-many-locks-are-held
+          runbook: docs/operations/on-call.md#too-many-locks-are-held
       - alert: RegistryLocksFull
         expr: sum by (job) (increase(registry_refusals_total{job="service-registry", code="too_many_locks"}[10m])) > 0
         labels:
@@ -617,7 +617,7 @@ groups:
         annotations:
           summary: New locks are refused, as too many are held
           try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
-          runbook: docs/operations.md#too-many-locks-are-held
+          runbook: docs/operations/on-call.md#too-many-locks-are-held
       - alert: RegistryMemoryGrows
         # It does not fire if keys and sessions explain half of the 100 MB, or while links bring many more instances.
         expr: >-
@@ -631,7 +631,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes 100 MB more a day without more registrations or keys"
           try: "Report it with the output of `GET /metrics`; a restart helps until it is fixed."
-          runbook: docs/operations.md#memory-grows
+          runbook: docs/operations/on-call.md#memory-grows
       - alert: RegistryLogsNotShipped
         expr: hana_log_oldest_unsent_seconds{job="service-registry"} > 900
         labels:
@@ -639,7 +639,7 @@ groups:
         annotations:
           summary: "Log lines of {{ $labels.instance }} have not reached SAP HANA for a quarter of an hour"
           try: "Run `registry hana check` on that machine: it says why. The last 64 MiB of them wait on its disk."
-          runbook: docs/operations.md#log-lines-do-not-reach-sap-hana
+          runbook: docs/operations/on-call.md#log-lines-do-not-reach-sap-hana
       - alert: RegistryLogsLost
         expr: >-
           increase(hana_log_dropped_spool_full_total{job="service-registry"}[10m])
@@ -650,4 +650,4 @@ groups:
         annotations:
           summary: "Log lines of {{ $labels.instance }} are lost to SAP HANA: there was no room for more, or it refused them for good"
           try: "`registry hana check` on that machine says why SAP HANA takes none. Its stdout had them."
-          runbook: docs/operations.md#log-lines-do-not-reach-sap-hana
+          runbook: docs/operations/on-call.md#log-lines-do-not-reach-sap-hana

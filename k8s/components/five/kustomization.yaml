@@ -1,4 +1,4 @@
-# Five replicas instead of three. On a running cluster docs/kustomize.md has the steps: the
+# Five replicas instead of three. On a running cluster docs/operations/kustomize.md has the steps: the
 # cluster must admit the new replicas.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

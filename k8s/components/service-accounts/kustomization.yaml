@@ -1,4 +1,4 @@
-# With components/tokens: services log in with their ServiceAccount (docs/kubernetes.md). The
+# With components/tokens: services log in with their ServiceAccount (docs/operations/kubernetes.md). The
 # replicas fetch the public keys from the API server, which every ServiceAccount may do.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

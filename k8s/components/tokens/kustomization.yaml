@@ -1,4 +1,4 @@
-# Every request needs a token (docs/security.md). You make the secret that holds the tokens
+# Every request needs a token (docs/operations/security.md). You make the secret that holds the tokens
 # and their rights. A changed secret takes effect within minutes, without a restart.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

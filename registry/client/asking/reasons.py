@@ -98,7 +98,7 @@ def _trust_advice(code: int) -> str:
         return (
             "Python 3.13 and later require keyUsage in a certificate authority: set"
             f" {CA_SETTING} to the authority's file, or sign the authority again"
-            " (docs/security.md#an-authority-without-key-usage)"
+            " (docs/operations/security.md#an-authority-without-key-usage)"
         )
     if code not in UNKNOWN_AUTHORITY:
         return ""

@@ -58,7 +58,7 @@ def install(
     needs root.
 
     A later run renews the unit, and changes only the settings that you give. It never
-    restarts a running replica. See docs/deployment.md#under-systemd.
+    restarts a running replica. See docs/operations/deployment.md#under-systemd.
     """
     changes = {}
     for option, setting, value in (
@@ -87,7 +87,7 @@ def backup(url: str | None, token_file: Path | None, ca_file: Path | None) -> No
     the first snapshot was saved. It needs root.
 
     A later run renews the units, and changes only the settings that you give. See
-    docs/backups.md#every-hour.
+    docs/operations/backups.md#every-hour.
     """
     with _host() as host:
         hourly_backup.install(host, url, token_file, ca_file)

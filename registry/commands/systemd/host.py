@@ -28,7 +28,7 @@ HIDDEN = ("home", "root", "run/user", "tmp", "var/tmp")
 DEADLINE_S = 120.0
 REINSTALL = (
     "install the package into /opt/service-registry/.venv, with the system's Python"
-    " and umask 022: docs/deployment.md#under-systemd"
+    " and umask 022: docs/operations/deployment.md#under-systemd"
 )
 
 
@@ -109,7 +109,7 @@ class Host:
         if not (self.root / "run/systemd/system").is_dir():  # See sd_booted(3).
             raise CommandFailed(
                 "systemd does not run on this machine. See"
-                " docs/deployment.md#without-systemd and docs/backups.md"
+                " docs/operations/deployment.md#without-systemd and docs/operations/backups.md"
             )
         if not self.is_root_user:
             raise CommandFailed("only root can install units: run it again with sudo")

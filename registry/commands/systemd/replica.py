@@ -142,7 +142,7 @@ def _check_same_replica(former: Mapping[str, str], node_id: str) -> None:
         raise WrongSetting(
             f"this machine is replica {former_id}, and its data cannot become that of"
             f" {node_id}. If it never joined a cluster, stop it, empty {data}, and try"
-            " again. Otherwise see docs/members.md"
+            " again. Otherwise see docs/operations/members.md"
         )
 
 
@@ -153,7 +153,7 @@ def _check_same_cluster(former: Config, new: Config, file: Path) -> None:
     if dropped := sorted(former.cluster.peers.keys() - new.cluster.peers.keys()):
         raise WrongSetting(
             f"--peers lacks {listed(dropped)}, so the replica might not start again. If"
-            f" you have removed members (docs/members.md), edit {file}"
+            f" you have removed members (docs/operations/members.md), edit {file}"
         )
     installed, given = (one.cluster.raft_tls_ca_file for one in (former, new))
     trusted = _authorities(installed)
@@ -162,7 +162,7 @@ def _check_same_cluster(former: Config, new: Config, file: Path) -> None:
             f"{given} has none of the authorities in {installed}, so clients and other"
             " replicas would refuse this replica. Use the folder in which this"
             " cluster's certificates were made, or see"
-            " docs/certificates.md#change-the-authority"
+            " docs/operations/certificates.md#change-the-authority"
         )
 
 

@@ -1,4 +1,4 @@
-"""DNS: the listed instances as A, AAAA and SRV records. See docs/dns.md.
+"""DNS: the listed instances as A, AAAA and SRV records. See docs/guides/dns.md.
 
     udp, tcp -> responder -> questions     what is asked
                           -> zone          what the name means, with ``service_names``

@@ -31,7 +31,7 @@ class DnsFrontend(Frontend):
             log.warning(
                 "DNS needs no token: every client that reaches it finds all services",
                 dns=str(where),
-                hint="see docs/dns.md",
+                hint="see docs/guides/dns.md",
             )
 
     async def run(self) -> None:

@@ -1,6 +1,6 @@
 """The transitions of a circuit breaker, as a table. Pure.
 
-The diagram in docs/routing.md is drawn from it. The leader's outlier detection causes
+The diagram in docs/guides/routing.md is drawn from it. The leader's outlier detection causes
 all of them except for the three that an operator orders.
 """
 

@@ -130,7 +130,7 @@ async def test_no_described_answer_has_a_cause_without_its_kind():
 
 
 def test_the_manual_explains_every_kind():
-    page = (TOP / "docs/http-api.md").read_text()
+    page = (TOP / "docs/reference/http-api.md").read_text()
     section = page.partition("### Causes")[2].partition("###")[0]
 
     assert [kind for kind in CauseKind if f"`{kind}`" not in section] == []

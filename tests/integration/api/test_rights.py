@@ -15,7 +15,7 @@ from registry.protocols.native.rules import RULES
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
-MANUAL = Path("docs/tokens.md").read_text("utf-8")
+MANUAL = Path("docs/reference/tokens.md").read_text("utf-8")
 # The rows between "What each right permits" and the next heading.
 ROW = re.compile(r"^\| (.+?) \| (.*`[A-Z]+ /.+) \|$", re.MULTILINE)
 ROUTE = re.compile(r"`([A-Z]+ /[^`]*)`")

@@ -64,7 +64,7 @@ def test_pods_of_a_link_fail_a_service_over_and_stand_in_for_each_other(tmp_path
     reader = token_file.entry("east", {Right.DISCOVER: ["shop*"]}, admin=False) % digest
     keys = tmp_path / "keys.json"
     keys.write_text(json.dumps({"keys": [issuer.CLUSTER.jwk]}))
-    (text,) = steps("Link another datacenter", "docs/kubernetes.md", "yaml")
+    (text,) = steps("Link another datacenter", "docs/operations/kubernetes.md", "yaml")
     values = yaml.safe_load(text) | {"secure": True}
     values["tokens"] = {"issuers": [{"url": issuer.URL, "keys_file": str(keys)}]}
     with ExitStack() as stack:

@@ -25,11 +25,13 @@ pytestmark = pytest.mark.clients
 
 ON = {"enabled": True}
 ENTRIES, _ = steps(
-    "Services log in with their ServiceAccount", "docs/kubernetes.md", "yaml"
+    "Services log in with their ServiceAccount", "docs/operations/kubernetes.md", "yaml"
 )
 SECURE = {"secure": True, "backup": ON} | yaml.safe_load(ENTRIES)
 SYNC = ON | {"cluster": "prod"}
-LINKS = yaml.safe_load(*steps("Link another datacenter", "docs/kubernetes.md", "yaml"))
+LINKS = yaml.safe_load(
+    *steps("Link another datacenter", "docs/operations/kubernetes.md", "yaml")
+)
 NORTH = {
     "datacenter": "north",
     "from": ["http://[2001:db8::1]:81", "https://n.example"],

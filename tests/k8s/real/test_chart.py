@@ -1,4 +1,4 @@
-"""The steps of docs/kubernetes.md, on a real Kubernetes (`make test-kubernetes`).
+"""The steps of docs/operations/kubernetes.md, on a real Kubernetes (`make test-kubernetes`).
 
 The tests share a release with the page's values, and each leaves three replicas.
 """
@@ -20,7 +20,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.kubernetes
 
-PAGE = "docs/kubernetes.md"
+PAGE = "docs/operations/kubernetes.md"
 LOGIN = "Services log in with their ServiceAccount"
 UPGRADE, ROLL_BACK, FINALIZE = steps("Upgrade, and go back", PAGE)
 NAMESPACE = "platform"
@@ -152,7 +152,7 @@ def test_pod_registers_only_the_name_of_its_service_account(blue):
 
 
 def test_sync_lists_a_pod_and_lets_it_call_a_registered_service(blue):
-    page, back = "docs/sync-kubernetes.md", "Call registered services from pods"
+    page, back = "docs/guides/sync-kubernetes.md", "Call registered services from pods"
     blue.paste(
         "kubectl -n shop run web --image=service-registry:0.4.0 --port=8000 --expose"
         " --command -- python -m http.server 8000"
@@ -186,7 +186,7 @@ def test_sync_lists_a_pod_and_lets_it_call_a_registered_service(blue):
 
 def test_canary_gets_its_share_by_the_labels_of_its_pod(blue):
     # The name of a sync that an administrator has removed is not free at once.
-    page, other_name = "docs/sync-kubernetes.md", {"prod": "canary"}
+    page, other_name = "docs/guides/sync-kubernetes.md", {"prod": "canary"}
     for version in ("v1", "v2"):
         blue.paste(
             f"kubectl -n shop run cart-{version} --image=service-registry:0.4.0"

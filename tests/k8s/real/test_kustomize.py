@@ -1,4 +1,4 @@
-"""The steps of docs/kustomize.md, on a real Kubernetes (`make test-kubernetes`).
+"""The steps of docs/operations/kustomize.md, on a real Kubernetes (`make test-kubernetes`).
 
 The tests share one cluster, and each leaves three replicas. "No request fails" means
 those of a client that keeps its connections and repeats nothing.
@@ -32,7 +32,7 @@ from tests.support.registrations import registration
 
 pytestmark = pytest.mark.kubernetes
 
-PAGE = "docs/kustomize.md"
+PAGE = "docs/operations/kustomize.md"
 SETTLE = "rollout status statefulset/service-registry"
 ANY = "exec statefulset/service-registry --"
 REGISTER = f"{ANY} curl --fail --silent localhost:8100/register --data"

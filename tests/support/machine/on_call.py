@@ -1,9 +1,9 @@
-"""The terminal that docs/operations.md has its reader prepare."""
+"""The terminal that docs/operations/on-call.md has its reader prepare."""
 
 from tests.support.machine.systemd import Machines
 from tests.support.pages import steps
 
-(PREPARE,) = steps("Prepare your terminal", "docs/operations.md")
+(PREPARE,) = steps("Prepare your terminal", "docs/operations/on-call.md")
 # The shell function alone: a test cluster has addresses of its own.
 READY = PREPARE[PREPARE.index("ready()") :]
 

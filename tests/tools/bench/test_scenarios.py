@@ -19,7 +19,7 @@ def _restore_forking(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_every_scenario_has_a_row_in_the_docs() -> None:
-    page = (TOP / "docs" / "benchmarking.md").read_text()
+    page = (TOP / "docs/internals/benchmarking.md").read_text()
 
     assert [name for name in SCENARIOS if f"\n| `{name}` |" not in page] == []
 

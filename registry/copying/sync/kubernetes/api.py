@@ -37,7 +37,7 @@ _GROUPS = {
 _METADATA_ONLY = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1"
 _ADVICE: dict[int, str] = {
     HTTPStatus.UNAUTHORIZED: "; give a valid token in --api-token-file",
-    HTTPStatus.FORBIDDEN: "; see docs/sync-kubernetes.md#rights",
+    HTTPStatus.FORBIDDEN: "; see docs/guides/sync-kubernetes.md#rights",
 }
 
 

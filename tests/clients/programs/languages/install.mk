@@ -1,9 +1,9 @@
-# The functions of docs/languages.md, each in a small service. Node.js needs no build.
+# The functions of docs/guides/languages.md, each in a small service. Node.js needs no build.
 CLIENT_NAMES += languages-go
 
-$(CLIENTS)/languages-go/.installed: $(PROGRAMS)/languages/shop.go docs/languages.md
+$(CLIENTS)/languages-go/.installed: $(PROGRAMS)/languages/shop.go docs/guides/languages.md
 	$(call INSTALL_WITH,go); mkdir -p $(@D) && cp $< $(@D) && \
-	  sed -n '/^```go$$/,/^```$$/p' docs/languages.md | grep -v '^```' > $(@D)/registry.go && \
+	  sed -n '/^```go$$/,/^```$$/p' docs/guides/languages.md | grep -v '^```' > $(@D)/registry.go && \
 	  (cd $(@D) && $(GO_BUILD) shop.go registry.go) && touch $@
 
 # Only a test before a release needs it, so `make install-clients` leaves it out.

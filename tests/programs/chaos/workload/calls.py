@@ -16,7 +16,7 @@ from tests.programs.chaos.workload.web import WRITE_S, Answer, Broken, exchange
 
 NO_CONNECTION = "no_connection"
 NOT_THERE = "unknown_service_id"
-# The 503s after which nothing was done, as docs/http-api.md says.
+# The 503s after which nothing was done, as docs/reference/http-api.md says.
 NOTHING_DONE = frozenset(
     {
         "disk_low",

@@ -43,7 +43,7 @@ def test_every_command_has_a_handler():
 
 
 def test_the_design_lists_every_command():
-    page = (TOP / "docs/design/catalog.md").read_text()
+    page = (TOP / "docs/internals/catalog.md").read_text()
     names = [command.__name__ for command in COMMANDS]
 
     assert [name for name in names if f"\n| `{name}` |" not in page] == []

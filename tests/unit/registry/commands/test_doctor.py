@@ -152,7 +152,7 @@ FINDINGS = [
         "there is no upgrade to finalize",
     ),
     ("partly_reachable", {"a": {"partly_reachable": (PARTLY,)}}, "network of the one"),
-    ("open_http", {n: {"open": True} for n in IDS}, "docs/security.md"),
+    ("open_http", {n: {"open": True} for n in IDS}, "docs/operations/security.md"),
     ("keys_without_tokens", {"b": {"tokens": False, **stored(1)}}, "write_keys"),
     ("keys_nearly_full", {"a": stored(80)}, "delete keys"),
     ("keys_full", {"a": stored(80), "b": {"index": 10, **stored(100)}}, "delete keys"),

@@ -1,0 +1,36 @@
+"""The commands of README.md, run for real."""
+
+import subprocess
+
+import pytest
+
+from tests.support.page_runs import block_counts, documents, run_lines
+from tests.support.pages import TOP, Shell, block_with
+from tests.support.processes.cluster import ProcessCluster
+from tests.support.processes.http import ask
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.mark.parametrize("target", ["run", "test"])
+def test_the_readme_names_targets_of_make(target: str) -> None:
+    assert f"make {target}" in (TOP / "README.md").read_text()
+    command = ["make", target, "--dry-run"]
+    plan = subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=True)
+
+    assert {"run": "registry dev", "test": "pytest"}[target] in plan.stdout
+
+
+def test_the_readme_registers_at_one_replica_and_finds_at_another(
+    cluster: ProcessCluster, shell: Shell
+) -> None:
+    script = block_with("bash", "curl http://localhost:8100/register")
+    registration, found = documents(run_lines(cluster, shell, script))
+    service_id = registration["service_id"]
+    ask(cluster.urls[0], f"/deregister/{service_id}", method="DELETE")
+
+    assert [one["service_id"] for one in found["instances"]] == [service_id]
+
+
+def test_every_block_has_a_test() -> None:
+    assert block_counts("README.md") == {"bash": 2, "python": 0}
