@@ -11,6 +11,7 @@ IMAGE ?= service-registry
 HDBCLI ?= 1
 CAP_PORT ?= 4004
 PAGE ?= demo.html
+DOCS_PORT ?= 8000
 
 VENV := .venv
 PY := $(VENV)/bin/python
@@ -19,7 +20,7 @@ SOURCES := registry cluster typings tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit docs docs-serve install-docs pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -51,6 +52,8 @@ help:
 	@echo "make wheel            build the package for pipx and pip, in dist/"
 	@echo "make image            build the container image (IMAGE=$(IMAGE); HDBCLI=0 for one that may be published)"
 	@echo "make chart-files      copy the alerts and the dashboard into the Helm chart"
+	@echo "make docs             build the manual into a site with a sidebar and a search, in site/"
+	@echo "make docs-serve       build that site, and serve it at http://localhost:$(DOCS_PORT)"
 	@echo "make metrics          write docs/reference/metrics.md"
 	@echo "make pictures         write the pictures of the console in docs/images (needs Chromium)"
 	@echo "make page-libraries   renew the JavaScript libraries of the console (needs npm)"
@@ -82,7 +85,7 @@ test-tools: $(VENV)/.installed-dev
 	$(PYTEST) -m tools $(ARGS)
 
 # All kinds of tests in one run, so that one kind computes while another waits. `make check` runs the two ignored files.
-test-rest: $(VENV)/.installed-dev install-clients install-hana
+test-rest: $(VENV)/.installed-dev install-clients install-hana install-docs
 	$(PYTEST) -m "not (quick or tools or kubernetes or soak or before_release)" --durations=40 \
 	  --ignore tests/test_architecture.py --ignore tests/test_javascript.py $(ARGS)
 
@@ -95,7 +98,7 @@ test-lowest: install-lowest
 	  tests/integration/consul/reading/test_patterns.py \
 	  tests/integration/xds/grpc/test_access.py tests/integration/xds/grpc/test_streams.py $(ARGS)
 
-test-browser: $(VENV)/.installed-dev
+test-browser: $(VENV)/.installed-dev install-docs
 	$(PYTEST) -m browser $(ARGS)
 
 # Only a test before a release needs it.
@@ -244,6 +247,21 @@ chart-files:
 	cp deploy/prometheus/alerts.yaml k8s/chart/files/alerts.yaml
 	cp deploy/grafana/dashboards/service-registry.json k8s/chart/files/dashboard.json
 
+# A link that leads nowhere fails the build.
+docs: $(VENV)/.installed install-docs
+	@$(PY) -m tests.programs.site site
+	@echo "The site is in site/. Its search needs a web server: make docs-serve"
+
+docs-serve: docs
+	@exec $(PY) -m http.server --bind 127.0.0.1 --directory site $(DOCS_PORT)
+
+# The generator is large, and `make test` does not need it.
+install-docs: $(VENV)/docs/.installed
+$(VENV)/docs/.installed: $(LOCKS)/docs.lock | $(VENV)/.created
+	rm -rf $(@D) && $(PY) -m venv --without-pip $(@D)
+	$(PIP) --python $(@D)/bin/python install --no-compile --require-hashes --requirement $<
+	@touch $@
+
 metrics: $(VENV)/.installed
 	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/reference/metrics.md
 
@@ -312,8 +330,9 @@ lock: $(VENV)/.created
 	$(COMPILE) --extra server --constraint $(LOCKS)/build.lock --output-file $(LOCKS)/runtime.lock pyproject.toml
 	$(EXTRA) grpc | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/grpc.lock -
 	$(EXTRA) hana | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/hana.lock -
+	$(GROUP) docs | $(COMPILE) --output-file $(LOCKS)/docs.lock -
 	$(GROUP) sbom | $(COMPILE) --output-file $(LOCKS)/sbom.lock -
 	$(GROUP) dev | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/dev.lock -
 
 clean:
-	rm -rf $(VENV) build dist demo.html *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf $(VENV) build dist site demo.html *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

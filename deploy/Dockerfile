@@ -25,7 +25,8 @@ RUN test "$HDBCLI" = 0 \
  || echo "WARNING: no hdbcli for this platform; all but logs to HANA by SQL works" >&2
 
 FROM packages AS build
-COPY pyproject.toml README.md LICENSE ./
+COPY pyproject.toml README.md CHANGELOG.md LICENSE ./
+COPY docs ./docs
 COPY cluster ./cluster
 COPY registry ./registry
 # The build tools do not get into the image. The modules are compiled here, as containers may

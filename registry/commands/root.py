@@ -20,6 +20,7 @@ COMMANDS = {
     "deregister": "registrations:deregister",
     "dev": "dev:dev",
     "dismiss": "callers:dismiss",
+    "docs": "manual.command:docs",
     "doctor": "doctor:doctor",
     "drain": "registrations:drain",
     "expect": "expect:expect",

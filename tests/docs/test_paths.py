@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from registry.commands.manual.pages import Page
 from tests.docs.manual import CODE, PAGES
 from tests.support.pages import TOP
 
@@ -12,13 +13,12 @@ FOLDERS = ("bench", "cluster", "deploy", "docs", "k8s", "registry", "tests")
 # They exist once something was measured or found.
 WRITTEN = ("bench/results", "tests/programs/fuzz/found")
 LINK = re.compile(r"\]\(([^)\s]+)\)")
-HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 
 
 def missing_files(text: str) -> list[str]:
     """Return the project's files and folders that a page names and that are missing.
 
-    ``registry/http/``, ``tests/e2e/test_*page*.py`` and ``test_votes.py`` are such
+    ``registry/http/``, ``tests/e2e/pages/*.py`` and ``test_votes.py`` are such
     names, ``registry dev`` is none.
     """
     names = [name.rstrip("/") for name in CODE.findall(text)]
@@ -31,18 +31,13 @@ def missing_files(text: str) -> list[str]:
     ]
 
 
-def anchor(heading: str) -> str:
-    """Return the anchor that GitHub gives to a heading."""
-    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
-
-
 def leads_somewhere(page: Path, link: str) -> bool:
     """Tell if a link to a file, or to a heading of a page, has a target."""
     name, _, wanted = link.partition("#")
     target = page.parent / name if name else page
     if not wanted or not target.exists():
         return target.exists()
-    return wanted in map(anchor, HEADING.findall(target.read_text()))
+    return Page(name, target.read_text()).part(wanted) is not None
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
@@ -59,6 +54,15 @@ def test_links_lead_somewhere(page: Path) -> None:
     links = [link for link in LINK.findall(page.read_text()) if "://" not in link]
 
     assert [link for link in links if not leads_somewhere(page, link)] == []
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_links_stay_within_the_manual(page: Path) -> None:
+    """The site and the installed package have no other files."""
+    shown = Page(str(page.relative_to(TOP)), page.read_text())
+    allowed = ("docs/", "CHANGELOG.md", "https://")
+
+    assert [t for t in shown.targets(shown.text) if not t.startswith(allowed)] == []
 
 
 def test_every_page_is_in_the_table_of_contents() -> None:

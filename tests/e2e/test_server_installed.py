@@ -32,7 +32,7 @@ METADATA = {
 }  # fmt: skip
 
 
-def test_the_wheel_holds_the_two_packages_and_nothing_else(wheel: Path) -> None:
+def test_the_wheel_holds_only_the_two_packages_and_the_manual(wheel: Path) -> None:
     listing = ["ls-files", "--cached", "--others", "--exclude-standard"]
     known = subprocess.run(
         ["git", *listing, "registry", "cluster"],
@@ -40,6 +40,10 @@ def test_the_wheel_holds_the_two_packages_and_nothing_else(wheel: Path) -> None:
     ).stdout.split()  # fmt: skip
     assets = "registry/console/assets/"
     expected = {n for n in known if n.startswith(assets) or not n.endswith(".md")}
+    manual = "registry/commands/manual/"
+    pages = [TOP / "CHANGELOG.md", *TOP.glob("docs/**/*.md")]
+    expected.remove(f"{manual}docs")
+    expected |= {f"{manual}{page.relative_to(TOP)}" for page in pages}
     with zipfile.ZipFile(wheel) as archive:
         held = set(archive.namelist())
     (folder,) = {name.partition("/")[0] for name in held if ".dist-info/" in name}
@@ -47,7 +51,9 @@ def test_the_wheel_holds_the_two_packages_and_nothing_else(wheel: Path) -> None:
     assert held == expected | {f"{folder}/{name}" for name in METADATA}
 
 
-def test_installed_server_serves(wheel: Path, tmp_path: Path) -> None:
+def test_installed_server_serves_and_shows_its_manual(
+    wheel: Path, tmp_path: Path
+) -> None:
     programs = install(str(wheel), tmp_path, extra="server")
     program = str(programs / "registry")
     with process_cluster(tmp_path, size=1, start=False) as alone:
@@ -62,7 +68,12 @@ def test_installed_server_serves(wheel: Path, tmp_path: Path) -> None:
         )  # fmt: skip
         replica.send(signal.SIGTERM)
         code = replica.wait()
+    cited = "docs/operations.md#no-replica-leads"
+    runbook = subprocess.check_output(
+        [program, "docs", cited], cwd=tmp_path, env=environment({}), timeout=ENDS_S
+    )
 
+    assert b"registry doctor" in runbook
     assert (page.status, b"<title>" in page.body) == (200, True)
     assert (asked.returncode, code) == (0, 0), asked.stderr
 

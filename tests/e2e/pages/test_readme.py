@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from tests.support.page_runs import block_counts, documents, run_lines
-from tests.support.pages import TOP, Shell, block_with
+from tests.support.pages import TOP, Shell, block_with, blocks
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.http import ask
 
@@ -30,6 +30,10 @@ def test_the_readme_registers_at_one_replica_and_finds_at_another(
     ask(cluster.urls[0], f"/deregister/{service_id}", method="DELETE")
 
     assert [one["service_id"] for one in found["instances"]] == [service_id]
+    (shown,) = blocks("json")
+    first, second = documents(shown.split("\n\n"))
+    assert (first.keys(), second.keys()) == (registration.keys(), found.keys())
+    assert second["instances"][0].keys() == found["instances"][0].keys()
 
 
 def test_every_block_has_a_test() -> None:

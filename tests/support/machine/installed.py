@@ -15,7 +15,10 @@ from packaging.requirements import Requirement
 
 from tests.support.processes.replica import TOP
 
-SOURCES = ("registry", "cluster", "pyproject.toml", "README.md", "LICENSE")
+SOURCES = (
+    *("registry", "cluster", "docs"),
+    *("pyproject.toml", "README.md", "CHANGELOG.md", "LICENSE"),
+)
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 BUILD_S = 120.0
 

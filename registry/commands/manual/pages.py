@@ -1,0 +1,149 @@
+"""The pages of the manual, their sections, and the names that lead to them.
+
+A page's path is the one in the repository, such as ``docs/guides/health.md``. The pages
+directly in ``docs/``, except the contents, are redirects: released versions cite their
+paths, and each of their sections only links to today's place.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from difflib import get_close_matches
+from functools import cached_property
+from pathlib import Path
+
+from registry.commands.failures import CommandFailed, WrongSetting
+
+CONTENTS = "docs/index.md"
+# The first group is the text, and the second the target.
+LINK = re.compile(r"!?\[((?:[^\[\]]|\[[^\[\]]*\])*)\]\(([^)\s]+)\)")
+CODE_BLOCK = re.compile(r"^ *```.*?\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+_HEADING_OR_CODE = re.compile(
+    rf"{CODE_BLOCK.pattern}|^(?P<level>#+) (?P<title>[^\n]+)", re.MULTILINE | re.DOTALL
+)
+
+
+def anchor_of(title: str) -> str:
+    """Return the anchor that GitHub and the site give to a heading."""
+    return re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")
+
+
+@dataclass(frozen=True)
+class Section:
+    """A heading, and the text up to the next heading of any level."""
+
+    level: int
+    title: str
+    text: str
+
+    @property
+    def anchor(self) -> str:
+        return anchor_of(self.title)
+
+
+@dataclass(frozen=True)
+class Page:
+    path: str
+    text: str
+
+    @cached_property
+    def sections(self) -> list[Section]:
+        headings = [m for m in _HEADING_OR_CODE.finditer(self.text) if m["title"]]
+        ends = [*(heading.start() for heading in headings[1:]), len(self.text)]
+        return [
+            Section(len(one["level"]), one["title"], self.text[one.start() : end])
+            for one, end in zip(headings, ends, strict=True)
+        ]
+
+    @property
+    def title(self) -> str:
+        return self.sections[0].title
+
+    @property
+    def is_redirect(self) -> bool:
+        return posixpath.dirname(self.path) == "docs" and self.path != CONTENTS
+
+    def part(self, anchor: str) -> str | None:
+        """Return a section with its subsections; without an anchor, the whole page."""
+        if not anchor:
+            return self.text
+        sections = iter(self.sections)
+        first = next((one for one in sections if one.anchor == anchor), None)
+        if first is None:
+            return None
+        texts = [first.text]
+        for section in sections:
+            if section.level <= first.level:
+                break
+            texts.append(section.text)
+        return "".join(texts)
+
+    def target(self, link: str) -> str:
+        """Return where a link of this page leads, as ``PATH`` or ``PATH#ANCHOR``."""
+        if "://" in link:
+            return link
+        if link.startswith("#"):
+            return self.path + link
+        return posixpath.normpath(posixpath.join(posixpath.dirname(self.path), link))
+
+    def targets(self, text: str) -> Iterator[str]:
+        return (self.target(link) for _, link in LINK.findall(text))
+
+
+class Manual:
+    """Raises CommandFailed if the pages were not installed."""
+
+    def __init__(self, top: Path = Path(__file__).parent) -> None:
+        self._top = top
+        if not (top / CONTENTS).is_file():
+            raise CommandFailed(
+                "this installation has no manual: it was built without the folder docs/"
+            )
+
+    def page(self, path: str) -> Page:
+        return Page(path, (self._top / path).read_text(encoding="utf-8"))
+
+    @cached_property
+    def contents(self) -> list[str]:
+        """The paths of all pages, in the order of the table of contents."""
+        page = self.page(CONTENTS)
+        listed = page.text.partition("\n## ")[2]
+        return list(dict.fromkeys(page.targets(listed)))
+
+    def paths_named(self, name: str) -> list[str]:
+        """Return the pages whose path ends with ``name``, the best one first.
+
+        The ending ``.md`` may be left out. ``docs/dns.md`` names the redirect, but
+        ``dns`` only names it if no page of today has that name.
+        """
+        ending = "/" + name.lower().removesuffix(".md").lstrip("./") + ".md"
+        at_top = sorted(f"docs/{file.name}" for file in self._top.glob("docs/*.md"))
+        for paths in (self.contents, at_top):
+            if found := [p for p in paths if f"/{p.lower()}".endswith(ending)]:
+                return found
+        return []
+
+    def find(self, citation: str) -> tuple[Page, str]:
+        """Return the page and the text that ``NAME`` or ``NAME#ANCHOR`` leads to.
+
+        Raises WrongSetting.
+        """
+        name, _, anchor = citation.partition("#")
+        paths = self.paths_named(name)
+        if not paths:
+            stems = {Path(path).stem: path for path in reversed(self.contents)}
+            similar = get_close_matches(Path(name).stem, stems, n=1)
+            hint = f" Did you mean {stems[similar[0]]}?" if similar else ""
+            raise WrongSetting(
+                f"the manual has no page {name!r}.{hint} `registry docs` lists all"
+            )
+        page, anchor = self.page(paths[0]), anchor.lower()
+        text = page.part(anchor)
+        if page.is_redirect:
+            moved_to = next(page.targets(text or page.text))
+            return self.find(moved_to if text else f"{moved_to}#{anchor}")
+        if text is None:
+            known = "".join(f"\n  {page.path}#{s.anchor}" for s in page.sections[1:])
+            raise WrongSetting(f"{page.path} has no section {anchor!r}. It has:{known}")
+        return page, text

@@ -1,0 +1,21 @@
+"""The paths that released messages, alerts and charts cite lead to today's pages."""
+
+from pathlib import Path
+
+import pytest
+
+from registry.commands.manual.pages import Manual
+from tests.support.pages import TOP
+
+CITED = Path(__file__).with_name("released_citations.txt").read_text().split()
+
+
+@pytest.mark.parametrize("citation", CITED)
+def test_a_released_citation_leads_to_a_page(citation: str) -> None:
+    manual = Manual(TOP)
+    path, _, anchor = citation.partition("#")
+    page, text = manual.find(citation)
+
+    assert manual.page(path).part(anchor), "a browser needs the file and the heading"
+    assert page.path in manual.contents
+    assert text.startswith("##" if anchor else "# ")

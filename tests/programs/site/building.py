@@ -1,0 +1,84 @@
+"""Builds the manual into a site with a sidebar and a search, with Zensical.
+
+The pages are written for GitHub. So the site is built from a copy of them, which also
+has the changelog and the hints for the search.
+"""
+
+import posixpath
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import click
+import yaml
+
+from registry.commands.manual.pages import CONTENTS, LINK, Manual, Page
+
+TOP = Path(__file__).parents[3]
+GENERATOR = TOP / ".venv/docs/bin/zensical"
+SETTINGS = Path(__file__).with_name("settings.yaml")
+BUILD_S = 300.0
+CHANGELOG = "CHANGELOG.md"
+# A site holds only what is in docs/.
+CHANGELOG_ON_SITE = "docs/reference/changelog.md"
+
+
+class BrokenManual(Exception):
+    """The generator has failed, or has found a link that leads nowhere."""
+
+
+def build(site: Path, top: Path = TOP) -> None:
+    """Write the site of the repository ``top``; ``site`` is replaced."""
+    manual = Manual(top)
+    with TemporaryDirectory() as folder:
+        copy = Path(folder)
+        shutil.copytree(top / "docs", copy / "docs")
+        paths = [str(file.relative_to(top)) for file in top.glob("docs/**/*.md")]
+        for page in map(manual.page, [*paths, CHANGELOG]):
+            (copy / on_site(page.path)).write_text(for_site(page))
+        entries = yaml.safe_dump({"nav": sidebar(manual.page(CONTENTS))})
+        (copy / "mkdocs.yml").write_text(SETTINGS.read_text() + entries)
+        done = subprocess.run(
+            [GENERATOR, "build", "--strict"],
+            cwd=copy, capture_output=True, text=True, timeout=BUILD_S, check=False,
+        )  # fmt: skip
+        if done.returncode:
+            findings = click.unstyle(done.stdout + done.stderr)
+            if "--strict flag" in findings:
+                findings = findings.partition("Traceback (most recent")[0]
+            raise BrokenManual(findings)
+        shutil.rmtree(site, ignore_errors=True)
+        shutil.copytree(copy / "site", site)
+
+
+def on_site(path: str) -> str:
+    return path.replace(CHANGELOG, CHANGELOG_ON_SITE)
+
+
+def for_site(page: Page) -> str:
+    def relinked(link: re.Match[str]) -> str:
+        target = page.target(link[2])
+        if "://" in target or CHANGELOG not in page.path + target:
+            return link[0]
+        folder = posixpath.dirname(on_site(page.path))
+        return f"[{link[1]}]({posixpath.relpath(on_site(target), folder)})"
+
+    is_signpost = page.is_redirect or page.path == CONTENTS
+    hint = "---\nsearch:\n  exclude: true\n---\n" if is_signpost else ""
+    return hint + LINK.sub(relinked, page.text)
+
+
+def sidebar(contents: Page) -> list[object]:
+    """Turn the headings and lists of the table of contents into nested entries."""
+    levels: list[list[object]] = [[{"Home": "index.md"}]]
+    for section in contents.sections[1:]:
+        entries: list[object] = [
+            {title: on_site(contents.target(link)).removeprefix("docs/")}
+            for title, link in LINK.findall(section.text)
+        ]
+        del levels[section.level - 1 :]
+        levels[-1].append({section.title: entries})
+        levels.append(entries)
+    return levels[0]
