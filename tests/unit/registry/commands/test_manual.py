@@ -69,7 +69,7 @@ def test_a_wrong_citation_gets_advice(citation: str, advice: str) -> None:
     ("question", "found"),
     [
         ("restoring snapshots", "#restore-a-snapshot"),
-        ("RegistryNoLeader", "docs/operations/on-call.md"),
+        ("RegistryHasNoLeader", "docs/operations/on-call.md"),
         ("--search canary", "docs/guides/canary.md"),
     ],
 )
