@@ -22,7 +22,12 @@ MIGRATION = "docs/guides/migration.md"
 
 @pytest.mark.parametrize(
     "page",
-    ["docs/reference/consul.md", "docs/reference/eureka.md", "docs/guides/keys.md"],
+    [
+        "docs/reference/consul.md",
+        "docs/reference/eureka.md",
+        "docs/guides/keys.md",
+        "docs/reference/keys.md",
+    ],
 )
 def test_every_command_of_the_page_succeeds(
     cluster: ProcessCluster, shell: Shell, page: str
