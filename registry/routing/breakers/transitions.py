@@ -1,7 +1,7 @@
 """The transitions of a circuit breaker, as a table. Pure.
 
-The diagram in docs/guides/routing.md is drawn from it. The leader's outlier detection causes
-all of them except for the three that an operator orders.
+The leader's outlier detection causes all of them except for the three that an operator
+orders. docs/reference/routing.md#all-states-of-a-breaker shows the table.
 """
 
 from dataclasses import dataclass
@@ -32,7 +32,7 @@ class Transition:
     before: BreakerState | None
     event: Event
     after: BreakerState
-    # A label of the diagram, which allows no colon and no semicolon.
+    # When it happens, in the words of the manual.
     meaning: str
 
 
@@ -56,26 +56,24 @@ class Step:
 _S = BreakerState
 TRANSITIONS = (
     Transition(_S.CLOSED, Event.TRIPPED, _S.OPEN, "calls fail or are slow"),
-    Transition(_S.CLOSED, Event.WATCHED, _S.MONITOR, "the same, in mode monitor"),
-    Transition(_S.MONITOR, Event.OVER, _S.CLOSED, "the time is over"),
-    Transition(_S.OPEN, Event.OVER, _S.HALF_OPEN, "the time is over"),
-    Transition(_S.OPEN, Event.CHECKED, _S.HALF_OPEN, "a check passed after open_ms"),
-    Transition(
-        _S.HALF_OPEN, Event.PASSED, _S.CLOSED, "half_open_successes calls passed"
-    ),
+    Transition(_S.CLOSED, Event.WATCHED, _S.MONITOR, "the same, in mode `monitor`"),
+    Transition(_S.MONITOR, Event.OVER, _S.CLOSED, "the wait is over"),
+    Transition(_S.OPEN, Event.OVER, _S.HALF_OPEN, "the wait is over"),
+    Transition(_S.OPEN, Event.CHECKED, _S.HALF_OPEN, "a check passed after `open_ms`"),
+    Transition(_S.HALF_OPEN, Event.PASSED, _S.CLOSED, "enough trial calls passed"),
     Transition(
         _S.HALF_OPEN, Event.FAILED, _S.OPEN, "a trial call failed, or all are slow"
     ),
-    Transition(_S.HALF_OPEN, Event.OVER, _S.HALF_OPEN, "half_open_timeout_ms is over"),
+    Transition(_S.HALF_OPEN, Event.OVER, _S.HALF_OPEN, "a round is over"),
     Transition(_S.HALF_OPEN, Event.UNUSED, _S.CLOSED, "3 rounds without a trial call"),
-    Transition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "mode disabled or monitor"),
-    Transition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "mode disabled or monitor"),
-    Transition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "mode disabled or enforce"),
+    Transition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
+    Transition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
+    Transition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
     Transition(_S.FORCED_OPEN, Event.OVER, _S.CLOSED, "the time limit is over"),
     Transition(_S.DISABLED, Event.OVER, _S.CLOSED, "the time limit is over"),
-    Transition(None, Event.FORCED_OPEN, _S.FORCED_OPEN, "an operator forces it open"),
-    Transition(None, Event.DISABLED, _S.DISABLED, "an operator switches it off"),
-    Transition(None, Event.RESET, _S.CLOSED, "an operator resets it"),
+    Transition(None, Event.FORCED_OPEN, _S.FORCED_OPEN, "`force-open`"),
+    Transition(None, Event.DISABLED, _S.DISABLED, "`force-closed`"),
+    Transition(None, Event.RESET, _S.CLOSED, "`reset`"),
 )
 
 # The state after an event, for the transitions that the leader decides.
@@ -84,14 +82,3 @@ AFTER: dict[tuple[BreakerState, Event], BreakerState] = {
     for transition in TRANSITIONS
     if transition.before is not None
 }
-
-ANY = "any_state"
-
-
-def diagram() -> str:
-    """Return the table as a Mermaid state diagram."""
-    lines = ["stateDiagram-v2", f"    [*] --> {_S.CLOSED.value}"]
-    for transition in TRANSITIONS:
-        before = ANY if transition.before is None else transition.before.value
-        lines.append(f"    {before} --> {transition.after.value}: {transition.meaning}")
-    return "\n".join(lines) + "\n"

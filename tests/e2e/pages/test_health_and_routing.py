@@ -1,4 +1,4 @@
-"""The commands of the pages on health, routing and watching, run for real."""
+"""The commands of the pages on health, outages, routing and watching, run for real."""
 
 import orjson
 import pytest
@@ -14,13 +14,15 @@ from tests.support.page_runs import (
 )
 from tests.support.pages import Shell, block_with, blocks
 from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.duties import listed
+from tests.support.processes.duties import listed, register
+from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
 ROUTING, WATCHING = "docs/guides/routing.md", "docs/reference/watching.md"
+ROUTING_RULES, OUTAGES = "docs/reference/routing.md", "docs/guides/outages.md"
 
 
 @pytest.mark.parametrize(
@@ -32,22 +34,37 @@ def test_every_command_of_the_page_succeeds(
     run_every_command(cluster, shell, page)
 
 
-def test_picks_reports_and_policies_answer_as_the_page_says(
+def test_picks_and_reports_answer_as_the_pages_say(
     cluster: ProcessCluster, shell: Shell
 ) -> None:
     with registered(cluster, "my-service", "my-service-1", 8500):
         script = block_with("bash", "/route/my-service", ROUTING)
+        script += block_with("bash", "/route/my-service", ROUTING_RULES)
         printed = run_lines(cluster, shell, script)
-    plain, hashed, leased, explained, report, breakers, _, policy = documents(printed)
+    plain, report, hashed, tracked, explained = documents(printed)
 
-    for picked in (plain, hashed, leased, explained):
+    for picked in (plain, hashed, tracked, explained):
         assert picked["instance"]["host"] == "my-service-1"
-    assert hashed["policy"] == "consistent_hash"
-    assert leased["report_to"] == f"{cluster['c'].url}/report"
-    assert [candidate["kept"] for candidate in explained["candidates"]] == [True]
     assert report["accepted"] == 1
-    assert breakers["breakers"] == []
-    assert policy["balancing"]["policy"] == "p2c"
+    assert hashed["policy"] == "consistent_hash"
+    assert tracked["report_to"] == f"{cluster['c'].url}/report"
+    assert [candidate["kept"] for candidate in explained["candidates"]] == [True]
+
+
+@pytest.mark.before_release
+def test_an_outage_is_explained_and_dismissed(
+    cluster: ProcessCluster, shell: Shell
+) -> None:
+    crashed = register(cluster.urls[0], "checkout", "checkout-1", 9000)
+    ask(cluster.urls[0], f"/deregister/{crashed}?crashed=exit+code+3", method="DELETE")
+    cluster.wait_caught_up()
+    finding, *others = blocks("bash", OUTAGES)
+
+    _, why, _ = run_lines(cluster, shell, finding)
+    printed = run_lines(cluster, shell, "".join(others))
+
+    assert "exit code 3" in why
+    assert orjson.loads(printed[-1])["health"] == "dismissed"
 
 
 def test_stream_and_long_poll_report_a_change(
@@ -87,4 +104,5 @@ def test_the_registration_with_a_check_is_taken(
 
 
 def test_every_block_has_a_test() -> None:
-    assert block_counts(WATCHING) == {"bash": 1, "python": 0}
+    for page in (WATCHING, ROUTING_RULES):
+        assert block_counts(page) == {"bash": 1, "python": 0}

@@ -7,13 +7,7 @@ from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.policy import BreakerMode, BreakerSettings, Window
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
-from registry.routing.breakers.transitions import (
-    AFTER,
-    TRANSITIONS,
-    Event,
-    Step,
-    diagram,
-)
+from registry.routing.breakers.transitions import AFTER, TRANSITIONS, Event, Step
 
 SETTINGS = BreakerSettings()
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
@@ -505,15 +499,8 @@ def test_a_new_leader_counts_the_time_in_full() -> None:
     assert followed.look() is None
 
 
-def test_the_diagram_has_every_transition_and_state() -> None:
-    drawn = diagram()
-
-    lines = drawn.splitlines()
-    assert len(lines) == 2 + len(TRANSITIONS)
-    assert all(":" not in each.meaning for each in TRANSITIONS)
-    for state in BreakerState:
-        assert f"--> {state.value}" in drawn
-    assert "    half_open --> closed: half_open_successes calls passed" in lines
+def test_a_transition_leads_to_every_state() -> None:
+    assert {transition.after for transition in TRANSITIONS} == set(BreakerState)
 
 
 def test_an_open_breaker_closes_only_after_trials_or_by_its_policy() -> None:
