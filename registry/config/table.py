@@ -1,8 +1,9 @@
 """Every setting, once: file key, environment name, parser, meaning. A literal table.
 
-`registry serve`, `registry config` and docs/reference/configuration.md all use it, so a setting
-that is not here does not exist. The defaults are in ``registry.config.settings``. Names
-without our prefix, such as SERVICE_TTL, are those of the earlier registry.
+`registry serve`, `registry config` and docs/reference/configuration.md all use it, so a
+setting that is not here does not exist. After a change, run `make settings`. The
+defaults are in ``registry.config.settings``. Names without our prefix, such as
+SERVICE_TTL, are those of the earlier registry.
 """
 
 from dataclasses import dataclass
@@ -52,7 +53,8 @@ SETTINGS: tuple[Setting, ...] = (
         "bind_address",
         "SERVICE_REGISTRY_BIND",
         address(min_port=0, is_own=True),
-        "where HTTP is served, `[::]` for IPv4 and IPv6; port 0 lets the system choose",
+        "address of the HTTP API; `[::]` serves IPv4 and IPv6, and port 0 picks a free"
+        " port",
     ),
     Setting(
         "log_level",
@@ -64,26 +66,26 @@ SETTINGS: tuple[Setting, ...] = (
         "log_format",
         "SERVICE_REGISTRY_LOG_FORMAT",
         one_of("auto", "json", "console"),
-        "json, console or auto; auto means console on a terminal, otherwise json",
+        "json, console or auto (console on a terminal, otherwise json)",
     ),
     Setting(
         "request_deadline_seconds",
         "SERVICE_REGISTRY_REQUEST_DEADLINE",
         seconds(min_s=0.1, max_s=300),
-        "how long a request may wait for the cluster, elections included",
+        "how long a request may wait for the cluster",
     ),
     Setting(
         "connection_drain_seconds",
         "SERVICE_REGISTRY_CONNECTION_DRAIN",
         seconds(min_s=0, max_s=300),
-        "how long a stopping replica keeps connections open for a last request; 0"
-        " closes them at once",
+        "how long a stopping replica waits for its clients to leave",
     ),
     Setting(
         "service_ttl_seconds",
         "SERVICE_TTL",
         seconds(min_s=MIN_TTL_SECONDS, max_s=MAX_TTL_SECONDS, zero="never"),
-        "how long a registration lasts without a heartbeat or a passing check",
+        "default lease: how long a registration lives without a heartbeat or a passing"
+        " check; 0 never expires",
     ),
     Setting(
         "health_check.interval_seconds",
@@ -95,7 +97,7 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.timeout_seconds",
         "HEALTH_CHECK_TIMEOUT",
         seconds(min_s=0.05, max_s=300),
-        "how long a check may take",
+        "time-out of one check",
     ),
     Setting(
         "health_check.failure_threshold",
@@ -107,7 +109,7 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.success_threshold",
         "HEALTH_CHECK_SUCCESSES",
         count(min_count=1, max_count=1000),
-        "successes in a row before an unhealthy instance is healthy again",
+        "passes in a row before an instance is healthy again",
     ),
     Setting(
         "health_check.initial_status",
@@ -120,8 +122,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.deregister_after_seconds",
         "",
         seconds(min_s=1, max_s=31_536_000, zero="never"),
-        "how long an instance with a check is kept after its lease has expired; 0"
-        " keeps it forever",
+        "how long a checked instance is kept after its lease expires; 0 keeps it"
+        " forever",
     ),
     Setting(
         "health_check.allow",
@@ -139,8 +141,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "networks from which a failed check keeps the beginning of the answer's body,"
-        " beside the address that registered the check",
+        "networks whose failed checks show the start of their answer; the address that"
+        " registered the check always does",
     ),
     Setting(
         "health_check.tls_verify",
@@ -158,14 +160,14 @@ SETTINGS: tuple[Setting, ...] = (
         "registration.exclusive_address",
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
-        "if another service has the same address: warn, or replace its registration"
-        " (with tokens, that needs the right to register every service)",
+        "warn or replace, when another service registers the same address; with tokens,"
+        " replacing needs the right to register every service",
     ),
     Setting(
         "consul.datacenter",
         "SERVICE_REGISTRY_CONSUL_DATACENTER",
         parse_datacenter,
-        "name of this datacenter: in the console, for Consul's clients and in DNS",
+        "name of this datacenter in the console, Consul's API and DNS",
         alias="datacenter",
         env_alias="SERVICE_REGISTRY_DATACENTER",
     ),
@@ -173,8 +175,8 @@ SETTINGS: tuple[Setting, ...] = (
         "consul.agent_per_machine",
         "SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE",
         parse_flag,
-        "let Consul's paths under agent/ show and change only what the calling machine"
-        " has registered, as Nomad needs it",
+        "limit Consul's agent/ paths to what the calling machine has registered; Nomad"
+        " needs this",
     ),
     Setting(
         "load_balancing.strategy",
@@ -192,7 +194,7 @@ SETTINGS: tuple[Setting, ...] = (
         "dns.bind_address",
         "SERVICE_REGISTRY_DNS_BIND",
         address(is_own=True),
-        "where DNS is served over UDP and TCP, such as 0.0.0.0:8600; off by default",
+        "address for DNS over UDP and TCP, such as 0.0.0.0:8600; off by default",
     ),
     Setting(
         "dns.zone",
@@ -210,13 +212,13 @@ SETTINGS: tuple[Setting, ...] = (
         "xds.bind_address",
         "SERVICE_REGISTRY_XDS_BIND",
         address(is_own=True),
-        "where xDS is served over gRPC, such as 0.0.0.0:18000; off by default",
+        "address for xDS over gRPC, such as 0.0.0.0:18000; off by default",
     ),
     Setting(
         "cluster.node_id",
         "SERVICE_REGISTRY_NODE_ID",
         parse_node_id,
-        "this replica's id among the peers; a replica without peers is called registry",
+        "this replica's id in cluster.peers; default without peers: registry",
     ),
     Setting(
         "cluster.peers",
@@ -228,7 +230,7 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.data_dir",
         "SERVICE_REGISTRY_DATA_DIR",
         parse_path,
-        "where the Raft log is kept; default: service-registry in the XDG state folder",
+        "folder of the Raft log; default: service-registry in the XDG state folder",
     ),
     Setting(
         "cluster.raft_bind",
@@ -246,19 +248,19 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.raft_key_file",
         "SERVICE_REGISTRY_RAFT_KEY_FILE",
         parse_path,
-        "shared key of the members, made by registry keygen",
+        "the Raft key that all members share, made by registry keygen",
     ),
     Setting(
         "cluster.raft_tls_cert_file",
         "SERVICE_REGISTRY_RAFT_TLS_CERT_FILE",
         parse_path,
-        "this replica's certificate for its peers; preferred to the shared key",
+        "this replica's certificate for its peers; preferred to the Raft key",
     ),
     Setting(
         "cluster.raft_tls_key_file",
         "SERVICE_REGISTRY_RAFT_TLS_KEY_FILE",
         parse_path,
-        "private key of the certificate for the peers",
+        "private key of the Raft certificate",
     ),
     Setting(
         "cluster.raft_tls_ca_file",
@@ -288,7 +290,7 @@ SETTINGS: tuple[Setting, ...] = (
         "metrics.max_services",
         "SERVICE_REGISTRY_METRICS_MAX_SERVICES",
         count(min_count=0, max_count=10_000),
-        "how many services have metrics of their own, besides those that are down",
+        "how many services get their own metrics, besides those that are down",
     ),
     Setting(
         "metrics.open_details",
@@ -300,7 +302,7 @@ SETTINGS: tuple[Setting, ...] = (
         "tls.cert_file",
         "SERVICE_REGISTRY_TLS_CERT_FILE",
         parse_path,
-        "certificate of the HTTP port, which then serves https instead of http",
+        "certificate of the HTTP port; turns on https",
     ),
     Setting(
         "tls.key_file",
@@ -312,7 +314,8 @@ SETTINGS: tuple[Setting, ...] = (
         "tls.client_ca_file",
         "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE",
         parse_path,
-        "certificate authority for clients; without tokens, each needs a certificate",
+        "certificate authority for clients; without tokens, every client needs a"
+        " certificate",
     ),
     Setting(
         "hana.odata_url",
@@ -338,7 +341,7 @@ SETTINGS: tuple[Setting, ...] = (
         "hana.password_file",
         "HANA_PASSWORD_FILE",
         parse_path,
-        "file that holds the password; an alternative to hana.password",
+        "file with the password, instead of hana.password",
     ),
     Setting(
         "hana.tls_ca_file",

@@ -1,4 +1,4 @@
-"""docs/reference/metrics.md lists every metric, and none has a label with unbounded values.
+"""The manual lists every metric, and none has a label with unbounded values.
 
 tests/e2e/test_insight.py compares the list with a running replica.
 """

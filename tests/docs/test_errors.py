@@ -1,8 +1,9 @@
-"""The tables of errors in docs/reference/http-api.md say what clients get."""
+"""docs/reference/http-api.md lists the errors that clients get, and all routes."""
 
 import re
 
 from registry.errors import RegistryError
+from registry.protocols.native.openapi.operations import OPERATIONS
 from registry.protocols.native.openapi.problems import leaves
 from tests.support.pages import TOP
 
@@ -38,3 +39,16 @@ def test_the_page_lists_every_error_with_its_status() -> None:
     }
 
     assert told() == errors | {BY_HTTP}
+
+
+def test_the_page_names_every_path() -> None:
+    """Except for the files that the console loads."""
+    text = (TOP / "docs/reference/http-api.md").read_text()
+    named = set(re.findall(r"`(?:[A-Z]+ )?(/[^`?]*)", text))
+    paths = {
+        request.split()[1].replace("{service_name}", "{name}")
+        for requests in OPERATIONS.values()
+        for request in requests
+    }
+
+    assert paths - named == {"/page.css", "/page.js", "/stream.js", "/page/{file}"}

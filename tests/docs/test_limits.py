@@ -1,13 +1,12 @@
-"""The tables of docs/reference/limits.md say what the code does: numbers, codes and metrics."""
+"""docs/reference/limits.md has the numbers, codes and metrics of the code."""
 
 import re
-from itertools import chain
 
 import pytest
 
 from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
-from registry import errors, pacer
+from registry import errors
 from registry.catalog import limits
 from registry.catalog.policy_history import MAX_UNDONE
 from registry.client.asking import transport
@@ -22,9 +21,9 @@ from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.copying.sync.kubernetes.pods import LABELS_S
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
-from registry.health.leases import heartbeats, patience
-from registry.health.probes import aliases, http, resolver
+from registry.health.leases import heartbeats
 from registry.health.probes import bodies as probe_bodies
+from registry.health.probes import http, resolver
 from registry.http import server, watchers
 from registry.http.access import audit, gate, logins, token_file
 from registry.http.answers import MAX_STREAM_S
@@ -46,7 +45,7 @@ from registry.keys.limits import (
     MAX_VALUE_BYTES,
 )
 from registry.locks import limits as lock_limits
-from registry.node import issuer_fetch
+from registry.node import health_checks, issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
 from registry.protocols.consul.keys import (
@@ -56,7 +55,7 @@ from registry.protocols.consul.keys import (
     tree_reads,
 )
 from registry.protocols.consul.missing_features import STRANGERS_WAIT_S
-from registry.protocols.consul.reading import live_query, query_cache
+from registry.protocols.consul.reading import query_cache
 from registry.protocols.consul.reading.callers import MAX_FOLLOWERS
 from registry.protocols.consul.reading.filtering import expressions, patterns
 from registry.protocols.consul.writing.checks import MAX_NOTES_LENGTH
@@ -70,13 +69,11 @@ from registry.protocols.consul.writing.services import (
     MAX_PORTS,
 )
 from registry.protocols.dns import (
-    caller_notes,
     known_names,
     listings,
     questions,
     responder,
     tcp,
-    udp,
 )
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
@@ -111,13 +108,12 @@ from registry.protocols.xds import (
 )
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
-from registry.routing.outcomes import attribution, pending, stand_ins
-from registry.routing.picks import leases, permit_exchange
+from registry.routing.outcomes import attribution, pending
+from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
 from registry.services import (
     client_troubles,
-    export,
     lock_watches,
     machine_list,
     refusals,
@@ -125,7 +121,6 @@ from registry.services import (
 )
 from registry.services.callers import lookups
 from registry.services.callers.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
-from registry.services.callers.reporter import MAX_BYTES as CALLERS_BYTES
 from registry.services.keys import old_values, trees
 from registry.services.keys import writes as key_writes
 from registry.services.keys.writes import MAX_DELETE_ROUNDS
@@ -133,13 +128,11 @@ from registry.services.machines import MAX_AT_AN_ADDRESS
 from registry.services.states.series import MAX_DOWN, MAX_VERSIONS
 from registry.services.syncs import (
     MAX_RIGHTS_BYTES,
-    MAX_UNRENEWED_BYTES,
     MAX_WITH_METRICS,
 )
 from registry.services.versions import comparisons, counter, last_hour, marks
 from registry.services.versions.answers import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.services.watch import MAX_REMEMBERED
-from registry.services.why_links import MAX_NAMED as MAX_NAMED_LINKS
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
 from tests.support.pages import TOP
@@ -167,287 +160,283 @@ QUERIES = query_cache.Bounds()
 STREAMS = stream.Bounds()
 # By how a row begins: the bound, as the code has it.
 BOUNDS = {
-    "registrations, including": f"{limits.MAX_REGISTRATIONS:,}",
+    "registrations, including machines": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
-    "size of all": _size(limits.MAX_BYTES),
-    "share of these three": f"{limits.LINKS_SHARE:.0%}",
+    "size of all registrations": _size(limits.MAX_BYTES),
+    "share of these": f"{limits.LINKS_SHARE:.0%}",
     "instances of one service": "none",
     "tags of one registration": f"{limits.MAX_TAGS} ({_size(limits.MAX_TAGS_BYTES)})",
     "metadata of one registration": (
         f"{limits.MAX_METADATA_KEYS} keys ({_size(limits.MAX_METADATA_BYTES)})"
     ),
     "request body": _size(MAX_BODY_BYTES),
-    "body with a `note`": _size(MAX_EXPLAINED_BYTES),
-    "request line of a write": _size(connection.MAX_EXPLAINED_LINE_BYTES),
-    "names and tags that a service": f"{limits.MAX_LEFT_CLAIMS:,}, for a day",
-    "such tags of one service": f"{limits.MAX_LEFT_TAGS_OF_SERVICE}",
-    "names of the services that a sync": _size(MAX_UNRENEWED_BYTES),
-    "clients that watch": {0.75: "three quarters of the connections"}[
-        watchers.WATCHERS_SHARE
-    ],
-    "free disk": _size(Limits().disk_low_bytes),
+    "request body with a `note`": _size(MAX_EXPLAINED_BYTES),
+    "streams and blocking": (
+        {0.75: "three quarters of the connections"}[watchers.WATCHERS_SHARE]
+    ),
+    "free disk that a replica": _size(Limits().disk_low_bytes),
     # Overload
-    "wait of a listing": WAIT_S[Priority.COSTLY],
-    "wait of a registration": WAIT_S[Priority.REGISTRATION],
+    "queue time of a costly": WAIT_S[Priority.COSTLY],
+    "queue time of a registration": WAIT_S[Priority.REGISTRATION],
     "writes that wait": f"{Limits().waiting_commands:,}",
-    "addresses whose": f"{patience.MAX_ADDRESSES:,}",
     "heartbeats that wait": f"{heartbeats.MAX_WAITING:,}",
     "registrations that wait": f"{write_queue.MAX_WAITING:,}",
-    "bodies above 64 KiB": _size(large_bodies.MAX_HELD_BYTES),
-    "waiting writes of up to 16 KiB": _size(key_writes.SMALL_WAITING_BYTES),
-    "waiting writes that are larger": _size(key_writes.LARGE_WAITING_BYTES),
-    "copies of lists": _size(trees.MAX_BYTES),
-    "answers with one value": _size(key_reads.MAX_SHARED_BYTES),
-    "part of a list": _size(tree_reads.MAX_SHARED_BYTES),
-    "replaced values that": _size(old_values.MAX_BYTES),
-    "time to read a list": f"{MAX_STREAM_S:g} s",
-    "lists of `GET": f"{prometheus.MAX_AT_ONCE}",
+    "`GET /sd/prometheus` answers": f"{prometheus.MAX_AT_ONCE}",
     # Requests and connections
-    "open HTTP": "open files allowed, less "
-    f"{open_files.RESERVED_DESCRIPTORS}, less a quarter of the rest "
-    f"(at most {open_files.MAX_FOR_CHECKS:,}) for health checks",
-    "request line": _size(connection.MAX_LINE_BYTES),
+    "request line, or one header": _size(connection.MAX_LINE_BYTES),
+    "request line with `crashed`": _size(connection.MAX_EXPLAINED_LINE_BYTES),
     "headers of a request": f"{connection.MAX_HEADERS}",
     "time for a body": f"{_default('body_within_s'):g} s",
     "silence of a client's": f"{DEAD_AFTER_MS // 1000} s",
     "wait for the first": f"{_default('keep_alive_s'):g} s",
-    "wait for a client that does": f"{server.STUCK_S:g} s",
-    "TLS: the client's": f"{server.HANDSHAKE_S:g} s each",
+    "wait for a client": f"{server.STUCK_S:g} s",
+    "TLS: the first": f"{server.HANDSHAKE_S:g} s each",
     "services in one page": f"{options.MAX_PAGE:,}",
     "targets in one answer": f"{prometheus.MAX_TARGETS:,}",
     # Tokens
     "length of a token": f"{gate.MAX_TOKEN_CHARS:,} characters",
-    "file or folder": f"{_size(token_file.MAX_FILE_BYTES)}, "
-    f"{token_file.MAX_FILES} files, {token_file.MAX_HOLDERS:,} entries, "
-    f"{token_file.MAX_ISSUERS} issuers",
-    "fetch of an issuer's": f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
-    f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys",
-    "requests with a token": "that many a second at each replica, and in one burst",
+    "file or folder": (
+        f"{_size(token_file.MAX_FILE_BYTES)}, "
+        f"{token_file.MAX_FILES} files, {token_file.MAX_HOLDERS:,} entries, "
+        f"{token_file.MAX_ISSUERS} issuers"
+    ),
+    "fetch of an issuer's": (
+        f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
+        f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys"
+    ),
+    "requests of a token": "that many per second and replica, also as a burst",
     # Registrations
-    "length of a name": "the error names each",
     "registrations that form": f"{limits.MAX_REGISTRATIONS_PER_INSTANCE}",
-    "drained addresses": f"{limits.MAX_DRAINS:,}",
-    "registrations that one `exclusive_address:": f"{limits.MAX_CLEARED}, among the "
-    f"{limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest there",
+    "drained addresses, kept": f"{limits.MAX_DRAINS:,}",
+    "registrations that one `exclusive_address:": (
+        f"{limits.MAX_CLEARED} of the {limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest"
+    ),
     # Health checks
-    "named checks": f"{limits.MAX_CHECKS} ({_size(limits.MAX_CHECKS_BYTES)})",
+    "named checks of one registration": (
+        f"{limits.MAX_CHECKS} ({_size(limits.MAX_CHECKS_BYTES)})"
+    ),
     "id of a check": f"{limits.MAX_CHECK_ID_LENGTH} characters",
     "output of a named": f"{limits.MAX_OUTPUT_LENGTH} characters",
     "notes of a named": f"{MAX_NOTES_LENGTH} characters",
-    "checks at once": f"{scheduler.MAX_AT_ONCE:,} (an eighth of the open files "
-    "allowed, if that is less)",
-    "probes of [the ports": f"{scheduler.MAX_AT_ONCE // SILENT_SHARE} for silent syncs "
-    f"and {scheduler.MAX_AT_ONCE // NEW_SHARE} for new copies (fewer in proportion to "
-    "the checks)",
-    "body of an answer": _size(http.MAX_BODY_BYTES),
-    "redirects of a check": f"{http.MAX_REDIRECTS}",
-    "redirects of a named check": f"{http.MAX_REDIRECTS_OF_NAMED}",
-    "checks of `localhost`": f"{aliases.MAX_REMEMBERED:,}, "
-    f"for {aliases.REMEMBERED_S:g} s",
-    "wait for the body of a failed": f"{probe_bodies.MAX_WAIT_S:g} s",
-    "kept body": f"{limits.MAX_BODY_LENGTH} characters",
+    "checks at once": f"{scheduler.MAX_AT_ONCE:,}",
+    "probes of [copies'": (
+        f"{scheduler.MAX_AT_ONCE // SILENT_SHARE} for silent syncs, "
+        f"{scheduler.MAX_AT_ONCE // NEW_SHARE} for new copies"
+    ),
+    "size of the answer": _size(http.MAX_BODY_BYTES),
+    "redirects of an unnamed": f"{http.MAX_REDIRECTS}",
+    "redirects of a named": f"{http.MAX_REDIRECTS_OF_NAMED}",
+    "wait for the body": f"{probe_bodies.MAX_WAIT_S:g} s",
+    "kept body of a failed": f"{limits.MAX_BODY_LENGTH} characters",
     "registrations with kept": f"{limits.MAX_BODIES:,}",
     # Watching and routing
     "changes that a stream": f"{MAX_REMEMBERED:,}",
-    "services or datacenters that": f"{options.MAX_WATCHED}",
-    "`others` at one address": f"{event_source.MAX_OTHERS} that differ for the policy"
-    " or in tags",
-    "wait of the library's calls": f"{HAND_OVER_S:g} s",
-    "locks that one client": f"{LOCK_WATCHES} held and {LOCK_WATCHES} wanted ones",
-    "time for a stream's": f"{catch_up.SLOW_S:g} s",
-    "services whose versions": f"{comparisons.MAX_SERVICES:,}, or"
-    f" {comparisons.MAX_WITH_RELEASES:,} with those that have a running"
-    f" release; {comparisons.MAX_VERSIONS} versions each",
-    "policies of services": f"{limits.MAX_POLICIES:,}",
-    "one policy": f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
-    f"{rules.MAX_FAILOVER} services to fail over to",
-    "policies that can be": f"{MAX_UNDONE} changes by people for each service;"
-    f" {_size(limits.MAX_PAST_POLICY_BYTES)} in all",
-    "a preview of a policy": f"{preview.MAX_VERSIONS} versions for each route,"
-    f" {preview.MAX_WARNINGS} warnings",
+    "services or datacenters": f"{options.MAX_WATCHED}",
+    "instances that an event": f"{event_source.MAX_OTHERS}",
+    "time that the library": f"{HAND_OVER_S:g} s",
+    "locks that one library": f"{LOCK_WATCHES} held, {LOCK_WATCHES} wanted",
+    "time for a client to read": f"{catch_up.SLOW_S:g} s",
+    "services whose versions": (
+        f"{comparisons.MAX_SERVICES:,}, or {comparisons.MAX_WITH_RELEASES:,}"
+        f" with canaries; {comparisons.MAX_VERSIONS} versions each"
+    ),
+    "policies": f"{limits.MAX_POLICIES:,}",
+    "one policy": (
+        f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
+        f"{rules.MAX_FAILOVER} services to fail over to"
+    ),
+    "policy history": (
+        f"{MAX_UNDONE} manual changes per service;"
+        f" {_size(limits.MAX_PAST_POLICY_BYTES)} in all"
+    ),
+    "policy preview": (
+        f"{preview.MAX_VERSIONS} versions for each route,"
+        f" {preview.MAX_WARNINGS} warnings"
+    ),
     "picks in one request": f"{route_options.MAX_PICKS}",
-    "instances in one request for a trial": f"{route_options.MAX_ON_TRIAL}",
-    "messages about trial permits": f"{permit_exchange.MAX_WAITING:,}",
-    "reports of calls": f"{report_rules.MAX_REPORTS:,}",
+    "instances in one request": f"{route_options.MAX_ON_TRIAL}",
+    "reports in one request": f"{report_rules.MAX_REPORTS:,}",
     "body of `POST": _size(report.MAX_BODY_BYTES),
-    "leased picks": f"{leases.MAX_LEASES:,}",
-    "instances whose": f"{pending.MAX_INSTANCES:,}",
-    "reporters of one instance": f'{pending.MAX_REPORTERS}, then "others"',
+    "tracked picks at one replica": f"{leases.MAX_LEASES:,}",
+    "instances whose calls": f"{pending.MAX_INSTANCES:,}",
+    # Locks
+    "locks that are": f"{lock_limits.MAX_LOCKS:,}",
+    "TTL of a lock": f"{lock_limits.MIN_TTL_S:g} to {lock_limits.MAX_TTL_S:g} s",
+    "`holder` of a lock": f"{lock_limits.MAX_HOLDER_CHARS} characters",
+    "queue time of a request": WAIT_S[Priority.LOCK],
+    "requests for locks": f"{write_queue.MAX_WAITING:,}",
+    "rows of `/locks`": f"{options.MAX_PAGE:,}",
+    "locks whose last": f"{lock_watches.MAX_REMEMBERED:,}",
     # Consul's writes
     "id of a service": f"{MAX_ID_LENGTH} characters",
-    "tagged addresses": _size(limits.MAX_ANNOTATIONS_BYTES),
+    "tagged addresses, ports": _size(limits.MAX_ANNOTATIONS_BYTES),
     "`Ports` of a service": f"{MAX_PORTS}",
-    "`catalog/deregister` of a whole": f"{MAX_OF_A_NODE:,} registrations",
-    "machines, when": f"{MAX_DESCRIBED_NODES:,}",
-    "machines that a request": f"{MAX_AT_AN_ADDRESS}",
-    "services, and zones, of": f"{machine_list.MAX_NAMES}",
+    "registrations that `catalog/deregister`": f"{MAX_OF_A_NODE:,}",
+    "machines registered along": f"{MAX_DESCRIBED_NODES:,}",
+    "machines selected by": f"{MAX_AT_AN_ADDRESS}",
+    "services or zones": f"{machine_list.MAX_NAMES}",
     "`TaggedAddresses` of a node": f"{MAX_NODE_ADDRESSES}",
     # Consul's reads
     "queries that a replica": f"{QUERIES.queries:,}",
-    "queries about": f"{QUERIES.of_scope:,}",
+    "queries about one service": f"{QUERIES.of_scope:,}",
     "memory for the answers": _size(QUERIES.size_bytes),
-    "changes that wait for one query": f"{live_query.MAX_PENDING:,}",
-    "time until": f"{query_cache.ANSWER_WITHIN_S:g} s",
+    "time to build": f"{query_cache.ANSWER_WITHIN_S:g} s",
     "spellings of a name": f"{query_cache.MAX_SPELLINGS}",
     "wait for a key": f"{STRANGERS_WAIT_S:g} s",
     "characters of a filter": f"{expressions.MAX_CHARS:,}",
     "comparisons in a filter": f"{expressions.MAX_COMPARISONS}",
     "depth of a filter": f"{expressions.MAX_DEPTH}",
     "characters of a filter's": f"{expressions.MAX_PATTERN_CHARS}",
-    "written-out length of a filter's": f"{patterns.MAX_WRITTEN_OUT} characters",
-    "memory of a compiled pattern": _size(patterns.MAX_BYTES),
-    "compiled patterns in the cache": f"{patterns.MAX_CACHED}",
-    # Locks
-    "locks that are held": f"{lock_limits.MAX_LOCKS:,}",
-    "TTL of a lock": f"{lock_limits.MIN_TTL_S:g} to {lock_limits.MAX_TTL_S:g} s",
-    "`holder` of a lock": f"{lock_limits.MAX_HOLDER_CHARS} characters",
-    "wait of a request for a lock": WAIT_S[Priority.LOCK],
-    "requests for locks that wait": f"{write_queue.MAX_WAITING:,}",
-    "rows of `/locks`": f"{options.MAX_PAGE:,}",
-    "locks whose last change": f"{lock_watches.MAX_REMEMBERED:,}",
+    "expanded length of a filter's": f"{patterns.MAX_WRITTEN_OUT} characters",
+    "memory of a compiled": _size(patterns.MAX_BYTES),
     # Keys and sessions
     "keys in the store": f"{KEY_LIMITS.keys:,}",
     "size of all keys": _size(KEY_LIMITS.size_bytes),
-    "reserve of a full store": f"{KEY_LIMITS.reserve_keys:,} keys and "
-    f"{_size(KEY_LIMITS.reserve_bytes)}, for writes that add up to "
-    f"{_size(KEY_LIMITS.small_growth_bytes)}",
+    "reserve of a full": (
+        f"{KEY_LIMITS.reserve_keys:,} keys and "
+        f"{_size(KEY_LIMITS.reserve_bytes)}, for writes that add up to "
+        f"{_size(KEY_LIMITS.small_growth_bytes)}"
+    ),
     "length of a key": _size(MAX_KEY_BYTES),
     "size of a value": _size(MAX_VALUE_BYTES),
-    "sessions, with those": f"{KEY_LIMITS.sessions:,}",
+    "sessions, including those": f"{KEY_LIMITS.sessions:,}",
     "keys that one session": f"{KEY_LIMITS.keys_per_session:,}",
-    "checks in one list of a session": f"{session_terms.MAX_CHECKS}",
-    "name or node of a session": f"{session_terms.MAX_TEXT_CHARS} characters",
+    "checks in one list": f"{session_terms.MAX_CHECKS}",
+    "name or node": f"{session_terms.MAX_TEXT_CHARS} characters",
     "operations of a transaction": f"{MAX_OPERATIONS}",
     "body of a transaction": _size(transactions.MAX_BODY_BYTES),
-    "keys in the trees": f"{KEY_LIMITS.touched_keys:,}",
-    "steps of one `DELETE`": f"{MAX_DELETE_ROUNDS}",
+    "keys under the prefixes": f"{KEY_LIMITS.touched_keys:,}",
+    "rounds of one `DELETE`": f"{MAX_DELETE_ROUNDS}",
     "rows of `/keys`": f"{keys.SHOWN}, with `limit` up to {options.MAX_PAGE:,}",
     "keys that `/sessions`": f"{keys.MAX_NAMED_KEYS}",
+    # Large values and long lists
+    "total size of bodies": _size(large_bodies.MAX_HELD_BYTES),
+    "total size of waiting writes of up": _size(key_writes.SMALL_WAITING_BYTES),
+    "total size of waiting writes that are": _size(key_writes.LARGE_WAITING_BYTES),
+    "memory for lists": _size(trees.MAX_BYTES),
+    "memory for replaced": _size(old_values.MAX_BYTES),
+    "time to read": f"{MAX_STREAM_S:g} s",
     # DNS
-    "packet with a question": f"{questions.MAX_QUESTION_BYTES:,} bytes",
-    "answer over UDP without": _size(questions.LEAST_UDP_BYTES),
-    "answer over UDP with EDNS": _size(questions.MAX_UDP_BYTES),
-    "answer over TCP": f"{responder.MAX_TCP_BYTES:,} bytes",
-    "hosts that are followed": f"{listings.MAX_FOLLOWED}",
+    "query packet": f"{questions.MAX_QUESTION_BYTES:,} bytes",
+    "UDP answer without": _size(questions.LEAST_UDP_BYTES),
+    "UDP answer with EDNS": _size(questions.MAX_UDP_BYTES),
+    "TCP answer": f"{responder.MAX_TCP_BYTES:,} bytes",
+    "hosts followed to resolve": f"{listings.MAX_FOLLOWED}",
     "addresses of a host": f"{resolver.MAX_ADDRESSES}",
-    "new unknown names": f"{caller_notes.MAX_UNKNOWN_PER_S:,} a second",
-    "open TCP": f"{open_files.MAX_FOR_DNS}, at most an eighth of those of HTTP",
-    "time for a question": f"{tcp.IDLE_S:g} s",
-    "look-ups of new": f"{host_addresses.MAX_AT_ONCE}",
-    "repeated look-ups": f"{host_addresses.MAX_REFRESHED_PER_S} a second",
+    "TCP connections": f"up to {open_files.MAX_FOR_DNS}",
+    "time to send": f"{tcp.IDLE_S:g} s",
+    "new host names": f"{host_addresses.MAX_AT_ONCE}",
+    "host names resolved": f"{host_addresses.MAX_REFRESHED_PER_S} a second",
     # Eureka
-    "id, name": f"{instances.MAX_TEXT_LENGTH} characters",
+    "id, name or address": f"{instances.MAX_TEXT_LENGTH} characters",
     "URL, or list": f"{limits.MAX_HEALTH_ENDPOINT_LENGTH:,} characters",
-    "all texts": _size(limits.MAX_ANNOTATIONS_BYTES),
-    "XML elements": f"{bodies.MAX_XML_ELEMENTS:,}",
-    "XML levels": f"{bodies.MAX_XML_DEPTH}",
-    "body of a registration": _size(MAX_BODY_BYTES),
-    "tries of a write": f"{writes.MAX_TRIES}",
+    "all texts of an instance": _size(limits.MAX_ANNOTATIONS_BYTES),
+    "XML elements of a registration": f"{bodies.MAX_XML_ELEMENTS:,}",
+    "XML levels of a registration": f"{bodies.MAX_XML_DEPTH}",
+    "unpacked body of a registration": _size(MAX_BODY_BYTES),
+    "tries of a conflicting": f"{writes.MAX_TRIES}",
     "deleted or moved": f"{mirror.MAX_DELETED:,} in {mirror.DELTA_S / 60:g} minutes",
-    "changes that wait for the lists": f"{mirror.MAX_WAITING:,}",
-    "lists that are built": f"{answers.MAX_RENDERINGS:,}",
-    f"lists of more than {answers.LARGE:,}": f"{answers.MAX_LARGE}",
+    "lists that are": f"{answers.MAX_RENDERINGS:,}",
     "age of a list": f"{answers.REUSE_S:g} s",
-    "time without a leader": f"{paths.DELTAS_WITHOUT_LEADER_S:g} s",
+    "time for which deltas": f"{paths.DELTAS_WITHOUT_LEADER_S:g} s",
     "time to answer a read": f"{paths.ANSWER_WITHIN_S:g} s",
     # xDS
     "body of a REST": _size(rest.MAX_BODY_BYTES),
     "names in a REST": f"{rest_requests.MAX_NAMES:,}",
     "characters of a name": f"{subsets.MAX_CLUSTER_CHARS:,}",
-    "characters of a stable": f"{subsets.MAX_CLUSTER_CHARS:,}",
-    "former policies of one": f"{former_policies.MAX_RECENT}",
-    "former policies that": f"{former_policies.MAX_FORMER_POLICIES:,}",
-    "gRPC connections": f"{open_files.MAX_FOR_XDS:,}, at most a third of those of HTTP",
+    "characters of a subset's": f"{subsets.MAX_CLUSTER_CHARS:,}",
+    "former policies of a service": f"{former_policies.MAX_RECENT}",
+    "gRPC connections": f"up to {open_files.MAX_FOR_XDS:,}",
     "gRPC streams": f"{STREAMS.streams:,}",
     "names of one type": f"{STREAMS.names:,}",
     "resources that all": f"{STREAMS.names_in_all:,}",
     "request in a stream": _size(grpc_server.MAX_REQUEST_BYTES),
     "time for the first": f"{STREAMS.first_request_s:g} s",
-    "time for a client": f"{STREAMS.answer_s:g} s",
+    "time for a client to acknowledge": f"{STREAMS.answer_s:g} s",
     "time for a handshake": f"{_grpc_s('server_handshake_timeout'):g} s",
     "time without a stream": f"{_grpc_s('max_connection_idle'):g} s",
     "time to answer a ping": f"{_grpc_s('keepalive_timeout'):g} s",
-    "wait for a client's": f"{STREAMS.expected_request_s:g} s",
     "pings of a client": (
         f"{1 / _grpc_s('http2.min_ping_interval_without_data'):g} a second"
     ),
-    "log lines about": f"{rejections.MAX_LINES_PER_S} a second",
     "characters of a rejection's": f"{rejections.MAX_REASON_CHARS:,}",
     # Outages and callers
-    "outages, dismissals": f"{limits.MAX_OUTAGES:,}",
-    "services with recent losses": f"{limits.MAX_SETBACKS:,}",
-    "expectations by": f"{limits.MAX_EXPECTATIONS:,}",
-    "expectations from": f"{limits.MAX_EXPECTATIONS:,}",
-    "outages with metrics": f"{MAX_DOWN}",
-    "other services with metrics": f"{Config().metrics.max_services}",
+    "remembered outages, dismissals": f"{limits.MAX_OUTAGES:,}",
+    "services with recent": f"{limits.MAX_SETBACKS:,}",
+    "expectations by operators": f"{limits.MAX_EXPECTATIONS:,}",
+    "expectations kept from": f"{limits.MAX_EXPECTATIONS:,}",
+    "outages with their": f"{MAX_DOWN}",
+    "other services with their": f"{Config().metrics.max_services}",
     "known callers in all": f"{limits.MAX_DEPENDENCIES:,}",
     "known callers of one service": f"{limits.MAX_CALLERS}",
     "known callers of unknown": f"{limits.MAX_UNKNOWN_DEPENDENCIES:,}",
-    "different look-ups": f"{lookups.MAX_PENDING:,}",
-    "Consul's clients": f"{MAX_FOLLOWERS:,}",
-    "new callers": f"{CALLERS_BYTES // 1024} KiB",
+    "look-ups that wait": f"{lookups.MAX_PENDING:,}",
+    "Consul clients known": f"{MAX_FOLLOWERS:,}",
     "rows of `/states`": f"{states.SHOWN_STATES}",
     "rows of `/outages`": f"{outages.SHOWN_OUTAGES}",
     "rows of `/dependencies`": f"{outages.SHOWN_DEPENDENCIES}",
     # Versions and their calls
     "counts of versions": f"{counter.VERSIONS_BYTES // 1024} KiB",
     "counts of instances": f"{counter.INSTANCES_BYTES // 1024} KiB",
-    "counts of releases": f"{counter.COMMAND_BYTES // 1024} KiB",
-    "time that counts wait": f"{counter.MAX_WAIT_S:g} s",
-    "versions of a service in a": f"{counter.MAX_VERSIONS}",
-    "instances of a service in a": f"{counter.MAX_INSTANCES:,}",
+    "time that counts": f"{counter.MAX_WAIT_S:g} s",
+    "versions counted per": f"{counter.MAX_VERSIONS}",
+    "instances counted per": f"{counter.MAX_INSTANCES:,}",
     "instances whose counts": f"{counter.MAX_PENDING:,}",
-    "former stand-ins": f"{stand_ins.MAX_FORMER:,}, each for "
-    f"{stand_ins.REPORTED_WITHIN_S:g} s",
-    "ended instances that": f"{attribution.MAX_ENDED:,}",
-    "expired picks": f"{ENDED_KEPT:,}",
+    "ended instances that a report": f"{attribution.MAX_ENDED:,}",
+    "expired tracked picks": f"{ENDED_KEPT:,}",
     "instances in `/traffic`": f"{SHOWN_INSTANCES:,}",
     "versions in `/traffic`": f"{MAX_SHOWN_VERSIONS}",
     "callers without policies": f"{MAX_NAMED_CALLERS}",
-    "versions of a service in the": f"{last_hour.MAX_VERSIONS}",
-    "versions of all services in": f"{last_hour.MAX_KEPT:,}",
-    "links and remote instances that": f"{MAX_NAMED_LINKS}",
-    "marks of outages": f"{marks.MAX_OUTAGES}",
-    "services with marks": f"{marks.MAX_SERVICES:,}",
-    "versions of a service with": f"{MAX_VERSIONS}",
-    "versions of all services with": f"{2 * Config().metrics.max_services:,}",
+    "versions of a service": f"{last_hour.MAX_VERSIONS}",
+    "versions of all": f"{last_hour.MAX_KEPT:,}",
+    "outages marked in a service's": f"{marks.MAX_OUTAGES}",
+    "services with such": f"{marks.MAX_SERVICES:,}",
+    "versions with metrics": f"{MAX_VERSIONS}",
+    "versions with metrics in all": f"{2 * Config().metrics.max_services:,}",
     # History and logs
-    "history of one service": f"{limits.MAX_HISTORY_OF_SERVICE} transitions",
-    "history of all": f"{limits.MAX_HISTORY:,} transitions",
-    "history of other": f"{limits.MAX_REMOTE_HISTORY:,} transitions",
-    "remembered registrations that have": f"{limits.MAX_GONE:,} "
-    f"({_size(limits.MAX_GONE_BYTES)})",
-    "remembered registrations that ended": f"{limits.MAX_ENDED:,} "
-    f"({_size(limits.MAX_ENDED_BYTES)})",
+    "history of one service": f"{limits.MAX_HISTORY_OF_SERVICE:,} changes",
+    "history of all": f"{limits.MAX_HISTORY:,} changes",
+    "history of other": f"{limits.MAX_REMOTE_HISTORY:,} changes",
+    "remembered registrations that have": (
+        f"{limits.MAX_GONE:,} ({_size(limits.MAX_GONE_BYTES)})"
+    ),
+    "remembered registrations that ended": (
+        f"{limits.MAX_ENDED:,} ({_size(limits.MAX_ENDED_BYTES)})"
+    ),
     "time for which both": "a day",
-    "refused writes": f"{refusals.KEPT:,}",
+    "names and tags": f"{limits.MAX_LEFT_CLAIMS:,}, for a day",
+    "reserved tags of one service": f"{limits.MAX_LEFT_TAGS_OF_SERVICE}",
+    "refused writes, and warnings": f"{refusals.KEPT:,}",
     "problems of Consul's": f"{client_troubles.KEPT} of each kind",
     "log lines that wait": f"{log_writer.MAX_LINES:,} or {_size(log_writer.MAX_BYTES)}",
     "refusals of one code": f"{audit.MAX_REFUSALS} in a second",
     # Disk and snapshots
-    "free inodes": str(disk_room.MIN_INODES),
-    "snapshots that are fetched": f"{snapshot.MAX_AT_ONCE}",
-    "older log": f"{compaction.CATCH_UP_RATIO} times the snapshot, from "
-    f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "
-    f"{_size(Limits().catch_up_max_bytes)}; "
-    f"{node.FOLLOWER_GONE_S:g} s without an answer",
+    "free inodes that a replica": str(disk_room.MIN_INODES),
+    "snapshots fetched at once": f"{snapshot.MAX_AT_ONCE}",
+    "log that the leader": (
+        f"{compaction.CATCH_UP_RATIO} times the snapshot, from "
+        f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "
+        f"{_size(Limits().catch_up_max_bytes)}; "
+        f"{node.FOLLOWER_GONE_S:g} s without an answer"
+    ),
     # Syncs
     "syncs": f"{limits.MAX_SYNCS:,}",
     "links to other": f"{limits.MAX_LINKS}",
-    "patterns of a link": f"{limits.MAX_LINK_PATTERNS} each; those of `--service` "
-    f"{MAX_SERVICES_CHARS:,} characters together",
-    "annotations of a link": _size(shared_annotations.MAX_BYTES),
-    "page of `GET /export`": f"{_size(export.PAGE_BYTES)} and one address",
-    "copies and problems that a link": f"{MAX_LOGGED} each",
-    "names that all syncs": f"{limits.MAX_RESERVED_NAMES:,}",
-    "rights of a sync's token": _size(MAX_RIGHTS_BYTES),
-    "syncs with metrics": f"{MAX_WITH_METRICS}",
-    "problems that the registry": f"{limits.MAX_SYNC_PROBLEMS}",
+    "patterns of a link's": (
+        f"{limits.MAX_LINK_PATTERNS} each; those of `--service` "
+        f"{MAX_SERVICES_CHARS:,} characters together"
+    ),
+    "annotations of a link's": _size(shared_annotations.MAX_BYTES),
+    "copies and problems": f"{MAX_LOGGED} each",
+    "syncs with their": f"{MAX_WITH_METRICS}",
+    "stored problems of a sync": f"{limits.MAX_SYNC_PROBLEMS}",
     "characters of a problem": f"{limits.MAX_ORIGIN_LENGTH}",
-    "lost pods of one": f"{MAX_LOSSES:,}",
-    "names and addresses of a copy": f"{limits.MAX_MACHINE_NAMES}",
-    "containers through which": f"{MAX_OWNERS}",
-    "wait of a new pod": f"{LABELS_S:g} s",
+    "stored rights of a sync's": _size(MAX_RIGHTS_BYTES),
+    "lost pods of a Kubernetes": f"{MAX_LOSSES:,}",
+    "names and addresses": f"{limits.MAX_MACHINE_NAMES}",
+    "containers in a chain": f"{MAX_OWNERS}",
+    "wait of a new": f"{LABELS_S:g} s",
+    "names reserved for namespaces": f"{limits.MAX_RESERVED_NAMES:,}",
     "copies in one request": f"{limits.MAX_COPIES_AT_ONCE}",
     "body of a request": f"{limits.MAX_COPIES_BYTES >> 10} KiB",
     # Import from Eureka or Consul
@@ -455,25 +444,23 @@ BOUNDS = {
     "size of one answer": _size(transport.MAX_ANSWER_BYTES),
     "time for an answer": f"{adapter.ANSWER_S:g} s",
     "time for Eureka's": f"{eureka.LIST_S:g} s",
-    "requests at once": f"{adapter.CONCURRENT_REQUESTS}",
-    "reads, and": f"{adapter.CONCURRENT_QUESTIONS}",
-    # Caches and time slices
+    "reads, and writes": f"{adapter.CONCURRENT_QUESTIONS}",
+    # Caches
     "[fast requests": _size(MAX_KNOWN_BYTES),
     "fast requests: permitted": _size(MAX_READS_BYTES),
     "fast requests: answers": _size(MAX_ANSWERS_BYTES),
     "fast requests: whole": _size(MAX_WHOLE_BYTES),
-    "our API: rendered": _size(service_lists.MAX_CACHED_BYTES),
     "fast requests: picks": _size(MAX_ROTAS_BYTES),
-    "signed tokens": f"{logins.MAX_REMEMBERED:,}",
-    "DNS: known": _size(known_names.MAX_NAMES_BYTES),
-    "DNS: rendered": _size(listings.MAX_RECORDS_BYTES),
+    "HTTP API: unfiltered": _size(service_lists.MAX_CACHED_BYTES),
+    "verified signed tokens": f"{logins.MAX_REMEMBERED:,}",
+    "keys: values above": _size(key_reads.MAX_SHARED_BYTES),
+    "keys: shared part": _size(tree_reads.MAX_SHARED_BYTES),
+    "DNS: known names": _size(known_names.MAX_NAMES_BYTES),
+    "DNS: rendered records": _size(listings.MAX_RECORDS_BYTES),
     "DNS: tags": _size(listings.MAX_TAGS_BYTES),
-    "Eureka: rendered": _size(answers.MAX_KEPT_BYTES),
-    "xDS: unused": f"{rest_answers.MAX_IDLE_RESOURCES:,} resources",
-    "xDS: built": _size(resource_cache.MAX_CACHED_BYTES),
-    "Consul: time": f"{pacer.TURN_S * 1000:g} ms",
-    "DNS: time slice for UDP": f"{udp.TURN_S * 1000:g} ms",
-    "DNS: time slice for TCP": f"{tcp.TURN_S * 1000:g} ms",
+    "Eureka: rendered lists": _size(answers.MAX_KEPT_BYTES),
+    "xDS: unused REST": f"{rest_answers.MAX_IDLE_RESOURCES:,} resources",
+    "xDS: built resources": _size(resource_cache.MAX_CACHED_BYTES),
 }
 # What clients hear at a bound that is not one of a field.
 OF_LIMITS: set[type[RegistryError]] = {
@@ -488,16 +475,22 @@ OF_LIMITS: set[type[RegistryError]] = {
 }
 
 
-def _rows() -> list[tuple[str, str, str, str]]:
+def _table_rows(first_column: str) -> list[dict[str, str]]:
+    """Return the rows of all tables that begin with this column, by column name."""
     text = (TOP / "docs/reference/limits.md").read_text()
-    _, *tables = text.split("| what | bound | beyond it | metric |\n")
-    rows = [table.partition("\n\n")[0].splitlines()[1:] for table in tables]
-    cells = [[cell.strip() for cell in line.split("|")[1:-1]] for line in chain(*rows)]
-    return [(what, bound, beyond, metric) for what, bound, beyond, metric in cells]
+    found = []
+    for paragraph in text.split("\n\n"):
+        if paragraph.startswith(f"| {first_column} |"):
+            names, _, *rows = (
+                [cell.strip() for cell in line.split("|")[1:-1]]
+                for line in paragraph.splitlines()
+            )
+            found += [dict(zip(names, row, strict=True)) for row in rows]
+    return found
 
 
 def test_each_bound_is_the_one_in_the_code() -> None:
-    told = {what: bound for what, bound, _, _ in _rows()}
+    told = {row["what"]: row["limit"] for row in _table_rows("what")}
     known = sorted(BOUNDS, key=len, reverse=True)
     found = {
         what: next((BOUNDS[begin] for begin in known if what.startswith(begin)), None)
@@ -508,22 +501,37 @@ def test_each_bound_is_the_one_in_the_code() -> None:
     assert len(told) == len(BOUNDS)
 
 
+def test_the_connections_follow_from_the_open_files(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    rows = _table_rows("`ulimit -Hn`")
+
+    assert rows
+    for row in rows:
+        files, *told = (int(cell.replace(",", "")) for cell in row.values())
+        monkeypatch.setattr(health_checks, "read_limit", lambda n=files: (n, n))
+        assert told == [
+            open_files.connections_allowed(files),
+            open_files.for_dns(files),
+            open_files.for_xds(files),
+            health_checks.max_probes(),
+        ]
+
+
 def test_each_answer_is_one_that_clients_get() -> None:
     statuses = {kind.code: kind.status for kind in leaves(RegistryError)}
+    answers = "\n".join(row.get("beyond the limit", "") for row in _table_rows("what"))
     told = {
-        (code, int(status))
-        for _, _, beyond, _ in _rows()
-        for status, code in re.findall(r"(\d{3}) `(\w+)`", beyond)
+        (code, int(status)) for status, code in re.findall(r"(\d{3}) `(\w+)`", answers)
     }
 
     assert told <= statuses.items()
     assert {kind.code for kind in OF_LIMITS} <= {code for code, _ in told}
 
 
-@pytest.mark.parametrize("row", _rows(), ids=lambda row: row[0][:30])
-def test_each_metric_is_there(row: tuple[str, str, str, str]) -> None:
-    *_, beyond, metric = row
-    named = re.findall(r"`(\w+_\w+)`", metric)
+def test_each_metric_exists() -> None:
+    text = (TOP / "docs/reference/limits.md").read_text()
+    named = set(re.findall(r"`(registry_\w+)`", text))
 
-    assert set(named) <= METRICS.keys()
-    assert named or not re.match(r"\d{3} ", beyond)
+    assert named
+    assert named <= METRICS.keys()

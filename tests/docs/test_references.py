@@ -5,23 +5,19 @@ import importlib
 import orjson
 
 from registry.catalog.policy import Policy
-from registry.commands.configuration import reference_lines
 from registry.commands.root import root
 from registry.model import ServiceName
 from registry.routing.breakers.transitions import diagram
 from registry.routing.policies import rules as policy_rules
+from tests.programs import settings_page
 from tests.support.pages import TOP, blocks
 
 CLIENT, ROUTING = "docs/guides/python.md", "docs/guides/routing.md"
 
 
 def test_the_tables_of_settings_have_the_rows_of_the_command() -> None:
-    text = (TOP / "docs/reference/configuration.md").read_text()
-    tables = text.partition("config reference` -->\n")[2].partition("<!-- /settings")[0]
-    header, rule, *rows = reference_lines()
-    lines = [line for line in tables.splitlines() if line.startswith("|")]
-
-    assert sorted(line for line in lines if line not in (header, rule)) == sorted(rows)
+    """If this fails, run `make settings`."""
+    assert settings_page.PAGE.read_text() == settings_page.updated_page()
 
 
 def test_the_policy_that_is_shown_is_valid() -> None:

@@ -74,7 +74,7 @@ _FIELDS: Table = (
     Field(
         "check",
         Kind(_check, text(MAX_CHECK_ID_LENGTH).schema),
-        "The id of the reported check that the status is for",
+        "The id of the TTL check that the status is for",
         unset=("",),
     ),
     Field(

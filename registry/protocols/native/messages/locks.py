@@ -50,7 +50,7 @@ SEARCH = Option(
 FENCE = Option(
     "fence",
     whole(1, 2**63 - 1),
-    "The fence of the grant that is to end",
+    "The fence of the grant to break",
     is_required=True,
 )
 
@@ -58,13 +58,13 @@ _TERMS: Table = (
     Field(
         "ttl_seconds",
         seconds(MIN_TTL_S, MAX_TTL_S),
-        f"The lock ends so long after its last renewal. Default: {DEFAULT_TTL_S:g}",
+        f"The lock expires this long after a renewal. Default: {DEFAULT_TTL_S:g}",
         aliases=("ttl",),
     ),
     Field(
         "holder",
         text(MAX_HOLDER_CHARS),
-        "What people are told about the holder. Default: the client's address",
+        "Describes the holder for people. Default: the client's address",
     ),
     Field("service_id", _ID, "Only for an election: the registration that is to lead"),
 )

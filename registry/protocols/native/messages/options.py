@@ -254,7 +254,7 @@ AFTER_KEY = Option("after", any_text(MAX_KEY_BYTES), _NEXT)
 FOLDER_SIZES = Option(
     "sizes",
     _FLAG,
-    "Also the size of each folder. That takes a look at each of its keys",
+    "Add the size of each folder, which reads all of its keys",
 )
 AFTER_SESSION = Option(
     "after",
@@ -346,7 +346,7 @@ def _datacenters(given: list[str], field: str, _: object) -> frozenset[str]:
 DATACENTERS = Option(
     "datacenter",
     Kind(_datacenters, list_schema(text(63, 1).schema, MAX_WATCHED)),
-    "Also the services of this linked datacenter; `*`: of all. Not with `service`",
+    "Add the services of this linked datacenter, or `*` for all. Not with `service`",
     if_empty=IGNORED,
     other_words=("dc",),
 )
@@ -379,8 +379,8 @@ USES = Header(
 POLICIES = Header(
     "X-Registry-Policies",
     STRING,
-    "`1`: the client follows policies. A stream sends them, and an empty list is no"
-    " miss if its service has a failover",
+    "`1` if the client follows policies. A stream then sends them, and an empty list"
+    " does not count as a failed look-up if the service has a failover",
 )
 RESUMED = (_LAST_ID, _LAST_ID_HEADER)
 # What JavaScript makes of a variable that has no id yet.

@@ -182,7 +182,7 @@ OPTIONS: tuple[Option[Any], ...] = (
         integer(1, MAX_PICKED),
         "The number of instances. All but the first are `alternates`",
     ),
-    Option("lease", FLAG, "Count the call as in flight until it is reported"),
+    Option("lease", FLAG, "Track the pick: it is in flight until its report"),
     Option(
         "lease_ms",
         integer(MIN_LEASE_MS, MAX_LEASE_MS),

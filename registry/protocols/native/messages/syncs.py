@@ -111,17 +111,17 @@ _REPORT: Table = (
     Field(
         "ttl_seconds",
         number(0, limits.MAX_TTL_SECONDS),
-        "How long the copies outlive the last report; 0: for ever",
+        "How long the copies outlive the last heartbeat; 0 means forever",
         is_required=True,
     ),
     Field("identity", text(limits.MAX_LABEL_LENGTH), "Differs between two sources"),
     Field("source_error", _LINE, "Why the source cannot be read"),
-    Field("source_age_seconds", number(0, 10**9), "For how long that has been so"),
+    Field("source_age_seconds", number(0, 10**9), "The age of `source_error`"),
     Field("problems", _list_of(_LINE, limits.MAX_SYNC_PROBLEMS), "The first problems"),
     Field("problem_count", integer(0, _MAX_NUMBER)),
     Field("stopping", FLAG, "Another process may take over at once"),
     Field("partial_error", _LINE, "Why a part of the source cannot be read"),
-    Field("partial_age_seconds", number(0, 10**9), "For how long that has been so"),
+    Field("partial_age_seconds", number(0, 10**9), "The age of `partial_error`"),
     Field("partial_empty", FLAG, "That part has no copies, so nothing is outdated"),
 )
 _OF_LINKS: Table = (
@@ -153,14 +153,14 @@ _ITEM: Table = (
         "If it runs on its sync's machine: the names and addresses of that machine",
     ),
     # Other syncs may send anything here, as version 0.3.0 ignored these fields.
-    Field("status", _later(_STATUS), "Of a link, with `trouble`: that at the source"),
+    Field("status", _later(_STATUS), "For a link: the status at the source"),
     Field("annotations", _later(_OBJECT), "Of a link: as in `GET /export`"),
 )
 _PUT = Field(
     "put", _list_of(Kind(_item, object_schema(_ITEM)), limits.MAX_COPIES_AT_ONCE)
 )
 _FENCE: Table = (
-    Field("term", integer(1, _MAX_NUMBER), "From the last report", is_required=True),
+    Field("term", integer(1, _MAX_NUMBER), "Given by the heartbeat", is_required=True),
     Field("step", integer(1, _MAX_NUMBER), "Rises with each request", is_required=True),
 )
 _CHANGES: Table = (
@@ -185,7 +185,7 @@ _PREVIEW: Table = (
 )
 NAMES_SCHEMA = described("NamesToReserve", "Names for parts of a source.", _NAMES)
 REPORT_SCHEMA = described(
-    "SyncReport", "What a process of a sync says.", (*_REPORT, *_OF_LINKS)
+    "SyncReport", "The heartbeat of a sync.", (*_REPORT, *_OF_LINKS)
 )
 CHANGES_SCHEMA = described("CopyChanges", "Copies to write and to end.", _CHANGES)
 PREVIEW_SCHEMA = described("CopyPreview", "Copies to check.", _PREVIEW)

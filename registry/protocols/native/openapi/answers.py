@@ -63,7 +63,7 @@ class Written(Struct):
 
 
 class SnapshotSaved(Struct):
-    """The metrics of this replica show the backup now."""
+    """The backup is recorded in this replica's metrics."""
 
     status: Literal["saved"]
 
@@ -93,7 +93,7 @@ class Drain(Struct, kw_only=True):
 
 
 class NamedCheck(Struct):
-    """One of the checks that an instance got by another protocol, and its result."""
+    """A named check of an instance, and its result."""
 
     id: str
     name: str
@@ -175,7 +175,12 @@ class Routing(Struct):
 
 
 class ServiceCounts(Struct):
-    """The number of a service's instances, with those of `failed_over_to`."""
+    """The number of a service's instances, including those of `failed_over_to`.
+
+    `barred` counts registrations that a name does not reach, because another token's
+    service had it first. `barred_by` is the service that this name means in another
+    letter case, or without its port.
+    """
 
     service_name: str
     instances: int
@@ -234,7 +239,7 @@ class Changes(Struct):
 
 
 class Lease(Struct):
-    """How long a registration lives without a proof of life."""
+    """How long a registration lives without a heartbeat or a passing check."""
 
     ttl_seconds: float
     last_heartbeat: datetime
@@ -450,7 +455,7 @@ class ClientTrouble(Struct):
 
 
 class Refusals(Struct):
-    """Refused writes, newest first."""
+    """Refused writes, newest first. `client_troubles` is for `registry doctor`."""
 
     refusals: list[Refusal]
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
@@ -612,7 +617,15 @@ class Ready(Struct):
 
 
 class Member(Struct):
-    """A replica, as the replica that answers sees it."""
+    """A member, as the replica that answers sees it.
+
+    `trouble` says why it cannot be reached, or why a new connection would fail.
+    `secured_by` is what authenticates the connection, and `ip_address` is where the
+    connection leads. `greeted` says whether the member has contacted this replica since
+    its start. `sync_p99_ms` is the 99th percentile of its fsyncs in the last 5 minutes.
+    `version`, `sync_p99_ms` and `degraded` are empty or null while the member is
+    silent, or if it is too old to send them.
+    """
 
     node_id: str
     http: str
@@ -633,7 +646,18 @@ class Member(Struct):
 
 
 class Cluster(Struct):
-    """The cluster, as the replica that answers sees it."""
+    """The cluster, as the replica that answers sees it.
+
+    `reasons` explains the codes in `degraded` that concern keys, tokens and
+    certificates. `open` is true if other machines need neither a token nor a
+    certificate. `raft_security` is what this replica accepts from its peers.
+    `client_address` is where the request came from. Only the leader fills
+    `partly_reachable`.
+
+    `key_store` and `locks` are null until the replica has caught up. A token that may
+    not discover every service gets no `reasons`, `ip_address` or `locks`, and gets
+    `key_store` only if it may read a key.
+    """
 
     node_id: str
     role: Literal["leader", "follower"]
@@ -730,7 +754,8 @@ class Activity(Struct):
     """Samples of the last minutes, oldest first. ``at`` is the end of the newest.
 
     Requests are per second: all, those with a 4xx, and those with a 5xx. Null means
-    that the replica was paused; for the percentiles also that there was no request.
+    that the replica was paused. The percentiles leave out streams and blocking queries,
+    and are also null if there was no request.
     """
 
     node_id: str
@@ -744,11 +769,11 @@ class Activity(Struct):
 
 
 class Access(Struct):
-    """What the client may do: for all services (`*`), for some, or everything.
+    """The rights of the client. With `admin`, it may do everything.
 
-    `lock` has names of locks, `link` datacenters, `read_keys` and `write_keys` have
-    keys, and all have prefixes that end in `*`. `page_writes` says why the page may not
-    write at this address, or is empty.
+    Each list has names, or prefixes that end in `*`. `lock` names locks, `link` names
+    datacenters, `read_keys` and `write_keys` name keys, and the others name services.
+    `page_writes` says why the console may not write at this address, or is empty.
     """
 
     tokens: bool
@@ -810,7 +835,7 @@ class Upgrade(Struct):
 
 
 class Dismissed(Struct):
-    """Its outage, losses and crashes are dismissed. `health` is its state afterwards.
+    """A service whose problems were dismissed. `health` is its state afterwards.
 
     If it had no leader, it holds no more elections until an instance leads again. A
     service that lists instances may still have other problems.
@@ -911,7 +936,7 @@ class SyncTerm(Struct):
 
 
 class ReservedName(Struct):
-    """A sync lists only one namespace under a name: its `owner`. Empty: it is free."""
+    """A name and the namespace that owns it. An empty `owner` means a free name."""
 
     service_name: str
     owner: str

@@ -48,12 +48,12 @@ Schema = dict[str, Any]
 
 ABOUT = """\
 Every replica answers every request. In a body, null means the same as a field that is
-left out. Unknown fields are ignored, except in a policy; names may differ from ours in
-case, `_` and `-`. The content type of a body does not matter. Errors are problem
-documents (RFC 9457) with a stable `code`. `retry_safe` says whether the same request
-may be sent again without harm. An answer may have `warnings`: sentences about what was
-probably wrong with the request. If the answer is no object, they are in the header
-`X-Registry-Warning`."""
+left out. Unknown fields are ignored, except in a policy and in a request for a lock.
+Names may differ in case, `_` and `-`. The content type of a body does not matter.
+Errors are problem documents (RFC 9457) with a stable `code`. `retry_safe` says whether
+the same request may be sent again without harm. An answer may have `warnings` about
+likely mistakes in the request. If the answer is not an object, the warnings are in the
+header `X-Registry-Warning`."""
 SECURITY = {
     "token": {"type": "http", "scheme": "bearer"},
     "password": {
@@ -74,7 +74,7 @@ _HEADERS = {
     "X-Registry-Policy": "The position of the policy, if callers have one to follow",
     "X-Registry-Hidden": "`1`: a filter may find instances that the plain list lacks",
     "X-Registry-Changed": "`false`: there was no policy to remove",
-    "X-Registry-Datacenter": "Whose instances these are, if they are not our own",
+    "X-Registry-Datacenter": "The datacenter of these instances, if they are remote",
     "X-Registry-Link-Age-Ms": "How old the copies may be, if a link is not current",
     "ETag": "For `If-None-Match`",
 }

@@ -138,7 +138,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             example={"name": "my-service", "host": "10.0.0.9", "port": 8500},
         ),
         "POST /heartbeat/{service_id}": Operation(
-            "Renew a registration. After `unknown_service_id`, register again",
+            "Renew the lease. After `unknown_service_id`, register again",
             answers.Written,
             (*_UNKNOWN_ID, *problems.BODY),
             body=heartbeat.SCHEMA,
@@ -146,7 +146,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             example={"status": "healthy"},
         ),
         "DELETE /deregister/{service_id}": Operation(
-            "End a registration",
+            "Remove a registration",
             answers.Written,
             (*_UNKNOWN_ID, InvalidField),
             (options.CRASHED,),
@@ -154,14 +154,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     },
     "Finding": {
         "GET /services": Operation(
-            "All services by name. With `index`: once something has changed",
+            "All services by name. With `index`, it waits for a change",
             answers.Services,
             problems.WATCH,
             (options.DATACENTERS, *options.PAGE, *_READ, *options.BLOCKING),
             headers=_LINK_AGE,
         ),
         "GET /services/{service_name}": Operation(
-            "The healthy instances of a service. With `index`: once it has changed",
+            "The healthy instances of a service. With `index`, it waits for a change",
             answers.Service,
             problems.WATCH,
             (
@@ -265,7 +265,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             _READ,
         ),
         "POST /services/{service_name}/policy/undo": Operation(
-            "Bring a policy of the history back; may be repeated",
+            "Restore a policy from the history. It is safe to retry",
             PolicyChanges,
             (*_SET_POLICY, *problems.BODY, TooManyPolicies),
             policy_conditions.CONDITIONS,
@@ -342,7 +342,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     },
     "Draining": {
         "POST /instances/{service_id}/drain": Operation(
-            "Take an instance out of the list, also if it registers again",
+            "Take an instance out of the list, even if it registers again",
             answers.Written,
             _DRAIN,
             body=orders.DRAIN_SCHEMA,
@@ -368,7 +368,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     },
     "Locks": {
         "PUT /locks/{lock}/{id}": Operation(
-            "Take a lock if it is free. It never waits, and is safe to repeat",
+            "Take a lock if it is free. It never waits, and is safe to retry",
             Lock,
             (
                 *problems.WRITE,
@@ -382,7 +382,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             ),
             body=locks.TERMS_SCHEMA,
             is_body_needed=False,
-            example={"ttl_seconds": 15, "holder": "report on host-7"},
+            example={"ttl_seconds": 15, "holder": "billing on host-7"},
         ),
         "POST /locks/{lock}/{id}": Operation(
             "Renew a lock", Lock, (*problems.WRITE, *problems.BODY, LockNotHeld)
@@ -443,7 +443,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             _READ,
         ),
         "PUT /machines/{machine}/maintenance": Operation(
-            "Take your services on a machine out of the list, also later instances",
+            "Unlist your services on a machine, including later instances",
             answers.MachineWritten,
             (*problems.WRITE, *problems.BODY, TooManyRegistrations, TooManyBytes),
             body=orders.MAINTENANCE_SCHEMA,
@@ -504,13 +504,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (*problems.WRITE, InvalidField, NotDown),
         ),
         "GET /services/{service_name}/callers": Operation(
-            "Who calls a service, and what it calls",
+            "The callers of a service, and the services that it calls",
             dependencies.ServiceCallers,
             problems.READ,
             _READ,
         ),
         "GET /dependencies": Operation(
-            "Who calls whom",
+            "All pairs of a caller and a service",
             dependencies.Edges,
             problems.READ,
             (options.DEPENDENCIES_LIMIT, *_READ),
@@ -521,19 +521,19 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     },
     "Syncs": {
         "GET /export": Operation(
-            "Our own instances and their changes, for the link of another datacenter",
+            "The local instances and their changes, for the link of another datacenter",
             answers.Export,
             (*problems.READ, NoLeader, TooManyWatchers),
             export.OPTIONS,
         ),
         "GET /syncs": Operation(
-            "All syncs, and how they are doing",
+            "All syncs with their states and problems",
             answers.Syncs,
             problems.READ,
             (*options.PAGE, *_READ),
         ),
         "PUT /syncs/{sync}": Operation(
-            "Take or renew the lease of a sync. Send it every 5 seconds",
+            "The heartbeat that takes or keeps a sync. Send it every 5 seconds",
             answers.SyncTerm,
             (
                 *problems.WRITE,
@@ -559,7 +559,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (*options.PAGE, *_READ),
         ),
         "POST /syncs/{sync}/copies": Operation(
-            "Write and end copies, as the holder of the sync",
+            "Write and remove copies, as the holder of the sync",
             answers.CopyRemarks,
             (*problems.WRITE, *problems.BODY, SyncHeld),
             body=syncs.CHANGES_SCHEMA,
@@ -610,14 +610,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (options.QUESTION, options.EXACT, *_READ),
         ),
         "GET /instances/{service_id}": Operation(
-            "One registration, also after its end",
+            "One registration, even for about a day after it has ended",
             (answers.Living, answers.Gone),
             (*problems.READ, UnknownServiceId, AmbiguousId),
             _READ,
             headers=_LINK,
         ),
         "GET /services/{service_name}/registrations": Operation(
-            "Every registration of a service, also where several share an address",
+            "Every registration of a service, even where several share an address",
             answers.Registrations,
             problems.READ,
             (*options.REGISTRATIONS, *_READ),
@@ -646,7 +646,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     },
     "Running": {
         "GET /health": Operation(
-            "Liveness. It fails only for faults that a restart can mend",
+            "Liveness. It fails only for faults that a restart can repair",
             answers.Health,
             others={503: answers.Health},
         ),
@@ -674,12 +674,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /upgrade": Operation("The state of a rolling upgrade", answers.Upgrade),
         "POST /upgrade/finalize": Operation(
-            "Finish a rolling upgrade. After it the former version cannot run again",
+            "Finalize a rolling upgrade. It cannot be rolled back afterwards",
             answers.Upgrade,
             problems.WRITE,
         ),
         "GET /access/snapshot": Operation(
-            "Who gets snapshots, and whether these show them secrets of checks",
+            "Which clients get snapshots, and which secrets of checks these expose",
             answers.SnapshotAccess,
         ),
         "GET /snapshot": Operation(
