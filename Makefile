@@ -20,7 +20,7 @@ SOURCES := registry cluster typings tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics lock audit docs docs-serve install-docs pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -55,6 +55,7 @@ help:
 	@echo "make docs             build the manual into a site with a sidebar and a search, in site/"
 	@echo "make docs-serve       build that site, and serve it at http://localhost:$(DOCS_PORT)"
 	@echo "make metrics          write docs/reference/metrics.md"
+	@echo "make settings         write the tables of docs/reference/configuration.md"
 	@echo "make pictures         write the pictures of the console in docs/images (needs Chromium)"
 	@echo "make page-libraries   renew the JavaScript libraries of the console (needs npm)"
 	@echo "make lock             pin the dependencies again"
@@ -264,6 +265,9 @@ $(VENV)/docs/.installed: $(LOCKS)/docs.lock | $(VENV)/.created
 
 metrics: $(VENV)/.installed
 	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/reference/metrics.md
+
+settings: $(VENV)/.installed
+	$(PY) -m tests.programs.settings_page
 
 pictures: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.pictures docs/images
