@@ -4,7 +4,7 @@ import pytest
 
 from registry.http.access.grants import Right
 from tests.clients.running import SPRING_START_S, Program, installed, spring_command
-from tests.clients.site import PAGE, TTL_S, Site, answering
+from tests.clients.site import TTL_S, Site, answering
 from tests.support.pages import block_with, replaced
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
@@ -28,7 +28,7 @@ def test_spring_registers_and_calls_the_listed_instances(site: Site) -> None:
     token = site.start(Right.REGISTER, Right.DISCOVER)
     host, _, port = site.address.partition(":")
     ours = {"localhost": host, "8100": port, "TOKEN": token}
-    shown = block_with("yaml", "spring:", PAGE)
+    shown = block_with("yaml", "acl-token", "docs/guides/spring.md")
     (site.folder / "application.yaml").write_text(replaced(shown, ours))
 
     def start(port: int, *options: str) -> Program:

@@ -80,11 +80,11 @@ def by_traefik(east):
 
 
 def by_spring(east):
-    ours = {"TOKEN": east.token("caller"), "http://eureka": "https://eureka"}
+    ours = {"http://localhost": f"https://eureka:{east.token('caller')}@localhost"}
     for shown, port in zip((8100, 8110, 8120), east.ports, strict=True):
         ours[f"localhost:{shown}"] = f"localhost:{port}"
     file = east.folder / "spring.yaml"
-    shown = block_with("yaml", "spring:", "docs/guides/eureka-clients.md")
+    shown = block_with("yaml", "defaultZone", "docs/guides/spring.md")
     file.write_text(replaced(shown, ours))
     settings = {
         "spring.config.location": str(file),
@@ -92,7 +92,7 @@ def by_spring(east):
         "server.port": str(SPRING_PORT),
         "eureka.instance.ip-address": LOOPBACK,
     }
-    script = block_with("bash", "keytool", "docs/guides/languages.md")
+    script = block_with("bash", "keytool", "docs/guides/spring.md")
     trust = Shell(east.folder).run(script + 'echo "$JAVA_TOOL_OPTIONS"').strip()
     spring = installed("eureka-spring")
     command = spring_command(spring, "example.Shop", east.folder, settings)

@@ -11,6 +11,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
+from typing import ClassVar
 
 import pytest
 
@@ -26,6 +27,7 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.clients
 
 PAGE = "docs/guides/eureka-clients.md"
+SPRING_PAGE = "docs/guides/spring.md"
 # A start of Spring takes about 7 s of a processor, of which it may get a small share.
 START_S = 180.0
 
@@ -34,8 +36,10 @@ class Client(ABC):
     """How to start a kind of client, and how to read its log."""
 
     installation: str
-    # The language of its block on the page, and words in that block.
-    block: tuple[str, str]
+    # The language of its block, words in that block, and the page.
+    block: tuple[str, str, str]
+    # Replacements that add a login, if the page shows its URLs without one.
+    login: ClassVar[dict[str, str]] = {}
     # Patterns in its log.
     started: str
     delta: str
@@ -53,7 +57,7 @@ class Client(ABC):
             ours["http://eureka"] = "https://eureka"
         for port, url in zip((8100, 8110, 8120), site.cluster.urls, strict=True):
             ours[f"localhost:{port}"] = url.partition("//")[2]
-        self.shown = replaced(block_with(*self.block, PAGE), ours)
+        self.shown = replaced(block_with(*self.block), self.login | ours)
         self.settings = self.trust(site.ca_file) if with_tls else {}
 
     @abstractmethod
@@ -73,7 +77,8 @@ class Client(ABC):
 
 class Spring(Client):
     installation = "eureka-spring"
-    block = ("yaml", "spring:")
+    block = ("yaml", "defaultZone", SPRING_PAGE)
+    login: ClassVar = {"http://localhost": "http://eureka:TOKEN@localhost"}
     started = "Started Shop"
     delta = "Got delta update"
     cancelled = r"current=DOWN(?s:.*)deregister +status: 200"
@@ -82,7 +87,7 @@ class Spring(Client):
     hashes = r"do not match, client : (\w*), server : (\w*)"
 
     def trust(self, ca_file: str) -> dict[str, str]:
-        shown = block_with("bash", "keytool", "docs/guides/languages.md")
+        shown = block_with("bash", "keytool", SPRING_PAGE)
         script = replaced(shown, {"ca.pem": ca_file}) + 'echo "$JAVA_TOOL_OPTIONS"'
         printed = Shell(self.site.folder).run(script)
         return {"JAVA_TOOL_OPTIONS": printed.strip()}
@@ -110,7 +115,7 @@ class Python(Client):
     """It reads XML."""
 
     installation = "eureka-python"
-    block = ("python", "import eureka_client")
+    block = ("python", "import eureka_client", PAGE)
     started = "register successfully"
     delta = "merge delta"
     cancelled = "Try to do do_cancel"
@@ -140,7 +145,7 @@ class Python(Client):
 
 class Node(Client):
     installation = "eureka-node"
-    block = ("js", "require(")
+    block = ("js", "require(", PAGE)
     started = "registered with eureka"
     delta = "retrieved delta successfully"
     cancelled = "de-registered with eureka"

@@ -1,4 +1,4 @@
-"""docs/guides/languages.md: Spring, and the functions in services under `registry run`."""
+"""The guides for Spring, and for the functions in services under `registry run`."""
 
 import re
 import shutil
@@ -19,6 +19,7 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.clients
 
 PAGE = "docs/guides/languages.md"
+SPRING = "docs/guides/spring.md"
 SERVICES = SOURCES / "languages"
 SPRING_START_S = 180.0
 DOTNET_SETTINGS = (
@@ -53,7 +54,7 @@ def java(site: Site) -> Command:
 
 
 def java_trust_options(site: Site, shell: Shell) -> str:
-    script = replaced(block_with("bash", "keytool", PAGE), {"ca.pem": site.ca_file})
+    script = replaced(block_with("bash", "keytool", SPRING), {"ca.pem": site.ca_file})
     return shell.run(script + 'echo "$JAVA_TOOL_OPTIONS"').strip()
 
 
@@ -132,8 +133,10 @@ def test_a_service_is_registered_and_calls_by_the_policy(
 
 
 def test_the_spring_project_is_the_one_that_the_tests_build() -> None:
-    pom = re.sub(r"(?s)\n  <build>.*</build>\n", "", block_with("xml", "eureka", PAGE))
-    program = block_with("java", "@SpringBootApplication", PAGE)
+    pom = re.sub(
+        r"(?s)\n  <build>.*</build>\n", "", block_with("xml", "eureka", SPRING)
+    )
+    program = block_with("java", "@SpringBootApplication", SPRING)
 
     assert pom == (SOURCES / "eureka" / "spring" / "pom.xml").read_text()
     assert program == (SOURCES / "spring" / "Shop.java").read_text()
@@ -143,7 +146,7 @@ def test_the_spring_project_is_the_one_that_the_tests_build() -> None:
 @pytest.mark.parametrize("is_secured", [True, False])
 def test_spring_registers_and_calls_by_name(site: Site, is_secured: bool) -> None:
     built = installed("eureka-spring")
-    configuration = block_with("yaml", "spring:", PAGE)
+    configuration = block_with("yaml", "defaultZone", SPRING)
     settings = {}
     if is_secured:
         token = site.start(Right.REGISTER, Right.DISCOVER, with_tls=True)
@@ -152,7 +155,7 @@ def test_spring_registers_and_calls_by_name(site: Site, is_secured: bool) -> Non
             f"host{number}:8100": url.removeprefix("https://")
             for number, url in enumerate(site.cluster.urls, 1)
         }
-        script = replaced(block_with("bash", "EUREKA_URLS", PAGE), hosts)
+        script = replaced(block_with("bash", "EUREKA_URLS", SPRING), hosts)
         shell = Shell(site.folder)
         settings["EUREKA_URLS"] = shell.run(script + "printenv EUREKA_URLS").strip()
         settings["JAVA_TOOL_OPTIONS"] = java_trust_options(site, shell)
