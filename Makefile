@@ -55,7 +55,7 @@ help:
 	@echo "make docs             build the manual into a site with a sidebar and a search, in site/"
 	@echo "make docs-serve       build that site, and serve it at http://localhost:$(DOCS_PORT)"
 	@echo "make metrics          write docs/reference/metrics.md"
-	@echo "make settings         write the tables of docs/reference/configuration.md"
+	@echo "make settings         write the manual's tables of settings and of the library's defaults"
 	@echo "make pictures         write the pictures of the console in docs/images (needs Chromium)"
 	@echo "make page-libraries   renew the JavaScript libraries of the console (needs npm)"
 	@echo "make lock             pin the dependencies again"
@@ -268,6 +268,7 @@ metrics: $(VENV)/.installed
 
 settings: $(VENV)/.installed
 	$(PY) -m tests.programs.settings_page
+	$(PY) -m tests.programs.library_table
 
 pictures: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.pictures docs/images

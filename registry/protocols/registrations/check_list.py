@@ -115,7 +115,7 @@ _ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
         Field(
             "kind",
             one_of(_KINDS, any_case),
-            "Default: `http`. The service itself reports a `reported` check",
+            "Default: `http`. `reported` is a TTL check: the service sends its result",
         ),
         _KINDS,
     ),
@@ -162,7 +162,7 @@ _ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
         Field(
             "ttl_seconds",
             _LONG_TIME,
-            "How long a report holds. Default: until the next one",
+            "How long a sent result holds. Default: until the next one",
         ),
         (REPORTED_KIND,),
     ),
@@ -170,7 +170,7 @@ _ROWS: tuple[tuple[Field[Any], tuple[str, ...]], ...] = (
         Field(
             "remove_after_seconds",
             _LONG_TIME,
-            "The registration ends when this check has failed for so long",
+            "The registration is removed when this check has failed for so long",
         ),
         _KINDS,
     ),

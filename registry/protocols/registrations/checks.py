@@ -136,7 +136,10 @@ _TABLE = tuple(replace(field, unset=("", 0)) for field in ROWS)
 SCHEMA = described(
     "Check",
     "How an instance is checked. Defaults come from the registry's settings.",
-    (*_TABLE, Field(LENIENT, FLAG, "A pass proves life; heartbeats outrank a failure")),
+    (
+        *_TABLE,
+        Field(LENIENT, FLAG, "A pass renews the lease; heartbeats overrule a failure"),
+    ),
 )
 FIELDS = tuple(field.name for field in _TABLE)
 _DOCUMENTED = frozenset(FIELDS)

@@ -497,8 +497,8 @@ _ROWS: Table = (
     Field(
         "ttl_seconds",
         Kind(_ttl_seconds, number(0, limits.MAX_TTL_SECONDS).schema),
-        "How long the registration lives after a proof of life: 0 (for ever), or at "
-        f"least {limits.MIN_TTL_SECONDS:g}. The default is a setting of the registry",
+        "How long the registration lives after a heartbeat or a passing check: 0 (for "
+        f"ever), or at least {limits.MIN_TTL_SECONDS:g}. The default is a setting",
         other_words=("ttl",),
     ),
     Field(

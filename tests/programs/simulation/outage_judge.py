@@ -40,7 +40,7 @@ HOPPER = "hopper"
 # What all instances of these services declare in their metadata.
 DECLARED = {"job": 0, "mail": 1}
 
-# The numbers of docs/guides/outages.md, with some slack.
+# The numbers of docs/reference/service-states.md, with some slack.
 WATCH_GRACE_S, WATCH_IS_MISS_S = 9.5, 20.0
 LOOKS, CRASHES = 4, 3
 # Without faults, two look-ups count as one if they are closer than ONE_LOOK_S, and as
