@@ -1,6 +1,6 @@
 # Prometheus rules for a cluster whose replicas are scraped as job `service-registry`.
 # Severity page: act now, also at night. Severity ticket: it can wait until morning.
-# `runbook` names the section of this repository's docs that says what to do.
+# `runbook` names the section of the manual that says what to do. `registry docs PATH` shows it without a network.
 # Alerts of a service also have the label `owner`, and `service_runbook` and `runbook_url`, from its metadata.
 # If the targets have a label `owner` too, Prometheus renames ours to `exported_owner`; theirs stands in where ours is empty.
 groups:
@@ -39,7 +39,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} hears no leader, so its answers get old"
+          summary: "{{ $labels.instance }} hears no leader, so its answers are out of date"
           try: Check the network between this replica and the others; `registry doctor` says which of them it cannot reach.
           runbook: docs/operations/on-call.md#a-replica-hears-no-leader
       - alert: RegistryReplicaLags
@@ -57,20 +57,20 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} does not answer; of three replicas, none more may fail"
-          try: "Start it again on its data directory. If that is lost, ask `registry doctor` before you start it empty."
+          summary: "{{ $labels.instance }} does not answer; in a cluster of three, the next failure stops all writes"
+          try: "Start it again on its data directory. If its data is lost, ask `registry doctor` before you start it empty."
           runbook: docs/operations/on-call.md#a-replica-is-down
       - alert: RegistryReplicaRestarts
-        # A replica whose disk fails ends, and its supervisor starts it again. Between two scrapes nothing else shows that.
+        # A replica whose disk fails exits, and its supervisor restarts it. Between two scrapes nothing else shows that.
         expr: changes(process_start_time_seconds{job="service-registry"}[1h]) > 3
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} has ended again and again in the last hour"
-          try: "Its log says why, in the last line `Replica must end` before each start."
+          summary: "{{ $labels.instance }} has restarted more than three times in the last hour"
+          try: "Search its log for `Replica must end`, which gives the reason."
           runbook: docs/operations/on-call.md#a-replica-ends-again-and-again
       - alert: RegistryReplicaNotReady
-        # One that hears no leader has an alert of its own.
+        # A replica that hears no leader has an alert of its own.
         expr: registry_raft_caught_up{job="service-registry"} == 0 and registry_raft_contact_age_seconds{job="service-registry"} < 5
         for: 10m
         labels:
@@ -80,13 +80,13 @@ groups:
           try: "`registry doctor` says what it waits for."
           runbook: docs/operations/on-call.md#a-replica-does-not-start-or-does-not-become-ready
       - alert: RegistryReplicaDegraded
-        # Every problem that a replica knows of itself, but for those that have an alert of their own here.
+        # Every problem that a replica knows of itself, except those that have an alert of their own here.
         expr: registry_degraded{job="service-registry", code!~"leader_silent|lagging|joining|disk_low|evictions_held|checks_late|logs_not_shipped|(http|raft)_certificate_ends"} > 0
         for: 5m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} reports a problem of its own: {{ $labels.code }}"
+          summary: "{{ $labels.instance }} has a problem: {{ $labels.code }}"
           try: "`registry doctor` says what that means, and what to do."
           runbook: docs/operations/on-call.md#a-replica-reports-a-problem
       - alert: RegistryReplicaNotWatched
@@ -96,8 +96,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The cluster has more replicas than the {{ $value }} that Prometheus scrapes, so no alert comes for the others"
-          try: "`registry status` shows all members. Start the missing one again, or add it to the scrape job."
+          summary: "The cluster has more replicas than the {{ $value }} that Prometheus scrapes, so the others raise no alerts"
+          try: "`registry status` shows all members. Start the missing replica again, or add it to the scrape job."
           runbook: docs/operations/on-call.md#a-replica-is-down
       - alert: RegistryNotWatched
         expr: absent(up{job="service-registry"})
@@ -105,7 +105,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Prometheus knows no replica, so no other alert of the registry can come
+          summary: Prometheus knows no replica, so no other alert of the registry can fire
           try: Check that replicas run, and that the scrape job is called service-registry.
           runbook: docs/operations/on-call.md#prometheus-knows-no-replica
       - alert: RegistryOutcomesUnknown
@@ -115,18 +115,18 @@ groups:
           severity: ticket
         annotations:
           summary: "Writes at {{ $labels.instance }} end without an answer from the cluster"
-          try: Look for slow syncs and for leader changes at the same time.
+          try: Look for a slow disk and for frequent elections; `registry status --watch` shows both.
           runbook: docs/operations/on-call.md#writes-end-with-an-unknown-outcome
       - alert: RegistryDiskSlow
         expr: increase(registry_raft_slow_syncs_total{job="service-registry"}[10m]) > 3
         labels:
           severity: ticket
         annotations:
-          summary: "The disk of {{ $labels.instance }} is slower than an election, which costs it the leadership"
+          summary: "The disk of {{ $labels.instance }} takes longer than an election time-out, so the replica cannot stay the leader"
           try: Find the other programs that write there, or give the data directory a disk of its own.
           runbook: docs/operations/on-call.md#a-disk-is-slow
       - alert: RegistryDiskNearlyFull
-        # It stays for an hour if the replica ends because of it.
+        # It stays for an hour if the replica exits because of it.
         expr: >-
           min by (job, instance) (last_over_time(registry_raft_disk_free_bytes{job="service-registry"}[1h])) < 256 * 1024 * 1024
           or min by (job, instance) (last_over_time(registry_raft_disk_free_inodes{job="service-registry"}[1h])) < 1000
@@ -135,7 +135,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} has little room left on its disk (bytes, inodes or a quota); without any it refuses writes"
+          summary: "{{ $labels.instance }} has little room left on its disk (bytes, inodes or a quota); when that runs out, it refuses writes"
           try: Make room on that disk, but delete nothing in the data directory; or give it a larger volume.
           runbook: docs/operations/on-call.md#a-disk-is-nearly-full
       - alert: RegistryDiskNotChecked
@@ -144,7 +144,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} does not know how much space its disk has left, so no alert comes when it is full"
+          summary: "{{ $labels.instance }} does not know how much space its disk has left, so no alert fires when the disk is full"
           try: "Its log says why: `Could not check the free disk space`. Look at the disk of its data directory."
           runbook: docs/operations/on-call.md#a-disk-is-nearly-full
       - alert: RegistryDiskWentBack
@@ -157,8 +157,8 @@ groups:
           try: "Find out what put the old state there. `registry doctor` says whether something is lost."
           runbook: docs/operations/on-call.md#a-disk-went-back-in-time
       - alert: RegistryNotBackedUp
-        # The time is lost when all replicas restart, so an alert that has come once also stays until there is a new
-        # snapshot. What curl or an older `registry` has read counts, too, although nobody knows if it was stored.
+        # The time is lost when all replicas restart, so an alert that has fired also stays until there is a new
+        # snapshot. What curl or an older `registry` has read counts, too, although it may not have been stored.
         expr: >-
           (max by (job) (max_over_time(registry_snapshot_saved_timestamp_seconds{job="service-registry"}[3d]) > 0)
           or max by (job) (max_over_time(ALERTS{alertname="RegistryNotBackedUp", alertstate="firing", job="service-registry"}[1d])))
@@ -166,7 +166,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: No snapshot was saved for more than a day, and there were some before
+          summary: The last snapshot was saved more than a day ago
           try: "Run `registry snapshot save` by hand: it says why it fails. In Kubernetes read the log of the job service-registry-backup."
           runbook: docs/operations/on-call.md#no-snapshot-was-saved-for-a-day
       - alert: RegistryNeverBackedUp
@@ -179,7 +179,7 @@ groups:
           severity: ticket
         annotations:
           summary: No snapshot was ever saved, as far as Prometheus knows
-          try: "Run `registry snapshot save` every hour, and look whether that job works. If you need no backups, silence this alert."
+          try: "Run `registry snapshot save` every hour, and check that this job works. If you need no backups, silence this alert."
           runbook: docs/operations/on-call.md#no-snapshot-was-saved-for-a-day
       - alert: RegistryStrangersAtRaftPort
         expr: increase(registry_raft_links_rejected_total{job="service-registry"}[10m]) > 10
@@ -190,13 +190,13 @@ groups:
           try: "Its log names their addresses: a replica with another key or member list, or a program that should not reach the port."
           runbook: docs/operations/on-call.md#strangers-connect-to-the-raft-port
       - alert: RegistryCertificateEnds
-        # It stays for a day if the certificate ends and Prometheus can no longer read the metrics.
+        # It stays for a day if the certificate expires and Prometheus can no longer read the metrics.
         expr: last_over_time(registry_certificate_ends_soon{job="service-registry"}[1d]) > 0
         for: 5m
         labels:
           severity: ticket
         annotations:
-          summary: "The certificate of {{ $labels.instance }} for its {{ $labels.purpose }} port ends soon, or has ended"
+          summary: "The certificate of {{ $labels.instance }} for its {{ $labels.purpose }} port expires soon, or has expired"
           try: Replace the certificate and its key; no restart is needed.
           runbook: docs/operations/security.md#renew-the-certificates
       - alert: RegistryEvictionsHeld
@@ -226,7 +226,7 @@ groups:
             or on (job) registry_raft_caught_up{job="service-registry"} == 1 and registry_raft_is_leader{job="service-registry"} == 1
             or on (job) registry_raft_caught_up{job="service-registry"} == 1))
       - alert: RegistryServiceDown
-        # A change of a label would end the alert and begin another one. So this rule and the next four take `owner` from
+        # A change of a label would resolve the alert and begin another one. So this rule and the next four take `owner` from
         # their own alert once there is one, and name the problem only in the annotations. An alert that fires stays while no
         # replica can be read, but only for 15 minutes after the job has lost its last target. This one also stays for three
         # minutes after the service is back, in case it crashes again.
@@ -250,7 +250,7 @@ groups:
           summary: >-
             The service {{ $labels.service_name }}
             {{ if query (printf "registry_service_was_down{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
-            was down, and is back; this alert ends if it stays up for three minutes
+            was down, and is back; this alert resolves if it stays up for three minutes
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='crashing'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             keeps crashing
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='unrouted'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
@@ -433,7 +433,7 @@ groups:
           try: "`registry services` lists them. The setting `metrics.max_services` gives more of them metrics."
           runbook: docs/operations/on-call.md#services-have-no-alert-of-their-own
       - alert: RegistrySyncOutdated
-        # Only the leader's number counts: a replica that is cut off hears no reports.
+        # Only the leader's number counts: a replica that is cut off hears no heartbeats.
         expr: >-
           max by (job, sync) (registry_sync_age_seconds{job="service-registry", sync!~"@.+"} and on (job, instance) registry_raft_is_leader{job="service-registry"} == 1) > 60
         for: 1m
@@ -484,7 +484,7 @@ groups:
           max by (job) (registry:totals{job="service-registry", kind="healthy"} offset 10m)
           or max by (job) (registry_services_healthy{job="service-registry"} offset 10m and on (job, instance) registry_raft_is_leader{job="service-registry"} offset 10m == 1)
       - alert: RegistryServicesVanish
-        # Three of ten healthy instances are gone, unless few have failed and few services have begun to fail their callers.
+        # 30 % of the healthy instances are gone, unless few have failed and few services have begun to fail their callers.
         # Before `upgrade finalize` from 0.3.0 nothing counts these, so each such fall pages.
         expr: >-
           max by (job) (registry:totals{job="service-registry", kind="healthy"}) < 0.7 * registry:healthy_10m_ago{job="service-registry"}
@@ -502,7 +502,7 @@ groups:
           severity: page
         annotations:
           summary: >-
-            Three of ten healthy instances are gone within ten minutes
+            30 % of the healthy instances have gone within ten minutes
             {{- if query (printf "registry:totals{job=%q, kind='failed'} offset 10m" $labels.job) -}}
             : they have failed, or callers miss them
             {{- else -}}
@@ -545,7 +545,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Calls to every healthy instance of a service fail; they are listed all the same
+          summary: Calls to every healthy instance of a service fail; they stay listed because no others are left
           try: Look at what its instances have in common, such as a new version or a slow database; `registry breakers` lists them.
           runbook: docs/operations/on-call.md#every-healthy-instance-is-cut-off
       - alert: RegistryXdsRejected
@@ -553,7 +553,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Envoy or a gRPC client has rejected a configuration ({{ $labels.type }}), and goes on with an older one"
+          summary: "Envoy or a gRPC client has rejected a configuration ({{ $labels.type }}), and keeps an older one"
           try: The log of the replicas names the client and its reason.
           runbook: docs/operations/on-call.md#an-xds-client-rejects-its-configuration
       - alert: RegistrySyncIncomplete
@@ -563,7 +563,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The sync {{ $labels.sync }} cannot list a part of its source"
-          try: "`registry sync list` names the problems; mend them at the source."
+          try: "`registry sync list` names the problems; fix them at the source."
           runbook: docs/operations/on-call.md#a-sync-is-stale-or-gone
       - alert: RegistryKeysNearlyFull
         expr: >-
@@ -576,7 +576,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The key-value store has {{ humanizePercentage $value }} of the {{ $labels.kind }} that it may have"
+          summary: "The key-value store has {{ humanizePercentage $value }} of the allowed {{ $labels.kind }}"
           try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeysFull
@@ -588,7 +588,7 @@ groups:
           try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeyRequestsFail
-        # The 500 for an ended session or a wrong TTL counts as 4xx. An election is over before this fires.
+        # The 500 for an expired session or a wrong TTL counts as 4xx. An election is over before this fires.
         expr: >-
           sum by (job, instance) (rate(registry_requests_total{job="service-registry", route=~"/v1/(kv|session|txn).*", status="5xx"}[2m]))
           > 0.05 * sum by (job, instance) (rate(registry_requests_total{job="service-registry", route=~"/v1/(kv|session|txn).*"}[2m]))
@@ -607,7 +607,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ humanizePercentage $value }} of the locks that there may be are held or delayed"
+          summary: "{{ humanizePercentage $value }} of the allowed locks are held or delayed"
           try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
           runbook: docs/operations/on-call.md#too-many-locks-are-held
       - alert: RegistryLocksFull
@@ -629,15 +629,15 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} takes 100 MB more a day without more registrations or keys"
-          try: "Report it with the output of `GET /metrics`; a restart helps until it is fixed."
+          summary: "{{ $labels.instance }} grows by 100 MB a day without more registrations or keys"
+          try: "File a bug with the output of `GET /metrics`; a restart helps until it is fixed."
           runbook: docs/operations/on-call.md#memory-grows
       - alert: RegistryLogsNotShipped
         expr: hana_log_oldest_unsent_seconds{job="service-registry"} > 900
         labels:
           severity: ticket
         annotations:
-          summary: "Log lines of {{ $labels.instance }} have not reached SAP HANA for a quarter of an hour"
+          summary: "Log lines of {{ $labels.instance }} have not reached SAP HANA for 15 minutes"
           try: "Run `registry hana check` on that machine: it says why. The last 64 MiB of them wait on its disk."
           runbook: docs/operations/on-call.md#log-lines-do-not-reach-sap-hana
       - alert: RegistryLogsLost
@@ -648,6 +648,6 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Log lines of {{ $labels.instance }} are lost to SAP HANA: there was no room for more, or it refused them for good"
-          try: "`registry hana check` on that machine says why SAP HANA takes none. Its stdout had them."
+          summary: "Log lines of {{ $labels.instance }} will never reach SAP HANA: there was no room to keep them, or HANA refused them"
+          try: "`registry hana check` on that machine says why. The replica's own log still has the lines."
           runbook: docs/operations/on-call.md#log-lines-do-not-reach-sap-hana

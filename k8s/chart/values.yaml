@@ -64,12 +64,12 @@ certManager:
   # cert-manager makes and renews the certificates, instead of the chart's job.
   enabled: false
   # Signs the certificate for clients, such as {kind: ClusterIssuer, name: company}.
-  # Default: an authority of this release.
+  # Default: a CA of this release.
   issuerRef: {}
 
 networkPolicy:
   enabled: null
-  # Who may connect, as the `from` of a NetworkPolicy. Include Prometheus. Default: everybody.
+  # The clients that may connect, as the `from` of a NetworkPolicy. Include Prometheus. Default: all.
   clients: []
   # Where health checks may go, as the `to` of a NetworkPolicy. Checked instances elsewhere turn
   # unhealthy. Port 443, and with tokens 6443, stays open for SAP HANA and the API server.
@@ -99,7 +99,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# DNS at port 53 of the Service NAME-dns. DNS has no tokens: it answers everybody.
+# DNS at port 53 of the Service NAME-dns. DNS has no tokens: it answers every client.
 dns:
   enabled: false
   # A fixed address, for the forwarding rule of CoreDNS.
@@ -117,7 +117,7 @@ ingress:
   annotations: {}
   # The secret with the certificate for the host.
   tlsSecret: ""
-  # Allows an ingress without tokens. Then everybody who reaches it may register services.
+  # Allows an ingress without tokens. Then every client that reaches it may register services.
   withoutTokens: false
 
 monitoring:
@@ -137,7 +137,7 @@ monitoring:
 sync:
   enabled: null
   # Your name for this Kubernetes cluster, such as prod. Required.
-  # After a change, run `registry sync remove kubernetes-FORMER`, or ended pods stay listed for the `ttl`.
+  # After a change, run `registry sync remove kubernetes-FORMER`, or deleted pods stay listed for the `ttl`.
   cluster: ""
   # The sync gets a Role in each, so they must exist. Default: the namespace of the release.
   namespaces: []
@@ -221,7 +221,7 @@ podAnnotations: {}
 # If you raise SERVICE_REGISTRY_CONNECTION_DRAIN, raise this, too.
 terminationGracePeriodSeconds: 30
 
-# The pods that end by themselves: set-up, test, backup, restore and recovery.
+# The pods of jobs: set-up, test, backup, restore and recovery.
 jobs:
   # Backup and restore hold the whole catalog and all keys in memory.
   resources:

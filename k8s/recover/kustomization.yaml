@@ -1,5 +1,5 @@
 # For the loss of two of three volumes: the survivor begins a new cluster with what it holds.
-# docs/operations/kustomize.md has the steps. The job is based on ../restore and uses its image.
+# docs/operations/recovery.md has the steps. The job is based on ../restore and uses its image.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -20,7 +20,7 @@ patches:
       - op: replace
         path: /metadata/name
         value: service-registry-recover
-      # The survivor's replica may take some seconds to end, and locks the directory until then.
+      # The survivor's replica may take some seconds to exit, and locks the directory until then.
       - op: replace
         path: /spec/backoffLimit
         value: 6

@@ -89,7 +89,7 @@ class Fleet(Platform):
         }
         if says:
             summary = (
-                f"Three of ten healthy instances are gone within ten minutes{says}"
+                f"30 % of the healthy instances have gone within ten minutes{says}"
             )
             expected = {
                 "exp_labels": {"job": "service-registry", "severity": "page"},

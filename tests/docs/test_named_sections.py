@@ -12,7 +12,7 @@ from tests.support.pages import TOP
 
 DOCS = TOP / "docs"
 OPERATIONS = (DOCS / "operations/on-call.md").read_text()
-MONITORING = (DOCS / "operations/monitoring.md").read_text()
+LOG_MESSAGES = (DOCS / "reference/log-messages.md").read_text()
 _REFERENCE = re.compile(r"docs/([\w/-]+\.md)(?:#([\w-]+))?")
 _HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 
@@ -72,10 +72,13 @@ def rows(page: str, title: str) -> list[str]:
 @pytest.mark.parametrize(
     ("page", "title"),
     [
-        (MONITORING, "Log messages"),
+        (LOG_MESSAGES, "Errors"),
+        (LOG_MESSAGES, "Warnings"),
+        (LOG_MESSAGES, "Normal operation"),
+        (LOG_MESSAGES, "Changes of the catalog"),
         (OPERATIONS, "A replica does not start, or does not become ready"),
     ],
-    ids=["log messages", "troubleshooting"],
+    ids=["errors", "warnings", "normal", "catalog", "troubleshooting"],
 )
 @pytest.mark.slow
 def test_each_documented_message_is_in_the_code(page: str, title: str) -> None:

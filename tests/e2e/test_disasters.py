@@ -22,7 +22,7 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-PAGE, UPGRADES = "docs/operations/on-call.md", "docs/operations/upgrades.md"
+PAGE, UPGRADES = "docs/operations/recovery.md", "docs/operations/upgrades.md"
 TTL_S = 20
 NEWER = (sys.executable, "-m", newer_registry.__name__)
 INSTALL = "make -C /opt/service-registry install"
@@ -78,7 +78,7 @@ def test_two_of_three_disks_are_lost_and_the_survivor_goes_on(
             lose_disk(replica)
         assert beating in listed(a.url, "surviving")  # reads outlive the quorum
         in_use_still = made.run(f"{command} --yes 2>&1 || true")
-        recover, start = steps("Continue from one survivor", PAGE)
+        recover, start = steps("systemd: most disks are lost", PAGE)
         made.run(recover.partition("ssh host1")[0])
         unasked = made.run(f"{command} 2>&1 </dev/null || true")
         told = made.run(recover)
@@ -110,7 +110,7 @@ def test_all_disks_are_lost_and_a_snapshot_is_restored(machines: Running) -> Non
     with Heartbeats(cluster.urls, [beating], every_s=0.5) as heartbeats:
         for replica in cluster:
             lose_disk(replica)
-        for step in steps("Restore a snapshot", PAGE):
+        for step in steps("systemd: all disks are lost", PAGE):
             made.run(step)
         cluster.wait_ready()
         wait_listed(cluster.urls, "beating", {beating})

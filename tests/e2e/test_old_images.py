@@ -22,7 +22,7 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.e2e
 
 NAME = "shop"
-PAGE, CHOICE = "docs/operations/on-call.md", "Choose between two histories"
+PAGE, CHOICE = "docs/operations/recovery.md", "systemd: two histories"
 
 
 def data_of(replica: ReplicaProcess) -> Path:
@@ -190,7 +190,7 @@ def test_the_cluster_can_go_on_with_the_writes_of_the_third(
 ) -> None:
     made, cluster = machines
     save, _ = steps(CHOICE, PAGE)
-    for step in (save, *steps("Continue from one survivor", PAGE)):
+    for step in (save, *steps("systemd: most disks are lost", PAGE)):
         made.run(step)
     cluster.wait_ready()
 

@@ -1,4 +1,4 @@
-"""The commands of docs/operations/on-call.md and docs/operations/members.md, on replicas in use."""
+"""The manual's commands for on-call work and changes of members, on replicas in use."""
 
 import re
 import shutil
@@ -23,15 +23,24 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.e2e
 
 PAGE, MEMBERS = "docs/operations/on-call.md", "docs/operations/members.md"
+RECOVERY = "docs/operations/recovery.md"
 # These sections are run by test_disasters.py.
 DISASTERS = {
-    "Continue from one survivor",
-    "Restore a snapshot",
+    "systemd: most disks are lost",
+    "systemd: all disks are lost",
     "Replace the replicas",
     "Finalize",
 }
 # By tests/deploy/test_machine.py, and by test_old_images.py.
-WITH_OTHER_DISKS = {"A disk is nearly full", "Choose between two histories"}
+WITH_OTHER_DISKS = {"A disk is nearly full", "systemd: two histories"}
+# By tests/k8s/real.
+IN_KUBERNETES = {
+    "Helm or kustomize: one volume is lost",
+    "Helm: most volumes are lost",
+    "Helm: all volumes are lost",
+    "kustomize: most volumes are lost",
+    "kustomize: all volumes are lost",
+}
 ALERTS = [
     "Many instances disappeared",
     "Instances stay cut off",
@@ -138,7 +147,7 @@ def alike(text: str) -> str:
 def test_a_replica_whose_disk_is_lost_is_replaced(machines: Running) -> None:
     made, cluster = machines
     with in_use(cluster):
-        for step in steps("Replace a lost disk", PAGE):
+        for step in steps("systemd: one disk is lost", RECOVERY):
             made.run(step)
 
     assert cluster["c"].logged("Joining with an empty disk")
@@ -278,11 +287,13 @@ def test_the_prepared_terminal_works_with_tokens_and_tls(tmp_path: Path) -> None
         assert "3 of 3 replicas answer" in said
 
 
-@pytest.mark.parametrize("page", [PAGE, MEMBERS, "docs/operations/upgrades.md"])
+@pytest.mark.parametrize(
+    "page", [PAGE, MEMBERS, RECOVERY, "docs/operations/upgrades.md"]
+)
 def test_every_section_with_commands_is_run(page: str) -> None:
     """A new section needs a test here, or in one of the others."""
     here = Path(__file__).read_text()
     shown = {title for title, blocks in sections(page).items() if blocks}
 
-    elsewhere = DISASTERS | WITH_OTHER_DISKS
+    elsewhere = DISASTERS | WITH_OTHER_DISKS | IN_KUBERNETES
     assert {title for title in shown - elsewhere if f'"{title}"' not in here} == set()

@@ -1,4 +1,4 @@
-"""The commands of docs/operations/kustomize.md name what exists. No cluster runs them here."""
+"""The manual's commands for kustomize name what exists. No cluster runs them here."""
 
 import os
 import re
@@ -16,7 +16,9 @@ from tests.support.pages import block_with
 
 pytestmark = pytest.mark.slow
 
-PAGE = (K8S.parent / "docs/operations/kustomize.md").read_text()
+RECOVERY = "docs/operations/recovery.md"
+_, JOBS = (K8S.parent / RECOVERY).read_text().split("\n## Commands for kustomize\n")
+PAGE = (K8S.parent / "docs/operations/kustomize.md").read_text() + JOBS
 BLOCKS = [part.partition("```")[0] for part in PAGE.split("```bash\n")[1:]]
 _COMMAND = re.compile(
     r"(?:^|-- |/dev/stdin |`)registry ([a-z][^`#|&<\n]*)", re.MULTILINE
@@ -110,7 +112,7 @@ class NotingKubectl:
 def test_replicas_start_only_after_their_job_has_succeeded(
     job: str, tmp_path: Path
 ) -> None:
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/operations/kustomize.md")
+    block = block_with("bash", f"apply -k k8s/{job}", RECOVERY)
     kubectl = NotingKubectl(tmp_path)
     calls = kubectl.paste(block)
 
@@ -130,7 +132,7 @@ def test_replicas_start_only_after_their_job_has_succeeded(
 def test_a_restore_touches_no_replica_unless_its_trial_has_succeeded(
     fails: str, tmp_path: Path
 ) -> None:
-    block = block_with("bash", "apply -k k8s/restore", "docs/operations/kustomize.md")
+    block = block_with("bash", "apply -k k8s/restore", RECOVERY)
     calls = NotingKubectl(tmp_path).paste(block, fails)
 
     assert any(fails in call for call in calls)
@@ -139,7 +141,7 @@ def test_a_restore_touches_no_replica_unless_its_trial_has_succeeded(
 
 @pytest.mark.parametrize("job", ["recover", "restore"])
 def test_volumes_of_removed_replicas_do_not_survive_their_cluster(job: str) -> None:
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/operations/kustomize.md")
+    block = block_with("bash", f"apply -k k8s/{job}", RECOVERY)
 
     assert {f"data-service-registry-{n}" for n in (1, 2, 3, 4)} <= set(block.split())
 
@@ -147,13 +149,13 @@ def test_volumes_of_removed_replicas_do_not_survive_their_cluster(job: str) -> N
 @pytest.mark.parametrize("job", ["recover", "restore"])
 def test_the_steps_can_be_repeated_after_a_failed_job(job: str) -> None:
     """Its pod uses the claim, which would wait for ever to be deleted."""
-    block = block_with("bash", f"apply -k k8s/{job}", "docs/operations/kustomize.md")
+    block = block_with("bash", f"apply -k k8s/{job}", RECOVERY)
 
     assert block.index("delete job --ignore-not-found") < block.index("delete pvc")
 
 
 def test_the_trial_restore_mounts_no_volume_of_a_replica() -> None:
-    block = block_with("bash", "trial=", "docs/operations/kustomize.md")
+    block = block_with("bash", "trial=", RECOVERY)
     made = block[block.index("trial=") :].partition(" &&\n")[0]
     script = f'{made}; printf %s "$job"'
     job = yaml.safe_load(

@@ -33,7 +33,7 @@ resources: {{ toJson .Values.jobs.resources }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
-{{/* The labels and annotations of a pod that ends by itself. Takes: list $ COMPONENT ANNOTATIONS. */}}
+{{/* The labels and annotations of a job's pod. Takes: list $ COMPONENT ANNOTATIONS. */}}
 {{- define "registry.jobMetadata" -}}
 {{- $ := first . -}}
 labels: {{ merge (include "registry.labels" $ | fromYaml) (dict "app.kubernetes.io/component" (index . 1)) $.Values.jobs.podLabels | toJson }}

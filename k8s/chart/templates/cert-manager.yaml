@@ -2,7 +2,7 @@
 {{- if .Values.certManager.enabled }}
 {{- range $issuer, $certificates := $r.certificates }}
 {{- $suffix := trimPrefix $r.name $issuer }}
-{{- /* The replicas have an authority of their own: each of its certificates can act as a member. */}}
+{{- /* The replicas have a CA of their own: each of its certificates can act as a member. */}}
 {{- $isForClients := eq $suffix "-tls" }}
 {{- $foreign := and $isForClients $.Values.certManager.issuerRef }}
 {{- if not $foreign }}
@@ -23,7 +23,7 @@ spec:
   secretTemplate:
     labels: {service-registry/secret-of: {{ quote $r.name }}}
   duration: 87600h0m0s
-  # With the same key, copies of ca.crt stay valid when the authority is renewed.
+  # With the same private key, copies of ca.crt stay valid when the CA is renewed.
   privateKey: {algorithm: ECDSA, rotationPolicy: Never}
   issuerRef: {name: {{ $issuer }}-root}
 ---

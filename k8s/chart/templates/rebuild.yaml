@@ -1,4 +1,4 @@
-{{- /* The jobs that rebuild a cluster, ready for `kubectl create`. docs/operations/kubernetes.md has the steps. */ -}}
+{{- /* The jobs that rebuild a cluster, ready for `kubectl create`. docs/operations/recovery.md has the steps. */ -}}
 {{- $r := include "registry.release" . | fromYaml -}}
 
 {{- define "registry.rebuildJob" -}}

@@ -176,7 +176,7 @@ spec:
                     {{- end }}
               {{- end }}
               {{- end }}
-              {{- /* With certificates, the replicas accept the key until its secret is deleted. */}}
+              {{- /* With certificates, the replicas accept the Raft key until its secret is deleted. */}}
               - secret:
                   name: {{ quote $r.raftSecret }}
                   optional: {{ .Values.raft.certificates }}

@@ -35,7 +35,7 @@ spec:
             - name: backup
               image: service-registry
               # A file gets its name once it is synced to disk and was read back. Then the
-              # oldest files are deleted. What fails ends the job with an error.
+              # oldest files are deleted. If a step fails, the job fails.
               args: [snapshot, save, /backups, --keep, "48", --url, "http://service-registry:8100"]
               # Only with components/tokens: a token from `registry token create --backup`.
               env:

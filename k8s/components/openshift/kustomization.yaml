@@ -1,5 +1,5 @@
 # OpenShift assigns user and group ids to each namespace, and refuses pods that ask for others.
-# It must stand behind backup. Add it to your overlays of ../../restore and ../../recover as well.
+# It must come after backup. Add it to your overlays of ../../restore and ../../recover as well.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -1,5 +1,5 @@
 # With components/five and components/raft-tls: the certificates of the replicas 3 and 4. It must
-# stand behind raft-tls.
+# come after raft-tls.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

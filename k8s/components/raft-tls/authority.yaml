@@ -1,4 +1,4 @@
-# An authority for the replicas alone: a process with one of its certificates can act as a member.
+# A CA for the replicas alone: a process with one of its certificates can act as a member.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -19,8 +19,8 @@ spec:
   duration: 87600h
   privateKey:
     algorithm: ECDSA
-    # The replicas' certificates are renewed weeks apart. With another key, those before and after
-    # the renewal of the authority would refuse each other.
+    # The replicas' certificates are renewed weeks apart. With another private key, those before and after
+    # the renewal of the CA would refuse each other.
     rotationPolicy: Never
   issuerRef:
     name: service-registry-raft-root

@@ -1,4 +1,4 @@
-# Certificates between the replicas instead of the shared key. cert-manager makes and renews
+# Certificates between the replicas instead of the Raft key. cert-manager makes and renews
 # them. Each replica uses the one with its own name.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

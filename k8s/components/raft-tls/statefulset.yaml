@@ -1,4 +1,4 @@
-# The replicas keep the key as well, so that this can be added to a running cluster: they prefer
+# The replicas keep the Raft key as well, so that this can be added to a running cluster: they prefer
 # certificates, and accept the key until its secret is deleted (docs/operations/kustomize.md). The paths
 # count positions in base/statefulset.yaml. The tests fail if they have moved. The key's setting
 # moves to the end, so that positions in your own patches stay right.

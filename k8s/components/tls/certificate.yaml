@@ -1,4 +1,4 @@
-# The certificate that clients see. They must trust its authority: ca.crt of the secret
+# The certificate that clients see. They must trust its CA: ca.crt of the secret
 # service-registry-tls. An overlay may set another issuer and add names.
 apiVersion: cert-manager.io/v1
 kind: Issuer
@@ -20,7 +20,7 @@ spec:
   duration: 87600h
   privateKey:
     algorithm: ECDSA
-    # So the ca.crt that clients have stays valid when the authority is renewed.
+    # So the ca.crt that clients have stays valid when the CA is renewed.
     rotationPolicy: Never
   issuerRef:
     name: service-registry-tls-root

@@ -21,8 +21,9 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.kubernetes
 
 PAGE = "docs/operations/kubernetes.md"
+RECOVERY = "docs/operations/recovery.md"
 LOGIN = "Services log in with their ServiceAccount"
-UPGRADE, ROLL_BACK, FINALIZE = steps("Upgrade, and go back", PAGE)
+UPGRADE, ROLL_BACK, FINALIZE = steps("Upgrade and roll back", PAGE)
 NAMESPACE = "platform"
 ANY = "kubectl -n $ns exec statefulset/$name --"
 # Pods see a changed secret or ConfigMap a minute or two later.
@@ -293,7 +294,7 @@ def test_cluster_continues_from_one_volume_after_a_wrong_choice(blue):
     blue.paste("kubectl -n $ns delete pod $name-0 $name-1")
     ready = "kubectl -n $ns get pod $name-0 -o jsonpath={..started} || true"
     wait_until(lambda: blue.paste(ready) == "true", "an empty replica", deadline_s=120)
-    (recover,) = steps("When two of three volumes are lost", PAGE)
+    (recover,) = steps("Helm: most volumes are lost", RECOVERY)
 
     with pytest.raises(AssertionError, match="timed out"):
         blue.paste(replaced(recover, {"NUMBER": "0"}))
@@ -308,7 +309,7 @@ def test_cluster_returns_from_a_backup_only_if_there_is_one(blue):
     said = blue.paste(*steps("Backups", PAGE))
     file = said.partition("saved /backups/")[2].partition(": ")[0]
     blue.paste(f"{ANY} registry register too-late 10.1.2.3 8 --ttl 0")
-    (restore,) = steps("When all volumes are lost", PAGE)
+    (restore,) = steps("Helm: all volumes are lost", RECOVERY)
 
     with pytest.raises(AssertionError, match="timed out"):
         blue.paste(replaced(restore, {"snapshot=": "snapshot=missing"}))
@@ -352,7 +353,7 @@ def test_no_request_fails_to_certificates_and_five_replicas_and_back(blue, tell)
 
 def test_replica_with_a_lost_volume_gets_the_catalog_again(blue):
     blue.paste(f"{ANY} registry register copied 10.1.2.3 6 --ttl 0")
-    blue.paste(*steps("When a volume is lost", PAGE))
+    blue.paste(*steps("Helm or kustomize: one volume is lost", RECOVERY))
     blue.paste("kubectl -n $ns rollout status statefulset/$name")
     assert "copied" in blue.paste("kubectl -n $ns exec $name-1 -- registry services")
 

@@ -33,6 +33,7 @@ from tests.support.registrations import registration
 pytestmark = pytest.mark.kubernetes
 
 PAGE = "docs/operations/kustomize.md"
+RECOVERY = "docs/operations/recovery.md"
 SETTLE = "rollout status statefulset/service-registry"
 ANY = "exec statefulset/service-registry --"
 REGISTER = f"{ANY} curl --fail --silent localhost:8100/register --data"
@@ -141,7 +142,7 @@ def test_a_cluster_continues_from_one_volume_of_three(kubernetes: Kubernetes) ->
     kubernetes.kubectl(f"delete pvc --wait=false {lost}")
     kubernetes.kubectl(f"delete pod {OTHERS}")
 
-    (recover,) = steps("When two of three volumes are lost", PAGE)
+    (recover,) = steps("kustomize: most volumes are lost", RECOVERY)
     kubernetes.paste(recover)
 
     kubernetes.kubectl(SETTLE)
@@ -157,7 +158,7 @@ def test_a_cluster_returns_from_a_backup_after_a_failed_try(
         file.write("images: [{name: service-registry, newTag: dev}]\n")
     kubernetes.paste("kubectl apply -k YOUR/OVERLAY", overlay=tmp_path)
     kubernetes.kubectl(SETTLE)
-    (restore,) = steps("When all volumes are lost", PAGE)
+    (restore,) = steps("kustomize: all volumes are lost", RECOVERY)
     volumes = "get pvc --output jsonpath='{.items[*].metadata.uid}'"
     before = kubernetes.kubectl(volumes)
 
@@ -218,7 +219,7 @@ def test_a_renamed_cluster_with_certificates_and_tokens_returns_from_a_backup(
     paste(f"{kubectl} wait --for=condition=complete --timeout=60s job/saving")
 
     render_with("restore", (), tmp_path, transformers=["restore/claim-name"], **own)
-    (restore,) = steps("When all volumes are lost", PAGE)
+    (restore,) = steps("kustomize: all volumes are lost", RECOVERY)
     paste(replaced(restore, {"k8s/restore": "YOUR/OVERLAY"}))
     paste(f"{kubectl} {SETTLE} --timeout=3m")
     assert "10.1.2.3" in paste(f"{curl}/services/saved")
