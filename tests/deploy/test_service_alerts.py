@@ -212,7 +212,7 @@ async def test_a_page_says_that_the_service_is_back_and_ends_with_a_dismissal(at
     await at.passes(MINUTE)
     at.up()
     await at.passes(MINUTE, fires=[DOWN])
-    back = "was down, and is back; this alert ends if it stays up for three minutes"
+    back = "was down, and is back; this alert resolves if it stays up for three minutes"
     at.says(DOWN, f"The service shop {back}", WHY)
     at.crash()
     await at.passes(MINUTE, fires=[DOWN])
