@@ -1,8 +1,10 @@
-"""The commands of docs/operations/deployment.md and docs/operations/security.md that set up a cluster."""
+"""The commands of the manual that set up a cluster and prepare it for production."""
 
 import ssl
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -17,6 +19,7 @@ from tests.support.processes.waiting import wait_until
 pytestmark = pytest.mark.e2e
 
 DEPLOYMENT, SECURITY = "docs/operations/deployment.md", "docs/operations/security.md"
+CHECKLIST = "docs/getting-started/before-production.md"
 READY_S = 60.0
 
 
@@ -135,6 +138,57 @@ def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) 
         ports.close()
 
     assert codes == [0, 0, 0]
+
+
+@pytest.mark.before_release
+def test_a_team_keeps_to_its_prefix_and_a_backup_is_tried(shell: Shell) -> None:
+    shell.run(block_with("bash", "--name payments", CHECKLIST))
+    shell.run("registry token create tokens.toml --name ops --admin > ops.token")
+    ops, team = (
+        (shell.folder / f"{name}.token").read_text().strip()
+        for name in ("ops", "payments")
+    )
+    secured = (
+        "SERVICE_REGISTRY_DATA_DIR=data SERVICE_REGISTRY_TOKENS_FILE=tokens.toml"
+        " SERVICE_REGISTRY_BIND=127.0.0.1:8200 registry serve"
+    )
+    with (
+        serving(shell, secured) as url,
+        Registry(url, token=ops) as operator,
+        Registry(url, token=team) as payments,
+    ):
+        operator.register("shop-api", LOOPBACK, 9000)
+        payments.register("payments-api", LOOPBACK, 9001)
+        assert [one.port for one in payments.discover("shop-api")] == [9000]
+        with pytest.raises(Refused, match="register"):
+            payments.register("shop-api", LOOPBACK, 9002)
+        with pytest.raises(Refused, match="discover"):
+            payments.discover("shop-db")
+        save = f"mkdir backups; registry snapshot save backups --url {url}"
+        shell.run(save, SERVICE_REGISTRY_TOKEN=ops)
+
+    trial = block_with("bash", "snapshot restore", CHECKLIST)
+    with serving(
+        shell, replaced(trial, {"/var/backups/service-registry": "backups"})
+    ) as url:
+        assert "payments-api" in shell.run(f"registry services --url {url}")
+
+
+@contextmanager
+def serving(shell: Shell, script: str) -> Iterator[str]:
+    """Run a script whose last command is a replica at port 8200; yield its URL."""
+    ports = ReservedPorts()
+    address = f"{LOOPBACK}:{ports.take()}"
+    words = {"127.0.0.1:8200": address, "registry serve": "exec registry serve"}
+    process = shell.begin(replaced(script, words), shell.folder / "replica.log")
+    url = f"http://{address}"
+    try:
+        wait_until(lambda: is_ready(url), "a ready replica", deadline_s=READY_S)
+        yield url
+    finally:
+        process.terminate()
+        process.wait(timeout=60)
+        ports.close()
 
 
 def status_of(url: str, trust: ssl.SSLContext) -> int:
