@@ -5,6 +5,7 @@
 .venv/bin/python -m bench --all          all of them, about 80 minutes
 .venv/bin/python -m bench compare A.json B.json    what changed beyond noise
 .venv/bin/python -m bench report A.json  the HTML report of a run
+.venv/bin/python -m bench page A.json    write its figures into the manual
 .venv/bin/python -m bench gate           CPU beside the last release; 1 if 10 % more
 
 `make bench ARGS="…"` is the same, but makes the venv first, and prefers a
@@ -23,11 +24,11 @@ import msgspec
 
 from bench import running, stopping
 from bench.peers.peer import NotHere
-from bench.runs import compare, report, results
+from bench.runs import compare, page, report, results
 from bench.runs.plots import PlotsMissing
 from bench.scenarios import ALIASES, SCENARIOS, USUAL
 
-COMMANDS = ("compare", "report", "gate")
+COMMANDS = ("compare", "report", "page", "gate")
 STOPPING = "stopping: what was started is ended, what was finished is kept …"
 
 
@@ -67,6 +68,8 @@ def _command(given: list[str]) -> int:
     reporting.add_argument(
         "--html", type=Path, metavar="FILE", help="instead of beside RUN.json"
     )
+    writing = commands.add_parser("page", description=page.__doc__)
+    writing.add_argument("runs", nargs="+", type=Path, metavar="RUN.json")
     commands.add_parser(
         "gate",
         description="Compare CPU per request with the last release; 1 if 10 % more.",
@@ -76,6 +79,8 @@ def _command(given: list[str]) -> int:
         return compare.main(chosen.runs)
     if chosen.command == "report":
         return _report(chosen.run, chosen.html or chosen.run.with_suffix(".html"))
+    if chosen.command == "page":
+        return page.main(chosen.runs)
     from bench import gate  # starts servers, which nothing else here needs
 
     return gate.main()
