@@ -42,7 +42,7 @@ ALL_SILENT = (
     "start the replicas that are down. If one ends again, its log says why: `journalctl"
     " --unit service-registry` on its machine, or the log of its container. If these"
     " are not your addresses: docs/operations/on-call.md#prepare-your-terminal. If all"
-    " disks are lost: docs/operations/on-call.md#restore-a-snapshot"
+    " disks are lost: docs/operations/recovery.md#restore-a-snapshot"
 )
 # These findings are worth knowing, but the cluster is still well.
 NOTES = frozenset(

@@ -42,7 +42,7 @@ WITHOUT_KEYS = (
 NO_LOCKS = (
     f"the new cluster grants no lock and elects no leader of a service for its first"
     f" {MAX_TTL_S:g} s. That is safe only if all replicas of the former cluster have"
-    " stopped before: docs/operations/backups.md#locks-after-a-restore"
+    " stopped before: docs/operations/recovery.md#locks-after-a-restore"
 )
 END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
@@ -547,7 +547,7 @@ def _print_pruned(pruned: "Pruned", summary: "Summary") -> None:
         _note(
             "this is the first snapshot of this cluster, and the newest of another is"
             f" {pruned.former}. If nobody has set up a new cluster, all disks were"
-            " lost: docs/operations/on-call.md#restore-a-snapshot"
+            " lost: docs/operations/recovery.md#restore-a-snapshot"
         )
     elif pruned.misnamed:
         _note(
@@ -673,5 +673,5 @@ def _print_next_steps(summary: "Summary", directory: Path) -> None:
         _note(
             "locks on keys that were granted later are unknown to this cluster. Stop"
             " the programs that hold locks on keys before you start it:"
-            " docs/guides/keys.md#after-a-restore"
+            " docs/reference/keys.md#after-a-restore"
         )

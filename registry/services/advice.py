@@ -92,12 +92,12 @@ COMPLAINTS = {
 }
 
 _NEW_CERTIFICATE = (
-    "replace the certificate and its key; no restart is needed:"
+    "replace the certificate and its private key; no restart is needed:"
     " docs/operations/security.md#renew-the-certificates"
 )
 _LOST_DISKS = (
     "If their disks are lost for good, go on with a survivor:"
-    " docs/operations/on-call.md#continue-from-one-survivor"
+    " docs/operations/recovery.md#continue-from-one-survivor"
 )
 _MAKE_ROOM = (
     "make room on that disk, but delete nothing in the data directory; or give it a"
@@ -123,10 +123,10 @@ _FORMER_ADDRESS = (
 )
 _FEWER_LOCKS = (
     "`registry locks` and the console's page Locks show the holders. Stop the program"
-    " that holds too many; its locks end within a minute"
+    " that holds too many; its locks expire within a minute"
 )
 _FEWER_KEYS = (
-    "delete keys or end sessions that are unused; the console's page Keys shows the"
+    "delete keys and sessions that are unused; the console's page Keys shows the"
     " size of each folder, and all sessions. With little memory the limits are lower:"
     " docs/operations/sizing.md#keys"
 )
@@ -134,7 +134,7 @@ _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
     # The cluster: found by comparing what its replicas say.
-    "cluster_replaced": "restore a snapshot: docs/operations/on-call.md#restore-a-snapshot. Or"
+    "cluster_replaced": "restore a snapshot: docs/operations/recovery.md#restore-a-snapshot. Or"
     " wait for the services to register again, restart those that do not, and set the"
     " policies again. If the replicas only ran on the wrong directories, start them on"
     " the right ones. If you have just moved here from another registry, do nothing",
@@ -198,7 +198,7 @@ ADVICE = {
     "clusters_not_compared": "empty no disk yet. Let `registry doctor` ask all of them"
     " first: then it says which data to keep",
     "histories_differ": "empty no disk yet. Save what each side has, and choose the"
-    " side to keep: docs/operations/on-call.md#choose-between-two-histories",
+    " side to keep: docs/operations/recovery.md#choose-between-two-histories",
     "restored_apart": "keep {keep}, and empty the others, which then join it: {empty}",
     "restored_beside": "`registry services` shows what the running cluster has. If it"
     " began with empty disks and lacks the catalog, keep {node_id}: stop {others},"
@@ -263,10 +263,10 @@ ADVICE = {
     "disk_hangs": "look at that disk and its connection; the other replicas go on",
     "files_missing": "save the catalog now: `registry snapshot save FILE`. Find what"
     " deletes files there. Then start it with an empty data directory, one replica at a"
-    " time: docs/operations/on-call.md#replace-a-lost-disk. A cluster of one needs that"
+    " time: docs/operations/recovery.md#replace-a-lost-disk. A cluster of one needs that"
     " snapshot restored",
     "high_water_damaged": "check that disk, and what else writes there. If it is"
-    " faulty: docs/operations/on-call.md#replace-a-lost-disk. The replica writes the file anew,"
+    " faulty: docs/operations/recovery.md#replace-a-lost-disk. The replica writes the file anew,"
     " and stops reporting this after an hour, or at a restart",
     "disk_low": _MAKE_ROOM,
     "inodes_low": "`df -i` shows it. Delete files on that disk that nobody needs, but"
@@ -324,7 +324,8 @@ ADVICE = {
     "other_history": "empty no disk yet. Stop this replica and save its data: `registry"
     " snapshot save FILE --data-dir DIR`. Then either empty its data directory, and it"
     " joins the others; or go on with its data by `registry recover --data-dir DIR`,"
-    ' and empty the others. See docs/operations/on-call.md, "Choose between two histories"',
+    " and empty the others. See"
+    " docs/operations/recovery.md#choose-between-two-histories",
     "rolled_back": "wait: it recovers by itself within seconds once the others run. So"
     " start those that are down, each on the disk that it had; use an empty disk only"
     " if the old one is lost for good. Until then, empty no disk",

@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has restarted more than three times in the last hour"
           try: "Search its log for `Replica must end`, which gives the reason."
-          runbook: docs/operations/on-call.md#a-replica-ends-again-and-again
+          runbook: docs/operations/on-call.md#a-replica-keeps-restarting
       - alert: RegistryReplicaNotReady
         # A replica that hears no leader has an alert of its own.
         expr: registry_raft_caught_up{job="service-registry"} == 0 and registry_raft_contact_age_seconds{job="service-registry"} < 5
@@ -88,7 +88,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a problem: {{ $labels.code }}"
           try: "`registry doctor` says what that means, and what to do."
-          runbook: docs/operations/on-call.md#a-replica-reports-a-problem
+          runbook: docs/operations/on-call.md#a-replica-has-a-problem
       - alert: RegistryReplicaNotWatched
         # Where targets are discovered, as in Kubernetes, a lost replica has no `up` any more.
         expr: count by (job) (up{job="service-registry"}) < max by (job) (count by (job, instance) (registry_raft_peer_up{job="service-registry"})) + 1
@@ -197,7 +197,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The certificate of {{ $labels.instance }} for its {{ $labels.purpose }} port expires soon, or has expired"
-          try: Replace the certificate and its key; no restart is needed.
+          try: Replace the certificate and its private key; no restart is needed.
           runbook: docs/operations/security.md#renew-the-certificates
       - alert: RegistryEvictionsHeld
         # Finished jobs and drained machines fall silent, too. A leader of 0.3.0 does not count the others, so its holds all page.
@@ -577,7 +577,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The key-value store has {{ humanizePercentage $value }} of the allowed {{ $labels.kind }}"
-          try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
+          try: Delete keys and sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeysFull
         expr: sum by (job, code) (increase(registry_refusals_total{job="service-registry", code=~"too_many_(keys|key_bytes|sessions)"}[10m])) > 0
@@ -585,7 +585,7 @@ groups:
           severity: page
         annotations:
           summary: "The key-value store is full, and refuses writes: {{ $labels.code }}"
-          try: Delete keys or end sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
+          try: Delete keys and sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeyRequestsFail
         # The 500 for an expired session or a wrong TTL counts as 4xx. An election is over before this fires.
@@ -608,7 +608,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ humanizePercentage $value }} of the allowed locks are held or delayed"
-          try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
+          try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks expire within a minute."
           runbook: docs/operations/on-call.md#too-many-locks-are-held
       - alert: RegistryLocksFull
         expr: sum by (job) (increase(registry_refusals_total{job="service-registry", code="too_many_locks"}[10m])) > 0
@@ -616,7 +616,7 @@ groups:
           severity: page
         annotations:
           summary: New locks are refused, as too many are held
-          try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks end within a minute."
+          try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks expire within a minute."
           runbook: docs/operations/on-call.md#too-many-locks-are-held
       - alert: RegistryMemoryGrows
         # It does not fire if keys and sessions explain half of the 100 MB, or while links bring many more instances.
