@@ -11,7 +11,8 @@
 `make bench ARGS="…"` is the same, but makes the venv first, and prefers a
 profile-optimised interpreter.
 
-docs/internals/benchmarking.md has the scenarios, and docs/reference/benchmarks.md the method.
+docs/internals/benchmarking.md has the scenarios, and docs/reference/benchmarks.md the
+method.
 """
 
 import argparse

@@ -1,9 +1,10 @@
 """The Raft core of one replica: the library's, with its unsafe steps replaced.
 
-docs/internals/raft.md lists the defects. This file replaces how entries are applied (after an
-exception in ``apply`` the library would retry the entry on every tick, and after an
-exception in a callback it would apply the entry twice), what a leader takes for
-committed (only what its own disk has), how appends are sent, and how members change.
+docs/internals/raft.md lists the defects. This file replaces how entries are applied
+(after an exception in ``apply`` the library would retry the entry on every tick, and
+after an exception in a callback it would apply the entry twice), what a leader takes
+for committed (only what its own disk has), how appends are sent, and how members
+change.
 """
 
 from collections.abc import Callable

@@ -227,8 +227,8 @@ class Folder:
         self._changed[f"{node_id}.key"] = made[KEY]
         if (until - signer.not_valid_after_utc).days > 0:
             self.notes.append(
-                f"the authority ends on {_last_day(signer)}, and its certificates end"
-                f" with it. Before that day, {_CHANGE}"
+                f"the authority expires on {_last_day(signer)}, and its certificates"
+                f" expire with it. Before that day, {_CHANGE}"
             )
 
     def _exists(self, name: str) -> bool:

@@ -1,7 +1,8 @@
 """The client library: register a service, and find and call others.
 
 ``AsyncRegistry`` is for asyncio, ``Registry`` for everything else. Both have the same
-methods, and neither needs the server or its packages. docs/guides/python.md is the guide.
+methods, and neither needs the server or its packages. docs/guides/python.md is the
+guide.
 
 Names are imported when they are first used, so that the command line can use parts of
 this package without waiting for the import of aiohttp.

@@ -35,7 +35,7 @@ def ends_soon(lifetime: Lifetime, now_s: float) -> bool:
 
 def _in_words(lifetime: Lifetime) -> str:
     which = f"its authority {lifetime.ends_with}" if lifetime.ends_with else "it"
-    return f"{which} ends on {_day(lifetime)}"
+    return f"{which} expires on {_day(lifetime)}"
 
 
 def _day(lifetime: Lifetime) -> str:

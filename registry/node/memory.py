@@ -11,7 +11,8 @@ from pathlib import Path
 
 from registry.keys.limits import MIB
 
-# What a replica needs without keys, and what a full store adds: docs/operations/sizing.md.
+# What a replica needs without keys, and what a full store adds:
+# docs/operations/sizing.md.
 OTHER_BYTES, FULL_STORE_BYTES = 256 * MIB, 2048 * MIB
 MIN_ROOM_PCT = 1
 

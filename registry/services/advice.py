@@ -105,7 +105,8 @@ _MAKE_ROOM = (
 )
 _REACH_ISSUER = (
     "check the issuer's address in the tokens file, and let the replica reach it or the"
-    " API server; it tries again by itself. See docs/operations/service-accounts.md#keys"
+    " API server; it tries again by itself. See"
+    " docs/operations/service-accounts.md#keys"
 )
 _MORE_FILES = (
     "allow it more open files (LimitNOFILE in its systemd unit, ulimit -n, --ulimit"
@@ -134,7 +135,8 @@ _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
     # The cluster: found by comparing what its replicas say.
-    "cluster_replaced": "restore a snapshot: docs/operations/recovery.md#restore-a-snapshot. Or"
+    "cluster_replaced": "restore a snapshot:"
+    " docs/operations/recovery.md#restore-a-snapshot. Or"
     " wait for the services to register again, restart those that do not, and set the"
     " policies again. If the replicas only ran on the wrong directories, start them on"
     " the right ones. If you have just moved here from another registry, do nothing",
@@ -227,7 +229,8 @@ ADVICE = {
     "stray_address": "correct --url or SERVICE_REGISTRY_URL. If a replica should be"
     " there, start it, and add it with `registry member add`",
     "slow_answer": "ask again; if it stays slow, look at its load and its network",
-    "open_http": "see docs/operations/security.md, or let only your services reach that port",
+    "open_http": "see docs/operations/security.md, or let only your services reach"
+    " that port",
     "secrets_in_snapshots": "give backups a token of their own; the other tokens then"
     " lose access to snapshots: `registry token create tokens.toml --name backup"
     " --backup`. docs/operations/backups.md#the-token-for-backups has the steps",
@@ -245,13 +248,15 @@ ADVICE = {
     " console's page Keys",
     "endless_sessions_hidden": "`GET /sessions?endless=true` lists them for a token"
     " with read_keys, and so does the doctor",
-    "keys_refused": "give each of them a token with write_keys: docs/reference/tokens.md. If the"
+    "keys_refused": "give each of them a token with write_keys:"
+    " docs/reference/tokens.md. If the"
     " cluster ran 0.3.0 or older, keys also need an upgrade of all replicas, and then"
     " `registry upgrade finalize`",
     "keys_unknown_token": "give each of them a valid token, and every replica the same"
     " tokens file. Such a program may be running on its defaults",
     "keys_need_backup": "`registry token create tokens.toml --name backup --backup`,"
-    " and give that token to your backup job: docs/operations/backups.md#the-token-for-backups",
+    " and give that token to your backup job:"
+    " docs/operations/backups.md#the-token-for-backups",
     # Locks.
     "locks_delayed": "wait: by then all former holders have given up, provided that no"
     " replica of the former cluster runs",
@@ -263,11 +268,11 @@ ADVICE = {
     "disk_hangs": "look at that disk and its connection; the other replicas go on",
     "files_missing": "save the catalog now: `registry snapshot save FILE`. Find what"
     " deletes files there. Then start it with an empty data directory, one replica at a"
-    " time: docs/operations/recovery.md#replace-a-lost-disk. A cluster of one needs that"
-    " snapshot restored",
+    " time: docs/operations/recovery.md#replace-a-lost-disk. A cluster of one needs"
+    " that snapshot restored",
     "high_water_damaged": "check that disk, and what else writes there. If it is"
-    " faulty: docs/operations/recovery.md#replace-a-lost-disk. The replica writes the file anew,"
-    " and stops reporting this after an hour, or at a restart",
+    " faulty: docs/operations/recovery.md#replace-a-lost-disk. The replica writes the"
+    " file again, and stops showing this after an hour, or at a restart",
     "disk_low": _MAKE_ROOM,
     "inodes_low": "`df -i` shows it. Delete files on that disk that nobody needs, but"
     " none in the data directory; or give it a volume with more inodes",

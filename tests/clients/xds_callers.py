@@ -1,4 +1,4 @@
-"""Envoy and the gRPC programs, configured as docs/guides/envoy.md and docs/guides/grpc.md say.
+"""Envoy and the gRPC programs, configured as envoy.md and grpc.md say.
 
 Envoy calls the HTTP service `web`, and the programs call the gRPC service `shop`.
 """

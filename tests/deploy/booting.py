@@ -14,7 +14,8 @@ from tests.support.processes.waiting import wait_until
 IMAGE = "service-registry-machine:test"
 DOCKERFILE = Path(__file__).parent / "machine" / "Dockerfile"
 SETTINGS = "/etc/service-registry/environment"
-# The operator's folder, with the tokens and certificates of docs/operations/security.md.
+# The operator's folder, with the tokens and certificates of
+# docs/operations/security.md.
 CREDENTIALS = "/srv/credentials"
 # The operator's computer and host1 are the same container.
 _SSH = """

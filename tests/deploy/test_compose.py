@@ -1,4 +1,4 @@
-"""Containers as docs/operations/deployment.md starts them, and the earlier compose file."""
+"""Containers as deployment.md starts them, and the earlier compose file."""
 
 import os
 import subprocess

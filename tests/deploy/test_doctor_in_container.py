@@ -24,7 +24,7 @@ DOCTOR = "registry doctor --output json"
 
 
 def secured(shell: Shell) -> Path:
-    """Make certificates and tokens as docs/operations/security.md does, and settings with them."""
+    """Make certificates and tokens as security.md does, and settings with them."""
     names = {f"{one}=host{n}": f"{one}=replica-{one}" for n, one in enumerate("abc", 1)}
     shell.run(
         replaced(block_with("bash", "--name ops", "docs/operations/security.md"), names)

@@ -1,4 +1,4 @@
-"""The systemd unit, on a machine that the commands of docs/operations/deployment.md set up."""
+"""The systemd unit, on a machine that the commands of deployment.md set up."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""docs/reference/threats.md lists an attack only with the test that shows its outcome."""
+"""threats.md lists an attack only with the test that shows its outcome."""
 
 import re
 from pathlib import Path

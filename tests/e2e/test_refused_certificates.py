@@ -152,7 +152,7 @@ SERVER_ONLY = (ExtendedKeyUsageOID.SERVER_AUTH,)
 @pytest.mark.parametrize(
     ("flaw", "code", "reason"),
     [
-        ({"left": -DAY / 2}, "raft_certificate_ends", "it ends on"),
+        ({"left": -DAY / 2}, "raft_certificate_ends", "it expires on"),
         ({"since": -DAY / 2}, "raft_certificate_refused", "not valid yet"),
         ({"usage": SERVER_ONLY}, "raft_certificate_refused", "both server and client"),
         ({}, "raft_certificate_refused", "its authority is not"),

@@ -1,4 +1,4 @@
-"""The commands of docs/operations/security.md and certificates.md that change a cluster in use.
+"""The commands of security.md and certificates.md that change a cluster in use.
 
 test_setting_up.py runs those that set up a new one.
 """

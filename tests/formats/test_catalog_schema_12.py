@@ -310,7 +310,8 @@ def test_the_commands_of_schema_12_keep_their_meaning():
     ]
 
     assert decoded == list(EVERY), (
-        "until schema 12 is released, record its sample again: see docs/internals/development.md"
+        "until schema 12 is released, record its sample again: see"
+        " docs/internals/development.md"
     )
 
 

@@ -14,7 +14,7 @@ _BLOCK = re.compile(r"^ *```(\w+)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 
 def blocks(language: str, page: str = "README.md") -> list[str]:
-    """Return the blocks of one language that a page such as docs/reference/cli.md shows."""
+    """Return the blocks of one language that a page such as cli.md shows."""
     found = _BLOCK.findall((TOP / page).read_text())
     return [text for kind, text in found if kind == language]
 

@@ -531,7 +531,7 @@ class Keeper:
         path = f"/deregister/{quote(self.service_id, safe='')}"
         if self._crash:
             path += f"?{urlencode({'crashed': self._crash})}"
-        until = "until its lease ends" if self.claim.ttl_seconds else "permanently"
+        until = "until its lease expires" if self.claim.ttl_seconds else "permanently"
         left_s = max(MIN_TRY_S, until_s - now_s())
         try:
             await self._asker.write("DELETE", path, timeout_s=left_s)

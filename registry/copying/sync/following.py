@@ -94,7 +94,8 @@ class Follower:
                     async with asyncio.timeout(LAST_REPORT_S):
                         await self._reconciler.report(is_stopping=True)
                 log.info(
-                    "Stopped; the copies stay until their lease ends", sync=source.name
+                    "Stopped; the copies stay until their lease expires",
+                    sync=source.name,
                 )
 
     async def _round(self, group: asyncio.TaskGroup) -> bool:

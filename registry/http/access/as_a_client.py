@@ -11,7 +11,8 @@ from pathlib import Path
 
 from registry import client_tls
 
-# Where cert-manager and docs/operations/security.md put the authority: beside the certificate.
+# Where cert-manager and docs/operations/security.md put the authority: beside the
+# certificate.
 AUTHORITIES = ("ca.crt", "ca.pem")
 
 

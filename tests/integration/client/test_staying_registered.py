@@ -108,7 +108,7 @@ async def test_log_says_if_a_service_could_not_leave_the_list(
             path = f"DELETE /deregister/{me.service_id}"
             replica.answers[path] = (400, {"code": "malformed_request"})
 
-    assert ("stays listed until its lease ends" in caplog.text) == was_listed
+    assert ("stays listed until its lease expires" in caplog.text) == was_listed
 
 
 async def close_while_registering(replica: ScriptedRegistry) -> Exception:
@@ -156,7 +156,7 @@ async def test_log_says_if_an_unanswered_registration_may_still_arrive(
         replica.answers["DELETE /deregister/own"] = UNKNOWN
         await close_while_registering(replica)
 
-    assert "may still be listed until its lease ends" in caplog.text
+    assert "may still be listed until its lease expires" in caplog.text
 
 
 async def test_unresolvable_replica_does_not_prevent_registration() -> None:

@@ -1,4 +1,4 @@
-"""The steps of docs/operations/kubernetes.md, on a real Kubernetes (`make test-kubernetes`).
+"""The steps of kubernetes.md, on a real Kubernetes (`make test-kubernetes`).
 
 The tests share a release with the page's values, and each leaves three replicas.
 """

@@ -1,4 +1,4 @@
-"""The steps of docs/operations/kustomize.md, on a real Kubernetes (`make test-kubernetes`).
+"""The steps of kustomize.md, on a real Kubernetes (`make test-kubernetes`).
 
 The tests share one cluster, and each leaves three replicas. "No request fails" means
 those of a client that keeps its connections and repeats nothing.

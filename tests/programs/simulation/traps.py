@@ -1,7 +1,8 @@
 """Faults in the worst order, which chance would try once in a million seeds.
 
-Each trap causes the situation for which one of the repairs in docs/internals/raft.md exists, with
-the clients' writes as the bait. None of them does what a cluster may not survive.
+Each trap causes the situation for which one of the repairs in docs/internals/raft.md
+exists, with the clients' writes as the bait. None of them does what a cluster may not
+survive.
 """
 
 from functools import partial

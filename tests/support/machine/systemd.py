@@ -1,4 +1,4 @@
-"""Machines under systemd, as docs/operations/on-call.md and docs/operations/security.md see them.
+"""Machines under systemd, as on-call.md and security.md see them.
 
 ``ssh``, ``scp``, ``systemctl`` and ``journalctl`` on the PATH are stand-ins. They find
 a machine by its name and keep its files in a folder. Its service is a replica of the

@@ -1,7 +1,7 @@
 """Breakers and policies in the naive catalog: worked out each time they are read.
 
-From the rules R1 to R8 in docs/internals/architecture.md; see ``naive_catalog``, which this is a
-part of.
+From the rules R1 to R8 in docs/internals/architecture.md; see ``naive_catalog``, which
+this is a part of.
 """
 
 from msgspec.structs import replace

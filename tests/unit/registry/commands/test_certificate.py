@@ -207,7 +207,7 @@ def test_certificates_end_with_their_authority(tmp_path: Path) -> None:
     authority.write_key()
 
     assert "certificate create" in refusal("renew")
-    assert run(THREE).count("Warning: the authority ends on") == 1
+    assert run(THREE).count("Warning: the authority expires on") == 1
     assert days_left("a.pem") == 10
     authority.renew(-DAY / 2)
     assert "ca.pem expired" in refusal("renew")

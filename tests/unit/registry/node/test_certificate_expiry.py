@@ -48,7 +48,7 @@ def test_a_certificate_is_reported_until_it_is_renewed() -> None:
         ends.look(99 * DAY_S)
         ends.look(101 * DAY_S)
         assert ends.problems() == {
-            "http_certificate_ends": "it ends on 1970-04-11T00:00:00+00:00"
+            "http_certificate_ends": "it expires on 1970-04-11T00:00:00+00:00"
         }
         assert list(ends.families().values()) == [{HTTP: 100 * DAY_S}, {HTTP: True}]
         in_force[HTTP] = Lifetime(99 * DAY_S, 199 * DAY_S)
