@@ -20,7 +20,7 @@ from registry.catalog.cause_kinds import (
 )
 from registry.catalog.cause_wording import without_codes
 from registry.catalog.commands import Dependency, DependencyKey
-from registry.catalog.outages import Reason, ServiceState
+from registry.catalog.outages import Outage, Reason, ServiceState
 from registry.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.services.advice import ADVICE, Finding, finding
@@ -50,6 +50,11 @@ MAX_CALLS = 500
 MAX_UNKNOWN_NAMES = 20
 # An unknown name is shown for this time after its last look-up.
 UNKNOWN_FOR_MS = 3_600_000
+# A caller has stopped asking if it has been silent for this time. The stored time of a
+# caller that asks all the time can be 23 s old.
+STOPPED_AFTER_MS = 60_000
+# A replica notes a look-up up to this much later than it came.
+NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
 NOTES = (
     "The registry sees look-ups, not calls, and keeps a caller for a day.",
@@ -58,11 +63,12 @@ NOTES = (
 )
 
 
-class Caller(Struct):
+class Caller(Struct, omit_defaults=True):
     """A client that has looked a service up.
 
     `named_by` is `itself`, `token`, `service` (the only other one at its address) or
-    `address`. `ways` has `read`, `watch`, `pick` or `dns`.
+    `address`. `ways` has `read`, `watch`, `pick` or `dns`. `dismissed`: the service or
+    the caller is a dismissed service, and the look-ups have stopped.
     """
 
     name: str
@@ -72,6 +78,7 @@ class Caller(Struct):
     ways: tuple[str, ...]
     last_seen: datetime
     traffic: Traffic | None
+    dismissed: bool = False
 
 
 class CallerWithoutPolicies(Struct):
@@ -124,8 +131,8 @@ class OutageList(Struct):
     together: Together | None
 
 
-class Called(Struct):
-    """A service that another one looks up."""
+class Called(Struct, omit_defaults=True):
+    """A service that another one looks up. `dismissed` is the same as for a caller."""
 
     service_name: str
     state: ServiceState
@@ -133,6 +140,7 @@ class Called(Struct):
     last_seen: datetime
     traffic: Traffic | None
     health: HealthState
+    dismissed: bool = False
 
 
 class ServiceCallers(Struct):
@@ -383,7 +391,25 @@ class Dependencies:
             without_stamps(one.ways),
             _time(self._seen_ms(one)),
             self._traffic.of(service, [one.key]),
+            self._is_dismissed(one),
         )
+
+    def _is_dismissed(self, one: Dependency) -> bool:
+        """True if look-ups by or of a dismissed service have stopped.
+
+        The catalog keeps the callers of a dismissed service, as it may come back, and
+        does not store the time of a dismissal. So only silence shows that they stopped.
+        """
+        (service, named_by, caller), seen_ms = one.key, self._seen_ms(one)
+        is_silent = seen_ms < self._now_ms - STOPPED_AFTER_MS
+        own = None if named_by == ADDRESS else self._dismissed_outage(caller)
+        if own is not None and seen_ms <= own.since_ms + NOTED_WITHIN_MS:
+            return True  # Its look-ups stopped when it went down.
+        return is_silent and (own or self._dismissed_outage(service)) is not None
+
+    def _dismissed_outage(self, name: str) -> Outage | None:
+        outage = self._catalog.outages.get(name)
+        return outage if outage and outage.state is ServiceState.DISMISSED else None
 
     async def _called_by(self, name: str) -> list[Called]:
         callers = self._catalog.callers
@@ -401,6 +427,7 @@ class Dependencies:
                 _time(max(map(self._seen_ms, found[service]))),
                 self._traffic.of(service, map(_key, found[service])),
                 self._verdict(service).health,
+                all(map(self._is_dismissed, found[service])),
             )
             async for service in self._lane.paced(sorted(found)[:MAX_CALLS])
         ]

@@ -10,6 +10,9 @@ from tests.support.machine.browser import browsing
 pytestmark = pytest.mark.browser
 
 PLACES = "[...document.querySelectorAll('.map-node')].map(e => e.style.cssText)"
+NODES = "[...document.querySelectorAll('.map-node')].map(e => e.title).sort()"
+WIDTHS = """[...document.querySelectorAll('.map-drawing path')]
+    .map(e => parseFloat(getComputedStyle(e).strokeWidth))"""
 HAS_LIBRARY = "performance.getEntries().some(e => e.name.endsWith('dagre.js'))"
 
 
@@ -67,6 +70,53 @@ async def test_a_large_map_shows_the_neighbours_of_a_service_that_is_down() -> N
         await page.write("SHO", into=".map-chooser input")
         await page.press("Enter")
         await page.until(_has(".map-node[aria-current]", "shop"))
+        assert page.complaints == []
+
+
+async def test_the_map_draws_busy_arrows_wider() -> None:
+    async with running() as harness, browsing() as page:
+        await harness.add("shop")
+        rates = {"cron": 0, "mail": 20, "web": 500}
+        await note_callers(harness, [(caller, "shop") for caller in rates])
+        for caller in ("mail", "web"):
+            rate = rates[caller]
+            await note_traffic(
+                harness, caller, "shop", per_second=rate, error_ratio=0, median_ms=1
+            )
+        for place, title in (("map", "Map"), ("map/shop", "Neighbours")):
+            await page.open(f"{harness.url}/#/{place}")
+            await page.until(_has("main", title, "wider: more calls, up to 500/s"))
+
+            cron, mail, web = await page.tell(WIDTHS)
+            assert cron + 0.5 < mail < web / 2, place
+
+
+async def test_the_map_forgets_dismissed_services_unless_callers_still_ask() -> None:
+    async with running() as harness, browsing() as page:
+        for name in ("db", "old", "wanted"):
+            await harness.add(name)
+        await note_callers(harness, [("web", "old"), ("web", "db")], ago_s=70)
+        await note_callers(harness, [("old", "db"), ("web", "wanted")])
+        await page.open(f"{harness.url}/#/map")
+        await page.until(f"{NODES} == 'db,old,wanted,web'")
+
+        for name in ("old", "wanted"):
+            await _crash(harness, f"{name}-1")
+            answer = await harness.request("POST", f"/services/{name}/dismiss")
+            assert answer.status == 200
+        await page.until(f"{NODES} == 'db,wanted,web'")
+
+        await page.open(f"{harness.url}/?service=db#/map")  # This loads the page again.
+        await page.until(f"location.search && {NODES} == 'db,wanted,web'")
+        await page.click("#dismissed a", "Show")
+        await page.until(f"{NODES} == 'db,old,wanted,web'")
+        for name, drawn in (("db", "db,web"), ("web", "db,wanted,web")):
+            await page.tell(f"location.hash = '#/map/{name}'")
+            await page.until(f"{NODES} == {drawn!r}")
+
+        await note_callers(harness, [("web", "old")])
+        await page.tell("location.hash = '#/map'")
+        await page.until(f"{NODES} == 'db,old,wanted,web'")
         assert page.complaints == []
 
 

@@ -1,5 +1,6 @@
 """Locks and the leader of a service, in a browser."""
 
+import asyncio
 from typing import Any
 
 import pytest
@@ -49,22 +50,21 @@ async def test_an_administrator_breaks_only_the_grant_that_was_shown() -> None:
 
 async def test_a_narrow_token_browses_its_own_locks_and_cannot_break_them() -> None:
     async with serving(gate=gate_with('lock = ["job-*"]')) as api, browsing() as page:
-        for number in range(100):
-            await _take(api, f"job-{number:03}")
-        await _take(api, "job-100", holder=MARKUP)
+        await asyncio.gather(*(_take(api, f"job-{n:03}") for n in range(1_000)))
+        await _take(api, "job-last", holder=MARKUP)
         await _take(api, "hidden", holder=MARKUP)
         await page.look(width=360, height=700)
         await page.open(
             api.url.replace("//", f"//me:{TOKENS['guest'][0]}@") + "/#/locks"
         )
 
-        await page.until(_shows("job-099", "You see only", "Only an administrator"))
+        await page.until(_shows("job-999", "You see only", "Only an administrator"))
         await page.click("a", "Next page")
-        await page.until(f"{_shows('job-100')} && !{_shows('job-099')}")
+        await page.until(f"{_shows('job-last')} && !{_shows('job-999')}")
         await page.write("job-05", into="input[name=search]")
         await page.until(_shows("job-050"))
         await page.write("<img", into="input[name=search]")
-        await page.until(_shows("job-100", MARKUP, "ops"))
+        await page.until(_shows("job-last", MARKUP, "ops"))
         assert not await page.tell(_shows("hidden"))
         assert not await page.tell("Boolean(document.querySelector('#locks button'))")
         assert await page.tell("document.documentElement.scrollWidth <= 360")

@@ -189,6 +189,7 @@ async def test_a_replica_has_a_view_of_its_own() -> None:
         await page.open(harness.url)
         await page.until("document.querySelectorAll('[data-replica]').length == 3")
         await page.until(_has("Register the first service".upper()))
+        assert await page.tell(_has("registry dev --demo"))
         assert await page.tell("document.documentElement.scrollWidth") <= 390
         await page.click("[data-replica] a", "b")
         await page.until(_has("Replica b"))

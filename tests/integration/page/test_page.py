@@ -198,9 +198,11 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
         await page.open(f"{harness.url}/#/services")
         await page.until(_shows("10,000 services"))
         await _drawn(page, "service-00000")
+        assert await page.tell(_shows("The search above finds the rest"))
 
         await page.press("End")
         await _drawn(page, "service-09999")
+        assert await page.tell(f"{ORDER}.length") < 60
         last = "[...document.querySelectorAll('.long li')].at(-1)"
         assert await page.tell(f"{last}.ariaPosInSet") == "10000"
 
@@ -223,8 +225,9 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
 
 
 async def _drawn(page: Page, name: str) -> None:
-    await page.until(f"{ORDER}.includes({name!r})")
-    assert await page.tell(f"{ORDER}.length") < 60
+    """Wait until the row of a service is on the screen."""
+    row = f"document.querySelector('.row[href$={name}]')?.getBoundingClientRect()"
+    await page.until(f"{row}?.top < innerHeight && {row}.bottom > 0")
 
 
 async def test_the_page_starts_in_a_tab_in_the_background() -> None:

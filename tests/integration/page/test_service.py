@@ -266,7 +266,7 @@ async def test_named_checks_are_shown_as_text() -> None:
         await register(harness, port=0)
         await report(harness, CheckState.FAILING, MARKUP)
         await page.open(f"{harness.url}/#/services/shop/shop-1")
-        await page.until(_shows("reported by the service"))
+        await page.until(_shows("TTL check"))
         facts = "document.querySelector('[aria-label=Registration]').innerText"
         told = await page.tell(facts)
 

@@ -39,12 +39,12 @@ async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None
 async def test_many_come_in_pages_and_the_search_finds_a_clients_id() -> None:
     async with serving() as harness, browsing() as page:
         await separate(harness, "a", annotations=(("consul.id", "my target"),))
-        await separate(harness, *(f"t-{number:02}" for number in range(59)))
+        await separate(harness, *(f"t-{number:04}" for number in range(1_009)))
         await page.open(f"{harness.url}/#/services/pg")
 
-        await page.until(_shows("1 to 50 of 60 registrations"))
+        await page.until(_shows("1 to 1,000 of 1,010 registrations"))
         await page.click(".sharing button", "Next")
-        await page.until(_shows("51 to 60 of 60 registrations"))
+        await page.until(_shows("1,001 to 1,010 of 1,010 registrations"))
 
         await page.tell("location.hash = '#/services?text=my+target'")
         await page.until(_shows("my target names 1 instance"))

@@ -11,7 +11,9 @@ from tests.support.api.harness import Harness
 SPAN_S = 10
 
 
-async def note_callers(harness: Harness, pairs: Iterable[tuple[str, str]]) -> None:
+async def note_callers(
+    harness: Harness, pairs: Iterable[tuple[str, str]], *, ago_s: int = 0
+) -> None:
     """Note pairs of caller and service. A caller such as 10.0.0.7 has no name."""
     now_ms = harness.cases.clock.wall_ms()
     for caller, service in pairs:
@@ -20,7 +22,7 @@ async def note_callers(harness: Harness, pairs: Iterable[tuple[str, str]]) -> No
             key=(service, ADDRESS if is_address else ITSELF, caller),
             address=caller if is_address else "",
             ways=("dns",) if is_address else ("watch",),
-            seen_ms=now_ms,
+            seen_ms=now_ms - 1000 * ago_s,
             is_unknown=harness.cases.context.catalog.state_of(service) == "unknown",
         )
         noted = NoteCallers(

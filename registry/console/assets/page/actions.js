@@ -403,11 +403,11 @@ export function DismissButton({ name, state }) {
   const dismiss = () => openDialog({
     title: `Dismiss ${name}?`,
     body: endsElections ? html`
-      <p id="dialog-facts">This ends the elections of ${name}: the missing leader is not reported until an instance has led again.
+      <p id="dialog-facts">This ends the elections of ${name}: a missing leader is no problem until an instance has led again.
         Its other problems stay.</p>` : state?.listed ? html`
       <p id="dialog-facts">The registry forgets the lost instances and the crashes of ${name} so far.
-        Its other problems stay, and a new loss is reported again.</p>` : html`
-      <p id="dialog-facts">The console, the doctor and alerts stop reporting ${name} until it has listed an instance again.
+        Its other problems stay, and a new loss counts again.</p>` : html`
+      <p id="dialog-facts">The console, the doctor and alerts ignore ${name} until it has listed an instance again.
         Callers that ask for it still get no instance.</p>`,
     label: "Dismiss",
     run: async () => {
@@ -424,7 +424,7 @@ export function expect({ service_name: name, expected, listed }) {
     title: `How many instances should ${name} list?`,
     body: html`
       <p id="dialog-facts">With fewer, ${name} is degraded. 0 means that it may be empty: losing all its instances is then no outage,
-        and pages nobody. The number stays until you remove it, and overrides the metadata <code>registry-expect</code>.</p>
+        and raises no alert. The number stays until you remove it, and overrides the metadata <code>registry-expect</code>.</p>
       <div class="fields"><label>Instances
         <input name="instances" type="number" min="0" step="1" required autofocus defaultValue=${expected ?? (listed || "")} /></label></div>`,
     label: "Expect",

@@ -23,7 +23,7 @@ import { formerScrollY, link, replace, route, useRoute } from "./router.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
 import { entered, may, pageRefusal, session, useSession } from "./session.js";
-import { plural } from "./words.js";
+import { plural, clock } from "./words.js";
 
 const RETRY_MS = 3_000;
 
@@ -33,7 +33,7 @@ const VIEWS = {
   services: ([, name, id], query) =>
     id ? html`<${Instance} key=${id} name=${name} id=${id} />`
       : name ? html`<${isRemote(name) ? RemoteService : Service} key=${name} name=${name} query=${query} />` : html`<${Services} query=${query} />`,
-  map: ([, name]) => html`<${MapPage} name=${name} />`,
+  map: ([, name], query) => html`<${MapPage} name=${name} query=${query} />`,
   machines: ([, name], query) => name ? html`<${Machine} key=${name} name=${name} />` : html`<${Machines} query=${query} />`,
   keys: (_, query) => html`<${Keys} view="keys" query=${query} />`,
   sessions: (_, query) => html`<${Keys} view="sessions" query=${query} />`,
@@ -141,7 +141,7 @@ function Freshness() {
   if (picture.ageMs) told.push(`This data may be ${Math.round(picture.ageMs / 1000)} s out of date: the replica has lost contact with the leader, or lags behind it.`);
   if (picture.isRefused) told.push(`Your token may not list these services: ${picture.trouble}.`);
   else if (!picture.isLive && (picture.trouble || picture.isKnown)) {
-    const when = picture.isKnown ? ` This page shows the state at ${new Date(picture.heardAt).toLocaleTimeString()}.` : "";
+    const when = picture.isKnown ? ` This page shows the state at ${clock(picture.heardAt)}.` : "";
     told.push(`No live connection to this replica${picture.trouble ? ` (${picture.trouble})` : ""}; reconnecting.${when}`);
   }
   if (tooMany) told.push(`${plural(tooMany, "instance")} are registered, more than this page can hold. To see one service, open /?service=NAME.`);

@@ -11,7 +11,6 @@ import { countsText } from "./verdicts.js";
 import { Mark, Since, latency, perSecond, percent, plural, some } from "./words.js";
 
 export const ASK_EACH_MS = 5_000;
-const FIRST_ROWS = 10;
 const MAX_NAMES = 8; // in a sentence
 const MAX_SERVICES = 6; // at a time in a dialog; each costs a request
 const MANY_ERRORS = 0.05;
@@ -102,22 +101,19 @@ function namedBy(caller) {
 
 // rows: callers or calls. titles and cells(row): the first two columns.
 function Table({ titles, rows, cells }) {
-  const [isWhole, setWhole] = useState(false);
   const hasTraffic = rows.some((row) => row.traffic);
   const columns = [...titles, "Looks up by", "Last seen", ...(hasTraffic ? ["Rate", "Errors", "p95"] : [])];
   return html`
-    <div class="usage"><table>
+    <div class="usage scrolls"><table>
       <thead><tr>${columns.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
-      <tbody>${rows.slice(0, isWhole ? undefined : FIRST_ROWS).map((row) => html`
+      <tbody>${rows.map((row) => html`
         <tr>
           ${cells(row).map((cell) => html`<td>${cell}</td>`)}
           <td class="dim">${row.ways.join(", ").replace("dns", "DNS")}</td>
           <td class="dim"><${Since} time=${row.last_seen} /> ago</td>
           ${hasTraffic && figures(row.traffic).map((cell) => html`<td>${cell}</td>`)}
         </tr>`)}</tbody>
-    </table></div>
-    ${rows.length > FIRST_ROWS && html`
-      <button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show ${rows.length - FIRST_ROWS} more`}</button>`}`;
+    </table></div>`;
 }
 
 const fetchers = (usage) => some(sorted(usage.fetch_everything).map(callerText));

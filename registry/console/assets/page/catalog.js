@@ -11,6 +11,7 @@ import { HEALTHS, states } from "./states.js";
 import { describe } from "./verdicts.js";
 
 const DRAW_EACH_MS = 250;
+const REST = 5, MAX_REST_MS = 1_000; // after drawing a long list, the page rests this many times as long as that took
 const MAX_INSTANCES = 100_000; // about 200 MB in the browser
 const NO_INSTANCES = describe(new Map());
 
@@ -21,6 +22,7 @@ class Catalog {
     this.query = ""; // of the services that are followed; empty: all; null: none
     this.listeners = new Set();
     this.timer = null;
+    this.drawnInMs = 0;
     this.described = new WeakMap(); // the instances of a service -> what follows from them
     this.names = null; // sorted; null: to be sorted again
     this.groups = null; // see grouped(); null: to be grouped again
@@ -89,8 +91,10 @@ class Catalog {
     this.groups = null;
     this.timer ??= setTimeout(() => {
       this.timer = null;
+      const began = performance.now();
       for (const listener of this.listeners) listener({});
-    }, DRAW_EACH_MS);
+      queueMicrotask(() => { this.drawnInMs = performance.now() - began; }); // runs after the drawing; see dom.js
+    }, Math.max(DRAW_EACH_MS, Math.min(MAX_REST_MS, REST * this.drawnInMs)));
   }
 
   // -- what follows from it

@@ -1,6 +1,7 @@
 // A small graph of the last minutes: a few lines, with the value under the pointer, or chosen by the arrow keys.
 
 import { html } from "./dom.js";
+import { clock, minuteOf } from "./words.js";
 
 const LEAST_SAMPLES = 24; // so that two minutes after a start do not look like fifteen
 
@@ -25,10 +26,6 @@ function pathsOf(values, width, top) {
   });
   return [path, dots];
 }
-
-export const clock = (time) => new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });
-
-export const minuteOf = (time) => new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
 
 const minutes = (seconds) => seconds < 100 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
 

@@ -15,7 +15,7 @@ import { forbidden, stateOf } from "./service.js";
 import { Sharing } from "./sharing.js";
 import { siteOf } from "./site.js";
 import { hasBreakerCause, judge, reason } from "./verdicts.js";
-import { LABELS, Mark, Since, address, capitalized, causeText, duration, plural, useClock } from "./words.js";
+import { LABELS, Mark, Since, address, capitalized, causeText, duration, plural, useClock, exactTime } from "./words.js";
 
 const LOOK_EACH_MS = 5_000; // heartbeats cause no events, so we poll
 const MAX_NEIGHBOURS = 20;
@@ -48,7 +48,7 @@ export const Known = ({ rows }) => html`
 function Until({ time }) {
   useClock();
   const left = (Date.parse(time) - Date.now()) / 1000;
-  return html`<time datetime=${time} title=${time}>${left > 0 ? `in about ${duration(left)}` : "any moment"}</time>`;
+  return html`<time datetime=${time} title=${exactTime(time)}>${left > 0 ? `in about ${duration(left)}` : "any moment"}</time>`;
 }
 
 const endOf = ({ at, limit_seconds: seconds }) => new Date(Date.parse(at) + seconds * 1000).toISOString();
@@ -61,7 +61,7 @@ const CHECK_WORDS = { passing: "passes", warning: "warns", failing: "fails" };
 
 export const NamedCheck = ({ one: { name, kind, state, output, since }, probe }) => html`
   <${Mark} level=${CHECK_LEVELS[state]}>${CHECK_WORDS[state] ?? state}<//> ${output}${" "}
-  <span class="dim">${name && `${name} · `}${kind === "reported" ? "reported by the service" : kind} · for <${Since} time=${since} /></span>
+  <span class="dim">${name && `${name} · `}${kind === "reported" ? "TTL check" : kind} · for <${Since} time=${since} /></span>
   ${probe && html`<div class="dim">${capitalized(planText(probe))}</div><${Body} probe=${probe} />`}`;
 
 const originOf = ({ origin, sync }) => sync && (isRemote(sync) ? `the datacenter ${datacenterOf(sync)}` : html`${origin}, by the sync <code>${sync}</code>`);

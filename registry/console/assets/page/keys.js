@@ -6,7 +6,7 @@ import { Copyable } from "./copy.js";
 import { curl } from "./curl.js";
 import { html } from "./dom.js";
 import { Known } from "./instance.js";
-import { Pages, pathOf, Trouble, useSettled } from "./paging.js";
+import { PAGE, Pages, pathOf, Trouble, useSettled } from "./paging.js";
 import { link, replace } from "./router.js";
 import { Mark, plural, Since } from "./words.js";
 
@@ -52,8 +52,8 @@ function Folders({ prefix }) {
 }
 
 function KeyList({ prefix = "", after = "" }) {
-  const path = pathOf("keys", { prefix, after });
-  const answer = useAnswer(path, "", ASK_EACH_MS);
+  const path = pathOf("keys", { prefix, after, limit: PAGE });
+  const answer = useAnswer(path, "", ASK_EACH_MS, { isCostly: true });
   const { folders = [], keys = [], whole = true, next } = answer.body ?? {};
   const sized = useAnswer(useSettled(folders.length ? `${path}&sizes=true` : null), "", SIZES_EACH_MS, {
     isCostly: true,
@@ -115,24 +115,24 @@ function Session({ session }) {
   ];
   return html`
     <li class="card">
-      <p><b>${name || "Without a name"}</b> ${endless && html`<${Mark} level="warn">can never end<//>`}</p>
+      <p><b>${name || "Without a name"}</b> ${endless && html`<${Mark} level="warn">never expires<//>`}</p>
       <${Known} rows=${rows} />
       ${
         endless &&
         html`
-          <p class="dim">If its program has ended, end it. That ${session.deletes_keys ? "deletes" : "releases"} its keys.</p>
+          <p class="dim">If its program has exited, destroy the session. That ${session.deletes_keys ? "deletes" : "releases"} its keys.</p>
           <${Copyable} text=${curl("PUT", `v1/session/destroy/${id}`)} />`
       }
     </li>`;
 }
 
 function SessionList({ endless = "", after = "" }) {
-  const answer = useAnswer(pathOf("sessions", { endless, after }), "", ASK_EACH_MS);
+  const answer = useAnswer(pathOf("sessions", { endless, after, limit: PAGE }), "", ASK_EACH_MS, { isCostly: true });
   const { sessions = [], next } = answer.body ?? {};
   const changed = (event) => replace(["sessions"], { endless: event.target.checked && "true" });
   return html`
     <div class="filters">
-      <label><input type="checkbox" name="endless" checked=${Boolean(endless)} onChange=${changed} /> Only those that can never end</label>
+      <label><input type="checkbox" name="endless" checked=${Boolean(endless)} onChange=${changed} /> Only those that never expire</label>
       <small class="dim">Oldest first. Only a token with read_keys sees sessions.</small>
     </div>
     <${Trouble} answer=${answer} />
@@ -150,7 +150,7 @@ export function Keys({ view, query }) {
   return html`
     <div class="title">
       <h1 tabindex="-1">Keys and sessions</h1>
-      ${store?.endless_sessions > 0 && html`<a class="mark" data-level="warn" href=${link(["sessions"], { endless: "true" })}>${plural(store.endless_sessions, "session")} can never end</a>`}
+      ${store?.endless_sessions > 0 && html`<a class="mark" data-level="warn" href=${link(["sessions"], { endless: "true" })}>${plural(store.endless_sessions, "session never expires", "sessions never expire")}</a>`}
       <nav aria-label="Keys or sessions">${tab("keys", "Keys")}${tab("sessions", "Sessions")}</nav>
     </div>
     ${store && html`<${Totals} store=${store} />`}

@@ -3,10 +3,10 @@
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { html, useState } from "./dom.js";
-import { Graph, minuteOf } from "./graph.js";
+import { Graph } from "./graph.js";
 import { troubleOf } from "./states.js";
 import { versionName } from "./verdicts.js";
-import { capitalized, duration, latency, naturally, percent, perSecond, plural } from "./words.js";
+import { capitalized, duration, exactTime, latency, minuteOf, naturally, percent, perSecond, plural } from "./words.js";
 
 const ASK_EACH_MS = 10_000; // as often as the replicas share their counts
 const LEAST_STEPS = 11; // so that the first minutes are not squeezed into a corner
@@ -45,7 +45,7 @@ function Marks({ marks, place }) {
   const item = ({ at, until, kind, sign, text, from, to }) => html`
     <li data-kind=${kind} data-pointed=${place !== null && from <= place && place <= to}>
       <i aria-hidden="true">${sign}</i>
-      <time datetime=${at} title=${at}>${minuteOf(at)}${kind === "outage" && (until ? `, for ${duration((Date.parse(until) - Date.parse(at)) / 1_000)}` : " until now")}</time>
+      <time datetime=${at} title=${exactTime(at)}>${minuteOf(at)}${kind === "outage" && (until ? `, for ${duration((Date.parse(until) - Date.parse(at)) / 1_000)}` : " until now")}</time>
       <span>${text}</span>
     </li>`;
   return html`

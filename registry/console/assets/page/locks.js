@@ -8,13 +8,12 @@ import { useCluster } from "./cluster.js";
 import { Copyable } from "./copy.js";
 import { openDialog } from "./dialog.js";
 import { html } from "./dom.js";
-import { Pages, pathOf, Trouble, useSettled } from "./paging.js";
+import { PAGE, Pages, pathOf, Trouble, useSettled } from "./paging.js";
 import { link, replace } from "./router.js";
 import { may } from "./session.js";
 import { Mark, Since } from "./words.js";
 
 const ASK_EACH_MS = 3_000;
-const PAGE = 100;
 // As in registry/locks/limits.py.
 const ELECTION = "leader:";
 const MAX_TTL_S = 60;
@@ -30,7 +29,7 @@ const count = (number) => number.toLocaleString("en");
 const serviceOf = (name) => (name.startsWith(ELECTION) ? name.slice(ELECTION.length) : "");
 
 function whyDelayed({ reason, ttl_seconds: ttl = MAX_TTL_S }) {
-  return `${REASONS[reason] ?? `It has ended: ${reason}.`} It is granted again within ${ttl} s.`;
+  return `${REASONS[reason] ?? `Its holder has lost it: ${reason}.`} It is granted again within ${ttl} s.`;
 }
 
 // heardAt: when the answer with this lock came.
@@ -89,7 +88,7 @@ function Empty({ isFiltered }) {
   if (isFiltered) return html`<p>No lock matches.</p>`;
   return html`
     <p>No lock is held${may("discover") ? "" : " that your token may see"}. This runs a command under a lock:</p>
-    <${Copyable} text="registry lock nightly -- ./report.sh" />`;
+    <${Copyable} text="registry lock nightly -- ./backup.sh" />`;
 }
 
 export function Locks({ query }) {
@@ -107,7 +106,7 @@ export function Locks({ query }) {
     </div>
     ${
       areAllDelayed &&
-      html`<p class="banner" role="status"><b>The cluster was restored.</b> All locks have ended, and none is granted in its
+      html`<p class="banner" role="status"><b>The cluster was restored.</b> No lock is held any more, and none is granted in its
         first ${MAX_TTL_S} s, until all former holders have given up.</p>`
     }
     <div class="filters" role="search">

@@ -11,7 +11,7 @@ import { HIDDEN_SERVICES, RECORD_STATES, useFailures } from "./machines.js";
 import { link } from "./router.js";
 import { may } from "./session.js";
 import { judge, reason } from "./verdicts.js";
-import { LongList, useNarrow } from "./virtual.js";
+import { FindNote, LongList, useNarrow } from "./virtual.js";
 import { Mark, Since, address, plural, some } from "./words.js";
 
 const ASK_EACH_MS = 10_000;
@@ -66,6 +66,7 @@ export function Machine({ name }) {
         <${MaintenanceButtons} name=${name} shown=${machine ?? {}} done=${() => setWrites((now) => now + 1)} />
         ${hosts.length === 1 && html`<${HostButtons} host=${hosts[0]} />`}
       </section>`}
+    <${FindNote} count=${instances.length} instead="The search in the header" />
     <${LongList} items=${instances} height=${isNarrow ? 64 : 44} keyOf=${(one) => one.service_id} label="Instances" draw=${row} />
     <${Explanation} query=${name} state=${picture.lastId} without=${["unknown"]} />`;
 }

@@ -82,8 +82,8 @@ const COLUMNS = [
   { ...countColumn("unhealthy", "Unhealthy"), id: "failing", width: "5.5rem" }, // the id is in shared links
   countColumn("cutOff", "Cut off"),
   countColumn("lost", "Lost"),
-  listColumn("zone", "Zone", "7rem", (row) => row.zones, 1),
-  listColumn("services", "Services", "minmax(0, .7fr)", (row) => row.services),
+  listColumn("zone", "Zone", "minmax(7rem, .3fr)", (row) => row.zones, 1),
+  listColumn("services", "Services", "minmax(0, 1.3fr)", (row) => row.services),
 ];
 
 export function Machines({ query }) {

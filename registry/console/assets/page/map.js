@@ -1,5 +1,6 @@
 // The map of who calls whom: all services while they fit, and otherwise the neighbours of one (#/map/NAME).
-// A node is { id, label, level, words, details, href, traffic }; an edge is { from, to, traffic }, with the ids of two nodes.
+// A node is { id, label, level, words, details, href, traffic }; an edge is { from, to, traffic, rate }, with the ids of two nodes
+// and the reported calls per second.
 // A box is as wide as its label needs, or its longWords: the usual changes of state must not move it.
 
 import { useAnswer } from "./answer.js";
@@ -12,16 +13,20 @@ import { go, link } from "./router.js";
 import { may } from "./session.js";
 import { states } from "./states.js";
 import { byLevel } from "./verdicts.js";
-import { Mark, plural, some } from "./words.js";
+import { Mark, perSecond, plural, some } from "./words.js";
 
 const MAX_DEPENDENCIES = 1_000; // before callers without a name are grouped
 const MAX_NODES = 60, MAX_EDGES = 130;
 const MAX_ROWS = 9; // on each side of one service
 const MAX_LINKS = 12;
+const THIN = 1.2, WIDE = 6; // arrows, in pixels
+const LEAST_BUSY = 10; // calls per second; no slower arrow gets the full width
 
 const around = (name) => link(["map", name]);
 
 // -- nodes and edges
+
+const rateOf = (...rows) => rows.reduce((sum, one) => sum + (one.traffic?.calls_per_second ?? 0), 0);
 
 // told: see healthOf().
 function namedNode(name, told) {
@@ -33,7 +38,7 @@ function namedNode(name, told) {
 function unnamedNode(callers) {
   const addresses = [...new Set(callers.map((one) => one.name))].sort(alphabetically);
   const words = addresses.length === 1 ? addresses[0] : plural(addresses.length, "address", "addresses");
-  return { id: "unnamed", label: "Unnamed", level: "calm", words, hint: `Callers known only by address: ${some(addresses)}` };
+  return { id: "unnamed", label: "Unnamed", level: "calm", words, rate: rateOf(...callers), hint: `Callers known only by address: ${some(addresses)}` };
 }
 
 // Sorted by id, so that the layout does not depend on the order of the answer.
@@ -46,7 +51,8 @@ function graphOf(dependencies) {
     if (from.id === to.id) continue;
     nodes.set(from.id, from).set(to.id, to);
     const id = `${from.id}\n${to.id}`;
-    if (!hasManyErrors(edges.get(id)?.traffic)) edges.set(id, { from: from.id, to: to.id, traffic: caller.traffic });
+    const { traffic, rate = 0 } = edges.get(id) ?? {};
+    edges.set(id, { from: from.id, to: to.id, traffic: hasManyErrors(traffic) ? traffic : caller.traffic, rate: rate + rateOf(caller) });
   }
   const inOrder = (items) => [...items.keys()].sort().map((id) => items.get(id));
   return { nodes: inOrder(nodes), edges: inOrder(edges) };
@@ -87,11 +93,14 @@ function Drawing({ nodes, edges, place, titles }) {
     if (byId.get(edge.to).level === "bad" || hasManyErrors(edge.traffic)) return "failing";
     return byId.get(edge.to).isUnknown ? "unknown" : touches(edge) ? "active" : "plain";
   };
+  // With the square root, an arrow with a hundredth of the calls still differs from one without calls.
+  const busiest = Math.max(0, ...edges.map((edge) => edge.rate));
+  const widthOf = (edge) => THIN + (WIDE - THIN) * Math.sqrt(edge.rate / Math.max(busiest, LEAST_BUSY));
   const arrows = (kind) => html`
     <g data-kind=${kind}>
-      <marker id=${`head-${kind}`} markerUnits="userSpaceOnUse" markerWidth="8" markerHeight="8" refY="4" orient="auto"><polygon points="0,0 8,4 0,8" /></marker>
+      <marker id=${`head-${kind}`} markerUnits="userSpaceOnUse" markerWidth="8" markerHeight="11" refY="5.5" orient="auto"><polygon points="0,0 8,5.5 0,11" /></marker>
       ${edges.map((edge, index) => kindOf(edge) === kind && html`
-        <path d=${paths[index]} marker-end=${`url(#head-${kind})`} class=${active && !touches(edge) ? "faded" : ""} />`)}
+        <path d=${paths[index]} style=${{ "--width": `${widthOf(edge).toFixed(1)}px` }} marker-end=${`url(#head-${kind})`} class=${active && !touches(edge) ? "faded" : ""} />`)}
     </g>`;
   const box = (node) => {
     const { x, y, ...size } = boxes.get(node.id);
@@ -100,7 +109,7 @@ function Drawing({ nodes, edges, place, titles }) {
     return html`
       <a key=${node.id} class=${`map-node ${active && !near.has(node.id) ? "faded" : ""}`} href=${node.href} tabindex="0" title=${node.hint ?? node.label}
         data-level=${node.level} data-unknown=${node.isUnknown || undefined} aria-current=${node.isCentre}
-        style=${{ left: `${x}px`, top: `${y - size.height / 2}px`, width: `${size.width}px`, height: `${size.height}px` }}
+        style=${{ left: `${x}px`, top: `${y}px`, width: `${size.width}px`, minHeight: `${size.height}px` }}
         onMouseEnter=${on} onMouseLeave=${off} onFocus=${on} onBlur=${off}>
         <b>${node.label}</b>
         <small class="health" title=${node.details || undefined}><span aria-hidden="true">${signOf(node)}</span>${node.words}${titles && node.details && `: ${node.details}`}</small>
@@ -119,7 +128,9 @@ function Drawing({ nodes, edges, place, titles }) {
         </div>
       </div>
       <ul class="map-legend">
-        <li data-kind="plain">calls</li><li data-kind="failing">calls fail</li><li data-kind="unknown">asks for an unknown name</li>
+        <li data-kind="plain">calls</li>
+        <li data-kind="plain" class="busy">wider: more calls${busiest > 0 ? `, up to ${perSecond(busiest)}` : " (none are reported)"}</li>
+        <li data-kind="failing">calls fail</li><li data-kind="unknown">asks for an unknown name</li>
         <li>${titles ? "Click a neighbour to put it in the middle." : "Point at a service to trace its calls; click it for details."}</li>
       </ul>
     </section>`;
@@ -139,6 +150,11 @@ function Status({ body, refused }) {
   return !body && html`<${Loading} />`;
 }
 
+// The registry marks the look-ups by and of dismissed services that have stopped. The map draws them only on request.
+const Dismissed = ({ count, name, isShown }) => count > 0 && html`
+  <p class="dim" id="dismissed">The map ${isShown ? "includes" : "leaves out"} ${plural(count, "former dependency", "former dependencies")} of dismissed services.${" "}
+    <a href=${link(name ? ["map", name] : ["map"], { dismissed: !isShown && "true" })}>${isShown ? "Hide" : "Show"}</a></p>`;
+
 // -- the neighbours of one service
 
 const urgency = (node) => node.level === "bad" ? "bad" : node.level === "warn" || hasManyErrors(node.traffic) ? "warn" : "ok";
@@ -149,14 +165,17 @@ function side(prefix, nodes, href) {
     .sort((a, b) => byLevel(urgency(a), urgency(b)) || alphabetically(a.label, b.label));
   if (sorted.length > MAX_ROWS) {
     const rest = sorted.splice(MAX_ROWS - 1);
-    sorted.push({ id: "more", label: `${rest.length} more`, level: "calm", words: "see the full list", href });
+    sorted.push({ id: "more", label: `${rest.length} more`, level: "calm", words: "see the full list", rate: rateOf(...rest), href });
   }
   return sorted.map((node) => ({ ...node, id: `${prefix} ${node.id}` }));
 }
 
-function Neighbours({ name }) {
-  const answer = useCallers(name), usage = answer.body;
-  if (!usage) return html`<${Status} ...${answer} />`;
+function Neighbours({ name, withDismissed }) {
+  const answer = useCallers(name), { body } = answer;
+  if (!body) return html`<${Status} ...${answer} />`;
+  const dismissed = body.health === "dismissed" ? [] : [...body.callers, ...body.calls].filter((one) => one.dismissed);
+  const isDrawn = (one) => withDismissed || !dismissed.includes(one);
+  const usage = { ...body, callers: body.callers.filter(isDrawn), calls: body.calls.filter(isDrawn) };
   const href = link(["services", name]);
   const count = usage.callers.length + usage.hidden_callers;
   const isOnlyCaller = usage.state === "unknown" && !count && usage.calls.length > 0;
@@ -166,8 +185,8 @@ function Neighbours({ name }) {
   const calls = side("call", usage.calls.map((one) => ({ ...namedNode(one.service_name, one.health ?? null), traffic: one.traffic })), href);
   const columns = [callers, [centre], calls];
   const edges = [
-    ...callers.map(({ id, traffic }) => ({ from: id, to: centre.id, traffic })),
-    ...calls.map(({ id, traffic }) => ({ from: centre.id, to: id, traffic })),
+    ...callers.map((node) => ({ from: node.id, to: centre.id, traffic: node.traffic, rate: node.rate ?? rateOf(node) })),
+    ...calls.map((node) => ({ from: centre.id, to: node.id, traffic: node.traffic, rate: node.rate ?? rateOf(node) })),
   ];
   const titles = [
     count ? `${usage.has_more ? "At least " : ""}${plural(count, "caller")}` : "No known callers",
@@ -178,6 +197,7 @@ function Neighbours({ name }) {
     <${Drawing} nodes=${columns.flat()} edges=${edges} titles=${titles} place=${(width) => threeColumns(columns, edges, width)} />
     <p>${centre.isUnknown && usage.nearest && html`The nearest name is <a href=${around(usage.nearest)}>${usage.nearest}</a>. `}
       <a href=${href}>Open the page of ${name}</a></p>
+    <${Dismissed} count=${dismissed.length} name=${name} isShown=${withDismissed} />
     <${Notes} usage=${usage} />`;
 }
 
@@ -211,7 +231,7 @@ function Whole({ nodes, edges }) {
   const drawn = new Set(nodes.map((node) => node.label));
   return html`
     <${Drawing} nodes=${nodes} edges=${edges} place=${place} />
-    <${Links} title="No known callers or calls" names=${catalog.sorted().filter((name) => !drawn.has(name) && !isRemoteService(name))} />`;
+    <${Links} title="No known callers or calls" names=${catalog.sorted().filter((name) => !drawn.has(name) && catalog.health(name) !== "dismissed" && !isRemoteService(name))} />`;
 }
 
 const Empty = () => html`
@@ -222,15 +242,19 @@ const Empty = () => html`
     <${Copyable} text=${`curl -H 'X-Registry-Caller: my-app' ${location.origin}${location.pathname}services/${catalog.sorted()[0] ?? "NAME"}`} />
   </section>`;
 
-function AllServices() {
+function AllServices({ withDismissed }) {
   const answer = useAnswer(`dependencies?limit=${MAX_DEPENDENCIES}`, "", ASK_EACH_MS), { body } = answer;
   if (!body) return html`<${Status} ...${answer} />`;
-  const graph = graphOf(body.dependencies);
+  const dependencies = body.dependencies.filter((one) => withDismissed || !one.caller.dismissed);
+  const graph = graphOf(dependencies);
   if (body.total > MAX_DEPENDENCIES || graph.nodes.length > MAX_NODES || graph.edges.length > MAX_EDGES) {
     const isLoading = (catalog.isFollowing && !catalog.picture.isKnown && !catalog.picture.trouble) || (!catalog.knowsStates && !catalog.trouble);
-    return isLoading ? html`<${Loading} />` : html`<${TooLarge} ...${body} />`;
+    return isLoading ? html`<${Loading} />` : html`<${TooLarge} dependencies=${dependencies} total=${body.total} />`;
   }
-  return html`<${Status} ...${answer} />${graph.edges.length ? html`<${Whole} ...${graph} />` : html`<${Empty} />`}`;
+  return html`
+    <${Status} ...${answer} />
+    ${graph.edges.length ? html`<${Whole} ...${graph} />` : html`<${Empty} />`}
+    <${Dismissed} count=${body.dependencies.filter((one) => one.caller.dismissed).length} isShown=${withDismissed} />`;
 }
 
 function Chooser({ names }) {
@@ -250,7 +274,8 @@ function Chooser({ names }) {
     </form>`;
 }
 
-export function MapPage({ name }) {
+export function MapPage({ name, query }) {
+  const withDismissed = query.get("dismissed") === "true";
   const names = useCatalog().sorted();
   const { knowsStates, trouble } = catalog;
   const namesOf = (health) => names.filter((one) => catalog.health(one, knowsStates) === health);
@@ -265,6 +290,6 @@ export function MapPage({ name }) {
       </div>
       ${trouble && html`<p class="banner">The states of the services are unknown: ${trouble}.</p>`}
       ${!may("discover") && html`<p class="dim">The map leaves out the services and callers that your token may not see.</p>`}
-      ${name ? html`<${Neighbours} key=${name} name=${name} />` : html`<${AllServices} />`}
+      ${name ? html`<${Neighbours} key=${name} name=${name} withDismissed=${withDismissed} />` : html`<${AllServices} withDismissed=${withDismissed} />`}
     </div>`;
 }

@@ -4,8 +4,10 @@
 
 const MARGIN = 6;
 const BOX_HEIGHT = 38, MIN_GAP = 44, MAX_GAP = 140;
+const MIN_BOX_WIDTH = 118, CROWDED_BOX_WIDTH = 220; // only a crowded map cuts off names
 const BOX_SPACE = 12, LINE_SPACE = 5, SCREEN_HEIGHT = 640;
-const CARD_HEIGHT = 60, ROW_HEIGHT = 68, MIN_CARD_WIDTH = 135;
+const CARD_HEIGHT = 60, CARD_SPACE = 8, LINE_HEIGHT = 20, MIN_CARD_WIDTH = 135;
+const ONE_LINE_WIDTH = 260; // in a narrower card, the state and the figures wrap
 
 // A line that passes each point horizontally.
 const curve = (points) => points.map(([x, y], place) => {
@@ -25,10 +27,17 @@ function arrow(boxes) {
 
 let canvas = null;
 
-function widthFor(label) {
+function widthFor(label, fontSize = 13) {
   canvas ??= document.createElement("canvas").getContext("2d");
-  canvas.font = `600 13px ${getComputedStyle(document.body).fontFamily}`;
-  return Math.min(Math.max(Math.ceil(canvas.measureText(label).width) + 24, 118), 220);
+  canvas.font = `600 ${fontSize}px ${getComputedStyle(document.body).fontFamily}`;
+  return Math.max(Math.ceil(canvas.measureText(label).width) + 24, MIN_BOX_WIDTH);
+}
+
+// The width to which the widest columns must shrink, so that all of them fit into `room`.
+function widestIn(room, widths) {
+  const left = [...widths].sort((a, b) => a - b);
+  while (left.length && left[0] * left.length <= room) room -= left.shift();
+  return left.length ? Math.max(Math.floor(room / left.length), CROWDED_BOX_WIDTH) : Infinity;
 }
 
 // dagre leaves much empty space. Shrink it until the map fits a screen or a column is full, and return the new height.
@@ -61,11 +70,13 @@ export function layered(dagre, nodes, edges) {
   const points = [...new Set(lines.flat())].sort((a, b) => a.y - b.y);
   const height = compact([...widths.keys()].map((x) => points.filter((point) => point.x === x)));
   return (available) => {
-    const free = [...widths.values()].reduce((rest, width) => rest - width, available - 2 * MARGIN);
+    const widest = widestIn(available - 2 * MARGIN - (widths.size - 1) * MIN_GAP, widths.values());
+    const free = [...widths.values()].reduce((rest, width) => rest - Math.min(width, widest), available - 2 * MARGIN);
     const gap = Math.min(Math.max(Math.floor(free / (widths.size - 1)), MIN_GAP), MAX_GAP);
     const columns = new Map();
     let left = MARGIN;
-    for (const [x, width] of [...widths].sort(([a], [b]) => a - b)) {
+    for (const [x, wanted] of [...widths].sort(([a], [b]) => a - b)) {
+      const width = Math.min(wanted, widest);
       columns.set(x, { x: left, width });
       left += width + gap;
     }
@@ -79,8 +90,11 @@ export function layered(dagre, nodes, edges) {
 export function threeColumns(columns, edges, available) {
   const width = Math.max(Math.floor(available * 0.27), MIN_CARD_WIDTH);
   const gap = Math.max(Math.floor((available - 3 * width) / 2) - MARGIN, MIN_GAP);
-  const height = Math.max(...columns.map((nodes) => nodes.length)) * ROW_HEIGHT;
+  // A card grows with its text, so each row has room for the longest name. The font sizes are those of map.css.
+  const nameLines = Math.max(...columns.flat().map(({ label, isCentre }) => Math.ceil(widthFor(label, isCentre ? 17 : 14) / (width - 24))));
+  const rowHeight = CARD_HEIGHT + CARD_SPACE + LINE_HEIGHT * (nameLines - 1 + (width < ONE_LINE_WIDTH ? 2 : 0));
+  const height = Math.max(...columns.map((nodes) => nodes.length)) * rowHeight;
   const boxes = new Map(columns.flatMap((nodes, column) => nodes.map(({ id }, row) =>
-    [id, { x: MARGIN + column * (width + gap), y: height / 2 + (row - (nodes.length - 1) / 2) * ROW_HEIGHT, width, height: CARD_HEIGHT }])));
+    [id, { x: MARGIN + column * (width + gap), y: height / 2 + (row - (nodes.length - 1) / 2) * rowHeight, width, height: CARD_HEIGHT }])));
   return { width: 3 * width + 2 * gap + 2 * MARGIN, height, boxes, paths: edges.map(({ from, to }) => arrow([boxes.get(from), boxes.get(to)])) };
 }

@@ -3,7 +3,6 @@
 import { useCatalog } from "./catalog.js";
 import { Changes } from "./changes.js";
 import { html } from "./dom.js";
-import { clock } from "./graph.js";
 import { FailedOver, Links } from "./linked.js";
 import { FailureSummary, useFailures } from "./machines.js";
 import { outages } from "./outages.js";
@@ -14,7 +13,7 @@ import { levelOf, states } from "./states.js";
 import { Traffic } from "./traffic.js";
 import { WORDS } from "./verdicts.js";
 import { Welcome } from "./welcome.js";
-import { Mark, capitalized, plural } from "./words.js";
+import { Mark, capitalized, plural, clock } from "./words.js";
 
 const are = (count, health) => `${plural(count, "service")} ${count === 1 ? "is" : "are"} ${health}`;
 

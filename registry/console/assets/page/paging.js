@@ -3,6 +3,7 @@
 import { html, useEffect, useState } from "./dom.js";
 import { Since } from "./words.js";
 
+export const PAGE = 1_000; // the registry's limit
 const SETTLED_MS = 300; // no question for each letter that is typed
 
 export const pathOf = (name, query) =>
@@ -34,5 +35,6 @@ export function Pages({ after, next, pageAt }) {
     <p class="pages">
       ${after && html`<a href=${pageAt("")}>First page</a>`}
       ${next && html`<a href=${pageAt(next)} onClick=${() => scrollTo(0, 0)}>Next page</a>`}
+      <span class="dim">Your browser's find sees only this page.</span>
     </p>`;
 }

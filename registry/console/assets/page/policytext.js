@@ -103,7 +103,7 @@ function* routeTexts(routes) {
 
 function breakerText({ mode, consecutive_errors: errors, consecutive_connect_errors: refused, failure_rate_pct: rate, min_calls: least, slow_ms: slow, slow_rate_pct: slowRate, window }) {
   if (mode === "disabled") return "No instance is cut off, however many calls to it fail.";
-  if (mode === "monitor") return "No instance is cut off. The registry only reports which ones it would cut off.";
+  if (mode === "monitor") return "No instance is cut off. The registry only shows which ones it would cut off.";
   const within = window.type === "time" ? `within ${seconds(window.size)}` : `of the last ${window.size}`;
   const reasons = [
     errors > 0 && `${plural(errors, "call")} in a row ${errors === 1 ? "fails" : "fail"}`,

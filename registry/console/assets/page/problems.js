@@ -4,11 +4,10 @@
 import { DismissButton } from "./actions.js";
 import { andMore, CallerName, callerText } from "./callers.js";
 import { html, useState } from "./dom.js";
-import { clock } from "./graph.js";
 import { outages } from "./outages.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
-import { capitalized, causeText, localTime, Mark, plural, Since } from "./words.js";
+import { capitalized, causeText, clock, Mark, plural, Since, withLocalTimes } from "./words.js";
 
 const MAX_DESCRIBED = 5; // services on a card
 const MAX_LINKS = 50; // further services on a card, and in a line
@@ -67,7 +66,7 @@ export function Contact({ state: { owner, runbook, runbook_url: url } }) {
 export const Together = ({ isCurrent }) =>
   isCurrent &&
   states.together &&
-  html`<p class="banner" id="together"><b>${states.together.text.replace(states.together.since, localTime)}.</b></p>`;
+  html`<p class="banner" id="together"><b>${withLocalTimes(states.together.text)}.</b></p>`;
 
 // A filter sees only registered instances. Without this line, a team's bookmark would hide exactly its problems.
 export function Unmatched({ health, names }) {

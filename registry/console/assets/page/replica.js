@@ -2,10 +2,9 @@
 
 import { cluster, useCluster } from "./cluster.js";
 import { html } from "./dom.js";
-import { clock } from "./graph.js";
 import { Findings, OtherPages, heard, isCurrent, milliseconds, pageOf } from "./replicas.js";
 import { link } from "./router.js";
-import { Mark, duration, some } from "./words.js";
+import { Mark, duration, some, clock } from "./words.js";
 
 const SECURED = { certificate: "a certificate", key: "the shared key", "": "nothing (meant for a single machine)" };
 const CLOCK_MS = 2_000; // smaller differences may be only the request's latency
@@ -62,7 +61,7 @@ export function Replica({ id }) {
     ${up}
     <div class="title"><h1 tabindex="-1">Replica ${id}</h1><${Mark} level=${level}>${word}<//></div>
     ${findings.length > 0 && html`<section class="card state" data-level="warn" aria-label="Problems"><h2>Problems</h2><${Findings} findings=${findings} /></section>`}
-    ${!findings.length && !trouble && (isOwn || member.degraded) && html`<p>This replica reports no problems.</p>`}
+    ${!findings.length && !trouble && (isOwn || member.degraded) && html`<p>This replica has no known problems.</p>`}
     <section class="card" aria-label="State">
       <h2>${isOwn ? "State" : `As ${state.node_id} sees it`}</h2>
       ${trouble && html`<p class="refused">This is the state at ${clock(heardAt)}; ${state.node_id} has not answered since. Try another replica: <${OtherPages} but=${state.node_id} /></p>`}

@@ -2,9 +2,8 @@
 
 import { cluster, useCluster } from "./cluster.js";
 import { html } from "./dom.js";
-import { clock } from "./graph.js";
 import { link } from "./router.js";
-import { Advice, Mark, duration, plural, some } from "./words.js";
+import { Advice, Mark, duration, plural, some, clock, withLocalTimes } from "./words.js";
 
 const Unknown = () => html`<span class="dim">unknown</span>`;
 const known = (value, format) => (value ?? "") === "" ? html`<${Unknown} />` : format(value);
@@ -35,7 +34,7 @@ function verdict() {
   if (degraded.includes("disk_low")) return ["bad", "Writes fail at this replica", more];
   if (findings.length) return ["warn", `The cluster works, with ${plural(findings.length, "problem")}`, more];
   const silent = members.filter((one) => !one.degraded).map((one) => one.node_id);
-  if (silent.length) return ["ok", "The cluster has no known problems", `${more} There is no health report from ${some(silent)}.`];
+  if (silent.length) return ["ok", "The cluster has no known problems", `${more} Nothing is known about the health of ${some(silent)}.`];
   return ["ok", "The cluster is healthy", more];
 }
 
@@ -50,7 +49,7 @@ export function Findings({ findings }) {
     else groups.push([one]);
   }
   const paragraph = (group) => html`
-    <p key=${group[0].code}>${group.map(({ text }) => html`${text}<br />`)}${group[0].advice && html`<${Advice}>${group[0].advice}<//>`}</p>`;
+    <p key=${group[0].code}>${group.map(({ text }) => html`${withLocalTimes(text)}<br />`)}${group[0].advice && html`<${Advice}>${group[0].advice}<//>`}</p>`;
   return html`
     <div class="findings">${groups.slice(0, FIRST).map(paragraph)}</div>
     ${groups.length > FIRST && html`

@@ -24,8 +24,8 @@ import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
 import { byLevel, hasBreakerCause, isBadVerdict, judge, reason, verdictOf } from "./verdicts.js";
 import { Versions, useInstanceTraffic, useLineStyles, useVersions } from "./versions.js";
-import { LongList, useNarrow } from "./virtual.js";
-import { LABELS, Mark, Since, address, capitalized, duration, plural } from "./words.js";
+import { FindNote, LongList, useNarrow } from "./virtual.js";
+import { LABELS, Mark, Since, address, capitalized, duration, plural, exactTime } from "./words.js";
 
 const NONE = new Map();
 // Heartbeats cause no events, so we poll their times.
@@ -70,13 +70,13 @@ function useHeartbeats(name, count) {
   const times = useMemo(() => new Map(body?.instances.map((one) => [one.service_id, one.sync ? "" : one.last_heartbeat])), [body]);
   return (id) => {
     const time = times.get(id);
-    return time && html`<time datetime=${time} title=${`last heartbeat or passing check: ${time}`}>${duration(Math.max(0, (at - Date.parse(time)) / 1000))}</time>`;
+    return time && html`<time datetime=${time} title=${`last heartbeat or passing check: ${exactTime(time)}`}>${duration(Math.max(0, (at - Date.parse(time)) / 1000))}</time>`;
   };
 }
 
 // [title, what a row shows, width]; a column that is empty for all instances is left out.
 const EXTRAS = [
-  ...LABELS.map((label) => [capitalized(label), (one) => one[label], label === "version" ? "minmax(6rem, 1fr)" : "6rem"]),
+  ...LABELS.map((label) => [capitalized(label), (one) => one[label], label === "version" ? "minmax(6rem, 1fr)" : "minmax(6rem, .6fr)"]),
   ["Weight", (one) => String(one.weight), "4rem"],
   ["Origin", (one) => !one.datacenter && one.origin, "minmax(6rem, 1.5fr)"],
 ];
@@ -105,7 +105,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
   const trafficOf = useInstanceTraffic(name, hasCalls);
   const hasBrief = isNarrow && (hasCalls || extras.some(([title]) => title === "Version"));
   // The figures take the room of the cause, which then gets a line of its own.
-  const widths = ["minmax(11rem, 1.2fr) 7.5rem", hasCalls ? "" : "minmax(8rem, 2fr)", "4rem", ...extras.map(([, , width]) => width), hasCalls ? "4.5rem 4.5rem 4.5rem" : "", "5.5rem"];
+  const widths = ["minmax(11rem, 2fr) 7.5rem", hasCalls ? "" : "minmax(8rem, 3fr)", "4rem", ...extras.map(([, , width]) => width), hasCalls ? "4.5rem 4.5rem 4.5rem" : "", "5.5rem"];
   const grid = isNarrow ? {} : { gridTemplateColumns: widths.join(" ") };
   const versionOf = ({ version }) => version && html`${traffic?.versions.length > 1 && html`<${LineSample} style=${styleOf(version)} />`}${version}`;
   const row = (one) => {
@@ -139,6 +139,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
           <${Filter} query=${query} services=${known} changed=${changed} />
           <span class="dim" role="status">${isFiltered ? `${shown.length.toLocaleString("en")} of ${counted}` : counted}</span>
         </div>`}
+      <${FindNote} count=${shown.length} instead="The search above" />
       <div class=${hasCalls && !isNarrow ? "table two-lines" : "table"}>
         ${!isNarrow && shown.length > 0 && html`
           <div class="columns" style=${grid} aria-hidden="true">

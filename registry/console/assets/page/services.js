@@ -61,13 +61,13 @@ function Instances({ health, state, instances, found }) {
 }
 
 const COLUMNS = [
-  { id: "name", title: "Service", width: "minmax(0, 1fr)", sortKey: (row) => row.name, draw: Name },
+  { id: "name", title: "Service", width: "minmax(0, 2fr)", sortKey: (row) => row.name, draw: Name },
   { ...STATE, width: "9.5rem", draw: ({ state, health, level }) => health === "down"
     ? html`<${StateMark} state=${state} />` : html`<${Mark} level=${level}>${health}<//>` },
-  { id: "instances", title: "Instances", width: "15rem", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
-  listColumn("version", "Versions", "7.5rem", (row) => row.instances.versions),
-  listColumn("tag", "Tags", "minmax(0, .75fr)", (row) => row.instances.tags),
-  listColumn("source", "Source", "minmax(0, .45fr)", (row) => row.instances.sources, 1),
+  { id: "instances", title: "Instances", width: "minmax(13.5rem, 1fr)", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
+  listColumn("version", "Versions", "minmax(6rem, 1fr)", (row) => row.instances.versions),
+  listColumn("tag", "Tags", "minmax(0, 1.3fr)", (row) => row.instances.tags),
+  listColumn("source", "Source", "minmax(4rem, .5fr)", (row) => row.instances.sources, 1),
 ];
 
 const unknownRow = (catalog, one) => ({

@@ -5,11 +5,10 @@ import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { catalog } from "./catalog.js";
 import { html } from "./dom.js";
-import { clock } from "./graph.js";
 import { outages } from "./outages.js";
 import { CalledBy, Contact, lastChangeText, problemText } from "./problems.js";
 import { isTroubled, levelOf, troubleOf } from "./states.js";
-import { Advice, capitalized, localTime, Mark, plural, Since } from "./words.js";
+import { Advice, capitalized, clock, localTime, Mark, plural, Since } from "./words.js";
 
 const ASK_EACH_MS = 3_000;
 const LEAST_MS = 500;

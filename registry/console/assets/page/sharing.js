@@ -3,11 +3,10 @@
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { html, useState } from "./dom.js";
+import { PAGE } from "./paging.js";
 import { link } from "./router.js";
 import { judge } from "./verdicts.js";
 import { Mark, address, causeText, plural } from "./words.js";
-
-const PAGE = 50;
 
 // One registration, with a link to its view.
 export function Registered({ one }) {
@@ -26,14 +25,14 @@ export function Sharing({ name, at, state }) {
   const [pages, setPages] = useState([]); // the `after` of each page but the first
   const query = new URLSearchParams({ shared: true, limit: PAGE, after: pages.at(-1) ?? "", ...(at && { address: at }) });
   if (!pages.length) query.delete("after");
-  const { body, refused } = useAnswer(`${path("services", name, "registrations")}?${query}`, state);
+  const { body, refused } = useAnswer(`${path("services", name, "registrations")}?${query}`, state, undefined, { isCostly: true });
   if (!pages.length && !body?.total) return null;
   const shown = body?.registrations ?? [], first = pages.length * PAGE;
   return html`
     <section class="card sharing" aria-label="Shared addresses">
       <h2>${at ? `All registrations at ${at}` : "Registrations that share an address"}</h2>
       <p class="dim">Callers get each address once, as long as one of its instances is healthy. Drains and circuit breakers apply to the whole address.</p>
-      <ul>${shown.map((one) => html`<${Registered} key=${one.service_id} one=${one} />`)}</ul>
+      <ul class="scrolls">${shown.map((one) => html`<${Registered} key=${one.service_id} one=${one} />`)}</ul>
       ${(pages.length > 0 || body.next) && html`
         <div class="actions">
           <span role="status">${body ? `${(first + 1).toLocaleString("en")} to ${(first + shown.length).toLocaleString("en")} of ${plural(body.total, "registration")}` : refused?.message ?? "Loading …"}</span>

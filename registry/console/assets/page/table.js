@@ -1,7 +1,7 @@
 // A long list of links in columns, sorted by `sort` in the page's address: a column's id, with a minus for descending order.
 
 import { html } from "./dom.js";
-import { LongList, useNarrow } from "./virtual.js";
+import { FindNote, LongList, MAX_WHOLE, useNarrow } from "./virtual.js";
 import { naturally } from "./words.js";
 
 const NARROW = 900; // as in table.css
@@ -15,10 +15,10 @@ function sortedBy(rows, sortKey, sign) {
 // The rows come with problems first, which is the order of this column.
 export const STATE = { id: "state", title: "State", sortKey: (_, place) => place };
 
-// A column of texts, such as tags. valuesOf(row) returns a list.
-export function listColumn(id, title, width, valuesOf, maxShown = 2) {
-  const draw = (row) => {
-    const values = valuesOf(row);
+// A column of texts, such as tags. valuesOf(row) returns a list. Twice as many are shown where a row can wrap.
+export function listColumn(id, title, width, valuesOf, onOneLine = 2) {
+  const draw = (row, canWrap) => {
+    const values = valuesOf(row), maxShown = canWrap ? 2 * onOneLine : onOneLine;
     return values.length > 0 && html`
       ${values.slice(0, maxShown).map((value) => html`<span class="chip" title=${value}>${value}</span>`)}
       ${values.length > maxShown && html`<small class="dim" title=${values.slice(maxShown, 50).join(", ")}>+${values.length - maxShown}</small>`}`;
@@ -26,7 +26,7 @@ export function listColumn(id, title, width, valuesOf, maxShown = 2) {
   return { id, title, width, draw, sortKey: (row) => valuesOf(row)[0] ?? "" };
 }
 
-// rows: { name, level }. columns: { id, title, width, sortKey(row), draw(row), isCount }; the first names the row, the second is STATE.
+// rows: { name, level }. columns: { id, title, width, sortKey(row), draw(row, canWrap), isCount }; the first names the row, the second is STATE.
 // sorted(sort) puts a new order into the address.
 export function Table({ label, columns, rows, linkOf, sort, sorted }) {
   const isNarrow = useNarrow(NARROW);
@@ -43,10 +43,11 @@ export function Table({ label, columns, rows, linkOf, sort, sorted }) {
   };
   // A screen reader reads a row as one link, without the headings, so each value brings its own.
   const cell = (row) => ({ id, title, draw }, place) => {
-    const content = draw(row);
+    const content = draw(row, rows.length <= MAX_WHOLE);
     return html`<span class="cell" data-column=${id}>${content && place > 1 && html`<span class="spoken">${title} </span>`}${content}</span>`;
   };
   return html`
+    <${FindNote} count=${rows.length} instead="The search above" />
     ${rows.length > 0 && html`<div class="headings" role="group" aria-label="Sort" style=${grid}>${columns.map(heading)}</div>`}
     <${LongList} items=${named ? sortedBy(rows, named.sortKey, isDescending ? -1 : 1) : rows} height=${isNarrow ? 86 : 58} keyOf=${(row) => row.name} label=${label}
       draw=${(row) => html`<a class="row cells" style=${grid} href=${linkOf(row)} data-level=${row.level}>${columns.map(cell(row))}</a>`} />`;

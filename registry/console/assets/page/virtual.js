@@ -1,14 +1,18 @@
-// A long list of which only the visible rows exist. The window scrolls, and all rows have one height.
+// A list that may be long. Up to MAX_WHOLE rows are all in the document, so the browser's find works, and their texts wrap.
+// Of a longer list only the visible rows exist. Those have one height, and cut off what does not fit.
 
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./dom.js";
 
+export const MAX_WHOLE = 1_000;
 const BEYOND = 8; // rows above and below, so that the Tab key always finds the next one
 
-// height: of a row in pixels. draw(item) returns its content. key(item) must be unique.
+// height: of a row in pixels. draw(item) returns its content. keyOf(item) must be unique.
 export function LongList({ items, height, draw, keyOf, label }) {
+  const isWhole = items.length <= MAX_WHOLE;
   const frame = useRef(null);
   const [[first, last], see] = useState([0, 40]);
   const look = () => {
+    if (isWhole) return;
     const top = frame.current?.getBoundingClientRect().top ?? 0;
     const from = Math.max(0, Math.floor(-top / height) - BEYOND);
     const to = Math.max(from, Math.ceil((innerHeight - top) / height) + BEYOND);
@@ -22,7 +26,11 @@ export function LongList({ items, height, draw, keyOf, label }) {
       removeEventListener("scroll", look);
       removeEventListener("resize", look);
     };
-  }, [height]);
+  }, [height, isWhole]);
+  if (isWhole) return html`
+    <ul class="long whole" aria-label=${label} style=${{ "--row-height": `${height}px` }}>
+      ${items.map((item) => html`<li key=${keyOf(item)}>${draw(item)}</li>`)}
+    </ul>`;
   return html`
     <ul ref=${frame} class="long" aria-label=${label} style=${{ height: `${items.length * height}px` }}>
       ${items.slice(first, last).map((item, place) => html`
@@ -30,6 +38,10 @@ export function LongList({ items, height, draw, keyOf, label }) {
           style=${{ top: `${(first + place) * height}px`, height: `${height}px` }}>${draw(item)}</li>`)}
     </ul>`;
 }
+
+// Stands above a list of `count` rows. instead: what finds every row.
+export const FindNote = ({ count, instead }) => count > MAX_WHOLE && html`
+  <p class="find-note dim">This list has more than ${MAX_WHOLE.toLocaleString("en")} rows, so your browser's find sees only those on the screen. ${instead} finds the rest.</p>`;
 
 // True on a phone, where rows need two lines.
 export function useNarrow(width = 640) {

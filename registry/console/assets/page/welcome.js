@@ -21,4 +21,9 @@ export const Welcome = () => html`
     <p>Or <a href=${link(["register"])}>fill in a form</a>.</p>
     <p class="dim">This one stays until you remove it. Later, let your services register themselves when they start. They stay listed while they send heartbeats or pass a
       health check; without either they expire, by default after 5 minutes. The <a href="docs">API reference</a> lists all requests.</p>
+  </section>
+  <section class="card" aria-label="Demo">
+    <h2>Or look at a running shop first</h2>
+    <p>This command starts a cluster of its own on your machine, with a small shop that you can break. If <code>registry dev</code> is running, stop it first.</p>
+    <${Copyable} text="registry dev --demo" />
   </section>`;

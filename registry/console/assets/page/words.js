@@ -31,6 +31,19 @@ export function duration(seconds) {
   return `${Math.round(seconds / 86_400)} days`;
 }
 
+// Every time of day goes through these functions, so it is shown in the browser's time zone, and names that zone.
+function timeFormat(fields) {
+  const { format } = new Intl.DateTimeFormat([], { hour: "2-digit", minute: "2-digit", timeZoneName: "short", ...fields });
+  return (time) => Number.isNaN(new Date(time).getTime()) ? "an unknown time" : format(new Date(time));
+}
+
+export const minuteOf = timeFormat({});
+export const clock = timeFormat({ second: "2-digit" });
+export const localTime = timeFormat({ year: "numeric", month: "short", day: "numeric", second: "2-digit" });
+// For a tooltip. The registry's own form is the one to look for in logs.
+export const exactTime = (time) => `${localTime(time)} (${time})`;
+export const withLocalTimes = (text) => text.replace(/\b\d{4}-\d\d-\d\dT[\d:.]+(?:Z|\+00:00)/g, (time) => localTime(time));
+
 export const ago = (time) => duration(Math.max(0, (Date.now() - Date.parse(time)) / 1000));
 
 // Redraws a component every few seconds, for texts that depend on the time.
@@ -46,7 +59,7 @@ export function useClock(everyMs = 2_000) {
 export function Since({ time }) {
   useClock();
   if (!time) return html`<span class="dim">unknown</span>`;
-  return html`<time datetime=${time} title=${time}>${ago(time)}</time>`;
+  return html`<time datetime=${time} title=${exactTime(time)}>${ago(time)}</time>`;
 }
 
 // The replica fills in the table of registry/catalog/cause_wording.py, and the text between an expiry and the cause before it.
@@ -60,11 +73,9 @@ function reworded(part) {
 
 export const causeText = (cause = "") => cause.split(BEFORE).map(reworded).join(BEFORE);
 
-export const localTime = (time) => new Date(time).toLocaleString();
-
 // A finding of GET /why, "… since TIME: CAUSE", with the time and the cause as the console shows them elsewhere.
 export const findingText = (text) =>
-  text.replace(/ since (\d{4}-[\d-]+T[\d:.]+Z)(: |)(.*)/, (_, time, colon, cause) => ` since ${localTime(time)}${colon}${causeText(cause)}`);
+  withLocalTimes(text.replace(/( since \d{4}-[\d-]+T[\d:.]+Z(?:: )?)(.*)/, (_, since, cause) => since + causeText(cause)));
 
 // Advice from the registry. Text between backticks is a command or a setting.
 export const Advice = ({ children }) => html`
