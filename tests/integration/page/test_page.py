@@ -248,20 +248,23 @@ async def test_the_page_starts_in_a_tab_in_the_background() -> None:
 
 async def test_the_back_button_returns_to_the_same_place_in_a_long_list() -> None:
     async with running() as harness, browsing() as page:
-        await asyncio.gather(
-            *(harness.add(f"s-{n:03}", metadata=OWNER) for n in range(500))
-        )
+        tags = [letter * 60 for letter in "abcd"]  # They wrap, so the rows are tall.
+        await asyncio.gather(*(harness.add(f"s-{n:03}", tags=tags) for n in range(500)))
+        await page.look(width=1000, height=600)
         await page.open(f"{harness.url}/#/services")
         await _drawn(page, "s-000")
-        await page.tell("scrollTo(0, document.body.scrollHeight)")
-        await page.click(".row", "s-495")
-        await page.until("document.activeElement.textContent == 's-495'")
+        for name in ("s-100", "s-200"):
+            row = f"document.querySelector('[href$={name}]')"
+            await page.tell(f"{row}.scrollIntoView()")
+            await page.tell("new Promise(requestAnimationFrame)")
+        await page.click(".row", "s-200")
+        await page.until("document.activeElement.textContent == 's-200'")
         assert await page.tell("scrollY") == 0
 
         await page.tell("history.back()")
 
         await page.until("document.activeElement.textContent == 'Services'")
-        await _drawn(page, "s-495")
+        await _drawn(page, "s-200")
 
 
 async def test_a_filter_says_that_it_does_not_offer_all_tags() -> None:

@@ -19,7 +19,8 @@ CUT_OFF = """[...document.querySelectorAll('main *')]
     .filter(e => e.scrollWidth > e.clientWidth).map(e => e.textContent)"""
 # All that a person or a screen reader gets to read.
 TEXTS = """[document.body.innerText, ...['title', 'aria-valuetext'].flatMap(name =>
-    [...document.querySelectorAll(`[${name}]`)].map(e => e.getAttribute(name)))].join()"""
+    [...document.querySelectorAll(`[${name}]`)].map(e => e.getAttribute(name)))
+].join()"""
 # A time of day, and what follows it. The registry's own form in tooltips has a T.
 TIME = re.compile(r"(?<![T:.\d])\d\d?:\d\d(?::\d\d)?(?!\d)(?:\s[AP]M)?(.{0,6})")
 
@@ -55,8 +56,11 @@ async def test_the_browser_finds_the_last_row_of_some_hundred() -> None:
 async def test_every_time_is_local_and_names_its_zone() -> None:
     async with running() as harness, browsing() as page:
         await page.call("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
-        await harness.add("shop")
-        await harness.add("shop", 2)
+        last_hour = harness.context.versions.last_hour
+        last_hour.restored()
+        for number, ago_ms in ((1, 120_000), (2, 0)):
+            await harness.add("shop", number, version=f"v{number}")
+            await last_hour.look(harness.cases.clock.wall_ms() - ago_ms)
         await harness.request("POST", "/heartbeat/shop-1", body={"status": "unhealthy"})
         await page.open(f"{harness.url}/#/services/shop")
         await page.until(_shows("is unhealthy since"))

@@ -6,6 +6,25 @@ import { html, useEffect, useLayoutEffect, useRef, useState } from "./dom.js";
 export const MAX_WHOLE = 1_000;
 const BEYOND = 8; // rows above and below, so that the Tab key always finds the next one
 
+// The browser guesses the heights of rows that it has not shown yet. The back button finds its place again only if the rows
+// above have their former heights.
+const formerHeights = new Map(); // label of a list -> key of a row -> pixels
+
+function WholeList({ items, height, draw, keyOf, label }) {
+  const frame = useRef(null), former = formerHeights.get(label);
+  useLayoutEffect(() => {
+    const { children } = frame.current;
+    return () => formerHeights.set(label, new Map([...children].map((row) => [row.dataset.key, row.getBoundingClientRect().height])));
+  }, [label]);
+  return html`
+    <ul ref=${frame} class="long whole" aria-label=${label} style=${{ "--row-height": `${height}px` }}>
+      ${items.map((item) => {
+        const key = keyOf(item), pixels = former?.get(key);
+        return html`<li key=${key} data-key=${key} style=${pixels ? { containIntrinsicBlockSize: `auto ${pixels}px` } : {}}>${draw(item)}</li>`;
+      })}
+    </ul>`;
+}
+
 // height: of a row in pixels. draw(item) returns its content. keyOf(item) must be unique.
 export function LongList({ items, height, draw, keyOf, label }) {
   const isWhole = items.length <= MAX_WHOLE;
@@ -27,10 +46,7 @@ export function LongList({ items, height, draw, keyOf, label }) {
       removeEventListener("resize", look);
     };
   }, [height, isWhole]);
-  if (isWhole) return html`
-    <ul class="long whole" aria-label=${label} style=${{ "--row-height": `${height}px` }}>
-      ${items.map((item) => html`<li key=${keyOf(item)}>${draw(item)}</li>`)}
-    </ul>`;
+  if (isWhole) return html`<${WholeList} ...${{ items, height, draw, keyOf, label }} />`;
   return html`
     <ul ref=${frame} class="long" aria-label=${label} style=${{ height: `${items.length * height}px` }}>
       ${items.slice(first, last).map((item, place) => html`
