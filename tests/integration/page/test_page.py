@@ -198,9 +198,11 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
         await page.open(f"{harness.url}/#/services")
         await page.until(_shows("10,000 services"))
         await _drawn(page, "service-00000")
+        assert await page.tell(_shows("The search above finds the rest"))
 
         await page.press("End")
         await _drawn(page, "service-09999")
+        assert await page.tell(f"{ORDER}.length") < 60
         last = "[...document.querySelectorAll('.long li')].at(-1)"
         assert await page.tell(f"{last}.ariaPosInSet") == "10000"
 
@@ -223,8 +225,9 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
 
 
 async def _drawn(page: Page, name: str) -> None:
-    await page.until(f"{ORDER}.includes({name!r})")
-    assert await page.tell(f"{ORDER}.length") < 60
+    """Wait until the row of a service is on the screen."""
+    row = f"document.querySelector('.row[href$={name}]')?.getBoundingClientRect()"
+    await page.until(f"{row}?.top < innerHeight && {row}.bottom > 0")
 
 
 async def test_the_page_starts_in_a_tab_in_the_background() -> None:
@@ -245,20 +248,23 @@ async def test_the_page_starts_in_a_tab_in_the_background() -> None:
 
 async def test_the_back_button_returns_to_the_same_place_in_a_long_list() -> None:
     async with running() as harness, browsing() as page:
-        await asyncio.gather(
-            *(harness.add(f"s-{n:03}", metadata=OWNER) for n in range(500))
-        )
+        tags = [letter * 60 for letter in "abcd"]  # They wrap, so the rows are tall.
+        await asyncio.gather(*(harness.add(f"s-{n:03}", tags=tags) for n in range(500)))
+        await page.look(width=1000, height=600)
         await page.open(f"{harness.url}/#/services")
         await _drawn(page, "s-000")
-        await page.tell("scrollTo(0, document.body.scrollHeight)")
-        await page.click(".row", "s-495")
-        await page.until("document.activeElement.textContent == 's-495'")
+        for name in ("s-100", "s-200"):
+            row = f"document.querySelector('[href$={name}]')"
+            await page.tell(f"{row}.scrollIntoView()")
+            await page.tell("new Promise(requestAnimationFrame)")
+        await page.click(".row", "s-200")
+        await page.until("document.activeElement.textContent == 's-200'")
         assert await page.tell("scrollY") == 0
 
         await page.tell("history.back()")
 
         await page.until("document.activeElement.textContent == 'Services'")
-        await _drawn(page, "s-495")
+        await _drawn(page, "s-200")
 
 
 async def test_a_filter_says_that_it_does_not_offer_all_tags() -> None:
