@@ -404,7 +404,7 @@ ADVICE = {
     "breaker_monitor": "see its log; breaker.mode of the service's policy decides"
     " whether it is cut off",
     # An unhealthy instance, by the kind of its cause.
-    "reported_unhealthy": "the service itself reported it with a heartbeat: see its"
+    "reported_unhealthy": "the service sent this status with a heartbeat: see its"
     ' log. To undo that, send {{"status": "healthy"}} to POST /heartbeat/{id}',
     "partly_reachable": "the other replicas reach it: check the network of the one that"
     " cannot",

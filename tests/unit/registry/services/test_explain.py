@@ -203,7 +203,7 @@ async def test_a_service_s_own_report_is_not_taken_for_a_failed_check() -> None:
         asked.driver.set_status("a", Status.HEALTHY)
         asked.driver.set_status("a", Status.UNHEALTHY, cause)
         found = await asked.why.explain("web")
-        assert "the service itself reported it" in found.findings[1].advice
+        assert "the service sent this status" in found.findings[1].advice
 
 
 async def test_a_replica_says_that_it_has_not_caught_up() -> None:
