@@ -8,7 +8,7 @@ import dns.message
 import dns.query
 import pytest
 
-from registry.commands.dev_cluster import HOST
+from registry.commands.dev.cluster import HOST
 from tests.support.dev.ports import free_base
 from tests.support.dev.running import dev, family
 from tests.support.processes.http import TIMEOUT_S, try_ask

@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from registry.commands.dev import is_ready
-from registry.commands.dev_cluster import (
+from registry.commands.dev.cluster import (
     HOST,
     NODE_IDS,
     DevCluster,
@@ -21,6 +20,7 @@ from registry.commands.dev_cluster import (
     plan,
     taken_ports,
 )
+from registry.commands.dev.view import is_ready
 from registry.commands.root import root
 from tests.support.dev.parent import FAKE_REPLICA
 from tests.support.dev.ports import free_base

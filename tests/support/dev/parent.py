@@ -7,8 +7,8 @@ import signal
 import sys
 from pathlib import Path
 
-from registry.commands.dev import run
-from registry.commands.dev_cluster import NODE_IDS, DevCluster, DevDirectory, plan
+from registry.commands.dev.cluster import NODE_IDS, DevCluster, DevDirectory, plan
+from registry.commands.dev.command import run
 
 FAKE_REPLICA = (sys.executable, "-m", "tests.support.dev.replica")
 

@@ -2,8 +2,8 @@
 
 from random import Random
 
-from registry.commands.dev import BASE_PORT_STEP
-from registry.commands.dev_cluster import plan, taken_ports
+from registry.commands.dev.cluster import plan, taken_ports
+from registry.commands.dev.command import BASE_PORT_STEP
 from tests.support.processes.ports import until_exit
 
 # Below the ports that the system gives to the near ends of connections: other tests

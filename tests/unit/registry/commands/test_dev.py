@@ -11,19 +11,9 @@ from click.testing import CliRunner
 from rich.console import Console
 
 from registry.commands.all_replicas import ReplicaStatus
-from registry.commands.dev import (
-    RESTART,
-    DevView,
-    LogTail,
-    dev,
-    example_lines,
-    headline,
-    is_ready,
-    last_log_lines,
-    leader_of,
-    shell_lines,
-)
-from registry.commands.dev_cluster import (
+from registry.commands.dev import dev
+from registry.commands.dev.clients import shell_lines
+from registry.commands.dev.cluster import (
     LOG_BYTES_KEPT,
     NODE_IDS,
     DevDirectory,
@@ -32,6 +22,16 @@ from registry.commands.dev_cluster import (
     child_environment,
     plan,
     serve_command,
+)
+from registry.commands.dev.view import (
+    RESTART,
+    DevView,
+    LogTail,
+    example_lines,
+    headline,
+    is_ready,
+    last_log_lines,
+    leader_of,
 )
 from registry.commands.failures import CommandFailed
 from registry.config.load import load

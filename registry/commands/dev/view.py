@@ -1,46 +1,21 @@
-"""`registry dev`: a local cluster of three durable replicas, in one view."""
+"""What `registry dev` shows: the replicas, and commands to copy."""
 
 import io
 import json
-import os
 import signal
-import threading
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import click
 from rich.console import Console, Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from registry.commands.dev_cluster import (
-    HOST,
-    NODE_IDS,
-    POLL_TIMEOUT_S,
-    PORT_STEP,
-    DevCluster,
-    DevDirectory,
-    DevReplica,
-    MemberState,
-    plan,
-    taken_ports,
-    unused_settings,
-)
-from registry.commands.failures import CommandFailed
-from registry.commands.live_view import Frame, fitted_table, show
-from registry.commands.output import plain, say
-from registry.commands.states import NO_HEADLINE, Headline, Headlines
-from registry.config.rules import state_directory
-
-REFRESH_S = 0.5
-DEFAULT_BASE_PORT = 8100
-LAST_BASE_PORT = 65_535 - 2 * PORT_STEP - 1
-# If the ports are taken, free ones are looked for in steps of this size.
-BASE_PORT_STEP = 100
-MAX_BASE_PORTS_TRIED = 20
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+from registry.commands.dev.clients import LOGIN, ClientSetup, shell_lines
+from registry.commands.dev.cluster import HOST, DevReplica, MemberState
+from registry.commands.live_view import fitted_table
+from registry.commands.output import plain
+from registry.commands.states import NO_HEADLINE, Headline
 
 COLUMNS = ("", "state", "term", "index", "http", "raft", "pid")
 # Left out of a narrow terminal, in this order.
@@ -53,110 +28,6 @@ RESTART = "to restart the stopped replicas: ctrl-C, then start again"
 LogTail = Callable[[str, int], list[str]]
 
 
-@click.command()
-@click.option("--fresh", is_flag=True, help="Begin with an empty catalog.")
-@click.option(
-    "--base-port",
-    type=click.IntRange(1, LAST_BASE_PORT),
-    default=DEFAULT_BASE_PORT,
-    show_default=True,
-    help="8100 means HTTP on 8100, 8110 and 8120, and Raft on 8101, 8111 and 8121.",
-)
-@click.option(
-    "--data-dir",
-    type=click.Path(path_type=Path, file_okay=False),
-    help="Default: service-registry/dev in the XDG state folder.",
-)
-@click.option("--xds", is_flag=True, help="Serve xDS over gRPC at each HTTP port +2.")
-@click.option("--dns", is_flag=True, help="Serve DNS at each HTTP port +3.")
-def dev(
-    fresh: bool, base_port: int, data_dir: Path | None, xds: bool, dns: bool
-) -> None:
-    """Run three durable replicas on this machine until ctrl-C."""
-    if unused := unused_settings(os.environ):
-        text = f"the local cluster does not use {', '.join(unused)}"
-        say(f"warning: {text}; `registry serve` takes all settings", err=True)
-    members = plan(base_port, xds=xds, dns=dns)
-    taken = taken_ports(members)
-    if taken:
-        advice = _other_ports(base_port, xds, dns)
-        lines = [f"the ports are not free; {advice}", *taken]
-        raise CommandFailed("\n  ".join(lines))
-    if xds:
-        places = (f"{HOST}:{member.xds_port}" for member in members)
-        say(f"xDS over gRPC: {', '.join(places)}")
-    if dns:
-        places = (f"{HOST}:{member.dns_port}" for member in members)
-        say(f"DNS: {', '.join(places)}")
-    try:
-        path = data_dir or state_directory(os.environ) / "dev"
-    except ValueError as error:
-        raise CommandFailed(str(error)) from None
-    directory = DevDirectory(path.absolute(), NODE_IDS)
-    directory.open(fresh=fresh)
-    try:
-        all_ended = run(DevCluster(members, directory), directory)
-    finally:
-        directory.close()
-    if all_ended:
-        raise CommandFailed("all replicas have ended")
-
-
-def _other_ports(base_port: int, xds: bool, dns: bool) -> str:
-    """Say what to type instead, with the next base port that is free."""
-    bases = range(base_port + BASE_PORT_STEP, LAST_BASE_PORT, BASE_PORT_STEP)
-    tried = bases[:MAX_BASE_PORTS_TRIED]
-    free = (base for base in tried if not taken_ports(plan(base, xds=xds, dns=dns)))
-    option = f"--base-port {next(free, DEFAULT_BASE_PORT)}"
-    option += " --xds" * xds + " --dns" * dns
-    return f'choose others: make run ARGS="{option}" (registry dev {option})'
-
-
-def run(cluster: DevCluster, directory: DevDirectory) -> bool:
-    """Start and show the cluster until a signal (False) or until all ended (True)."""
-    with _stop_signals() as stop, cluster:
-        show(_views(cluster, directory, stop))
-        if stop.is_set():
-            say("stopping …")
-            return False
-    return True
-
-
-@contextmanager
-def _stop_signals() -> Iterator[threading.Event]:
-    """Turn signals into an event; a second signal interrupts whatever is running."""
-    received = threading.Event()
-
-    def on_signal(_number: int, _frame: object) -> None:
-        if received.is_set():
-            raise KeyboardInterrupt
-        received.set()
-
-    former = {number: signal.signal(number, on_signal) for number in STOP_SIGNALS}
-    try:
-        yield received
-    finally:
-        for number, handler in former.items():
-            signal.signal(number, handler)
-
-
-def _views(
-    cluster: DevCluster, directory: DevDirectory, stop: threading.Event
-) -> Iterator[Frame]:
-    """Look at the cluster until a signal comes or all replicas have ended."""
-    before: tuple[MemberState, ...] = ()
-    headlines = Headlines(POLL_TIMEOUT_S)
-    while not stop.is_set():
-        now = cluster.states()
-        leaders = [state.member.url for state in now if state.phase == "leader"]
-        services = headlines.ask(leaders)
-        yield DevView(now, before, directory.path, directory.log_tail, services)
-        if len(_ended(now)) == len(now):
-            return
-        before = now
-        stop.wait(REFRESH_S)
-
-
 @dataclass(frozen=True, slots=True)
 class DevView:
     """The local cluster now, and at the previous look."""
@@ -166,6 +37,8 @@ class DevView:
     data_dir: Path
     log_tail: LogTail
     services: Headline = NO_HEADLINE
+    # What a client needs; None if the cluster is open.
+    secure: ClientSetup | None = None
 
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the cluster, and commands to copy.
@@ -182,44 +55,50 @@ class DevView:
         ]
         if self.services.text:
             above.append(Text(*self.services, no_wrap=True, overflow="ellipsis"))
-        if _ended(self.now):
+        if ended(self.now):
             above.append(Text(RESTART, style="yellow", overflow="fold"))
         # A copied command must go to a replica that can answer.
         running_first = sorted(self.now, key=lambda state: state.exit_code is not None)
         members = [state.member for state in running_first]
         commands = [
-            part for line in example_lines(members) for part in shell_lines(line, width)
+            part
+            for line in self._commands(members)
+            for part in shell_lines(line, width)
         ]
         below: list[RenderableType] = [
             Text(""),
             *(Text(line, style="cyan", overflow="fold") for line in commands),
             Text(f"in a browser: {members[0].url}", overflow="fold"),
+            *(Text(line, overflow="fold") for line in self._login_lines()),
             Text(f"data and logs: {self.data_dir}", style="dim", overflow="fold"),
             Text("ctrl-C stops all", style="dim"),
         ]
-        free_lines = height - sum(_height(part, width) for part in above + below)
+        free_lines = height - sum(height_of(part, width) for part in above + below)
         return Group(*above, *self._ended_logs(free_lines), *below)
 
     def lines(self) -> list[str]:
         """Return what has changed."""
         lines = [] if self.before else [f"data and logs: {self.data_dir}"]
-        old_phases = {s.member.node_id: s.phase for s in self.before}
-        for state in self.now:
-            node_id = state.member.node_id
-            if state.phase == old_phases.get(node_id):
-                continue
-            term = f" in term {state.status.term}" if state.status else ""
-            lines.append(f"{node_id} ({state.member.url}): {state.phase}{term}")
-            lines += [f"  {line}" for line in last_log_lines(state, self.log_tail)]
-        ended = len(_ended(self.now))
-        if ended > max(len(self.now) // 2, len(_ended(self.before))):
+        lines += changed_members(self.now, self.before, self.log_tail)
+        down = len(ended(self.now))
+        if down > max(len(self.now) // 2, len(ended(self.before))):
             lines += [headline(self.now).plain, RESTART]
         if is_ready(self.now) and not is_ready(self.before):
             lines.append(f"ready, {leader_of(self.now)} leads; try:")
             members = [state.member for state in self.now]
-            lines += [f"  {line}" for line in example_lines(members)]
+            lines += [f"  {line}" for line in self._commands(members)]
             lines.append(f"or open {members[0].url} in a browser")
+            lines += self._login_lines()
         return lines
+
+    def _commands(self, members: Sequence[DevReplica]) -> list[str]:
+        if self.secure is None:
+            return example_lines(members)
+        curl = self.secure.curl(f"{members[0].url}/services")
+        return [*self.secure.exports(), curl, *_dns_lines(members[0])]
+
+    def _login_lines(self) -> list[str]:
+        return [] if self.secure is None else [f"  {LOGIN}"]
 
     def _ended_logs(self, free_lines: int) -> list[RenderableType]:
         """Draw a title and some lines for each ended replica."""
@@ -241,6 +120,22 @@ class DevView:
         return parts
 
 
+def changed_members(
+    now: Sequence[MemberState], before: Sequence[MemberState], log_tail: LogTail
+) -> list[str]:
+    """Return a line for each replica in a new phase; for an exited one, its log too."""
+    lines = []
+    old_phases = {s.member.node_id: s.phase for s in before}
+    for state in now:
+        node_id = state.member.node_id
+        if state.phase == old_phases.get(node_id):
+            continue
+        term = f" in term {state.status.term}" if state.status else ""
+        lines.append(f"{node_id} ({state.member.url}): {state.phase}{term}")
+        lines += [f"  {line}" for line in last_log_lines(state, log_tail)]
+    return lines
+
+
 def leader_of(states: Sequence[MemberState]) -> str | None:
     """Return the leader of the newest term; None if no replica leads."""
     leaders = [
@@ -260,9 +155,9 @@ def is_ready(states: Sequence[MemberState]) -> bool:
 
 def headline(states: Sequence[MemberState]) -> Text:
     """Summarize the state of the cluster in one line."""
-    ended, total = len(_ended(states)), len(states)
-    if ended * 2 > total:
-        text = f"{ended} of {total} are down: no writes until one is back"
+    down, total = len(ended(states)), len(states)
+    if down * 2 > total:
+        text = f"{down} of {total} are down: no writes until one is back"
         return Text(text, style="red")
     leader = leader_of(states)
     if leader is None:
@@ -277,17 +172,12 @@ def example_lines(members: Sequence[DevReplica]) -> list[str]:
     write, read = (member.url.removeprefix("http://") for member in members[:2])
     body = "name=web&host=10.0.0.7&port=80&ttl_seconds=0"  # It needs no heartbeats.
     lines = [f"curl {write}/register -d '{body}'", f"curl {read}/services/web"]
-    if (port := members[1].dns_port) is not None:
-        lines.append(f"dig @{HOST} -p {port} web.service.consul SRV")
-    return lines
+    return [*lines, *_dns_lines(members[1])]
 
 
-def shell_lines(line: str, width: int) -> list[str]:
-    """Break a command that is too wide, so that it can still be copied."""
-    command, option, rest = line.partition(" -d ")
-    if len(line) <= width or not option:
-        return [line]
-    return [f"{command} \\", f"-d {rest}"]
+def _dns_lines(member: DevReplica) -> list[str]:
+    port = member.dns_port
+    return [] if port is None else [f"dig @{HOST} -p {port} web.service.consul SRV"]
 
 
 def last_log_lines(
@@ -321,11 +211,11 @@ def _member_table(states: Sequence[MemberState], width: int) -> Table:
     return table
 
 
-def _ended(states: Sequence[MemberState]) -> list[MemberState]:
+def ended(states: Sequence[MemberState]) -> list[MemberState]:
     return [state for state in states if state.exit_code is not None]
 
 
-def _height(part: RenderableType, width: int) -> int:
+def height_of(part: RenderableType, width: int) -> int:
     console = Console(width=width, file=io.StringIO())
     return len(console.render_lines(part, pad=False))
 

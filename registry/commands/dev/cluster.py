@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from registry.commands.all_replicas import Place, ReplicaStatus, replica_at
+from registry.commands.dev.credentials import Credentials
 from registry.commands.failures import CommandFailed
 from registry.commands.replicas import authorization_for
 from registry.config.names import ENV_PREFIX
@@ -35,8 +36,10 @@ INHERITED_SETTINGS = (
     "request_deadline_seconds",
     "consul.agent_per_machine",
 )
-MARKER = "registry-dev"
-PACKAGES = Path(__file__).parents[2]
+# The file that marks a folder as ours -> the command that has made it.
+MARKER, DEMO_MARKER = "registry-dev", "registry-demo"
+USERS = {MARKER: "registry dev", DEMO_MARKER: "registry dev --demo"}
+PACKAGES = Path(__file__).parents[3]
 # A longer log is set aside (one generation) at the next start.
 LOG_BYTES_KEPT = 4 * 1024 * 1024
 LOG_TAIL_BYTES = 64 * 1024
@@ -47,11 +50,16 @@ class DevDirectory:
 
     `--fresh` deletes, so nothing is done in a folder that is neither empty nor marked
     as ours, and only names that we make are removed. A lock keeps a second
-    `registry dev` out of the same data.
+    `registry dev` out of the same data. The demo deletes its catalog, so it has a
+    marker of its own, and refuses the folder of a plain `registry dev`.
     """
 
-    def __init__(self, path: Path, node_ids: tuple[str, ...]) -> None:
+    def __init__(
+        self, path: Path, node_ids: tuple[str, ...], marker: str = MARKER
+    ) -> None:
         self.path = path
+        self.credentials = Credentials(path / "secure")
+        self._marker = marker
         self._node_ids = node_ids
         self._lock = -1
 
@@ -67,10 +75,10 @@ class DevDirectory:
         """Make, mark and lock the folder. Raises CommandFailed."""
         try:
             self.path.mkdir(parents=True, exist_ok=True)
-            marker = self.path / MARKER
+            marker = self.path / self._marker
             if not marker.exists() and any(self.path.iterdir()):
                 raise CommandFailed(
-                    f"{self.path} holds something else; choose an empty --data-dir"
+                    f"{self.path} holds {self._content()}; choose an empty --data-dir"
                 )
             self._lock = os.open(marker, os.O_RDWR | os.O_CREAT, 0o644)
             try:
@@ -78,8 +86,8 @@ class DevDirectory:
             except BlockingIOError:
                 raise CommandFailed(
                     f"another `registry dev` uses {self.path}: a second one needs a"
-                    " --data-dir of its own, and other ports: make run"
-                    ' ARGS="--data-dir DIR --base-port 8200"'
+                    " --data-dir of its own, and other ports: registry dev"
+                    " --data-dir DIR --base-port 8200"
                 ) from None
             if fresh:
                 self._remove_data()
@@ -107,10 +115,19 @@ class DevDirectory:
             return []
         return text.splitlines()[-lines:]
 
-    def _remove_data(self) -> None:
+    def remove_catalog(self) -> None:
+        """Delete the data of the members. Logs and credentials stay."""
         for node_id in self._node_ids:
             if self.data(node_id).exists():
                 shutil.rmtree(self.data(node_id))
+
+    def _content(self) -> str:
+        users = (user for name, user in USERS.items() if (self.path / name).exists())
+        return next((f"the data of `{user}`" for user in users), "something else")
+
+    def _remove_data(self) -> None:
+        self.remove_catalog()
+        for node_id in self._node_ids:
             self.log(node_id).unlink(missing_ok=True)
             self._old_log(node_id).unlink(missing_ok=True)
 
@@ -133,6 +150,8 @@ class DevReplica:
     xds_port: int | None = None
     # None if the replica serves no DNS.
     dns_port: int | None = None
+    # True if it uses tokens and TLS.
+    is_secure: bool = False
 
     @property
     def raft_port(self) -> int:
@@ -153,7 +172,7 @@ class DevReplica:
     @property
     def url(self) -> str:
         """Its HTTP address."""
-        return f"http://{HOST}:{self.http_port}"
+        return f"{'https' if self.is_secure else 'http'}://{HOST}:{self.http_port}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,12 +206,14 @@ def _exit_text(code: int) -> str:
 
 
 def plan(
-    base_port: int, *, xds: bool = False, dns: bool = False
+    base_port: int, *, xds: bool = False, dns: bool = False, secure: bool = False
 ) -> tuple[DevReplica, ...]:
     """Lay out the members: HTTP at base, +10, +20; above each Raft, xDS and DNS."""
     ports = {name: base_port + PORT_STEP * i for i, name in enumerate(NODE_IDS)}
     return tuple(
-        DevReplica(name, port, port + 2 if xds else None, port + 3 if dns else None)
+        DevReplica(
+            name, port, port + 2 if xds else None, port + 3 if dns else None, secure
+        )
         for name, port in ports.items()
     )
 
@@ -219,13 +240,18 @@ def taken_ports(members: tuple[DevReplica, ...]) -> list[str]:
 
 
 def serve_command() -> tuple[str, ...]:
-    """Return the command of a replica, which runs the same code as this process.
+    """Return the command of a replica."""
+    return (*module_command("registry"), "serve")
+
+
+def module_command(module: str) -> tuple[str, ...]:
+    """Return the command that runs a module of the same code as this process.
 
     With `-m` alone Python would look for modules in the current folder first, and take
     a click.py or json.py there for the library.
     """
     safe_path = () if _is_run_from_here() else ("-P",)
-    return (sys.executable, *safe_path, "-m", "registry", "serve")
+    return (sys.executable, *safe_path, "-m", module)
 
 
 def _is_run_from_here() -> bool:
@@ -257,6 +283,14 @@ def unused_settings(environ: Mapping[str, str]) -> list[str]:
     )
 
 
+def without_settings(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return what every child inherits: no setting with our prefix."""
+    child = {n: value for n, value in environ.items() if not n.startswith(ENV_PREFIX)}
+    if child.get("PYTHONPATH") and not _is_run_from_here():
+        child["PYTHONPATH"] = _safe_path(child["PYTHONPATH"])
+    return child
+
+
 def child_environment(
     member: DevReplica,
     members: tuple[DevReplica, ...],
@@ -265,11 +299,8 @@ def child_environment(
 ) -> dict[str, str]:
     """Make the environment of a child: ours, with the settings of this replica."""
     inherited = {BY_NAME[name].env for name in INHERITED_SETTINGS}
-    child = {
-        name: value
-        for name, value in environ.items()
-        if not name.startswith(ENV_PREFIX) or name in inherited
-    }
+    child = without_settings(environ)
+    child |= {name: environ[name] for name in inherited & environ.keys()}
     settings = {
         "bind_address": f"{HOST}:{member.http_port}",
         "log_format": "json",
@@ -284,10 +315,9 @@ def child_environment(
         settings["xds.bind_address"] = f"{HOST}:{member.xds_port}"
     if member.dns_port is not None:
         settings["dns.bind_address"] = f"{HOST}:{member.dns_port}"
-    child |= {BY_NAME[name].env: value for name, value in settings.items()}
-    if child.get("PYTHONPATH") and not _is_run_from_here():
-        child["PYTHONPATH"] = _safe_path(child["PYTHONPATH"])
-    return child
+    if member.is_secure:
+        settings |= directory.credentials.replica_settings(member.node_id)
+    return child | {BY_NAME[name].env: value for name, value in settings.items()}
 
 
 class DevCluster:
@@ -304,18 +334,17 @@ class DevCluster:
         self._directory = directory
         self._command = command or serve_command()
         self._children: dict[str, subprocess.Popen[bytes]] = {}
-        self._lifeline = -1
+        # The two ends of the pipe; the children get only the first.
+        self._watched = self._lifeline = -1
 
     def __enter__(self) -> "DevCluster":
-        watched, self._lifeline = os.pipe()
+        self._watched, self._lifeline = os.pipe()
         try:
             for member in self.members:
-                self._children[member.node_id] = self._spawn(member, watched)
+                self._children[member.node_id] = self._spawn(member)
         except BaseException:
             self.stop()
             raise
-        finally:
-            os.close(watched)
         return self
 
     def __exit__(self, *_exc: object) -> None:
@@ -324,6 +353,19 @@ class DevCluster:
     def states(self) -> tuple[MemberState, ...]:
         """Ask every replica for its status; takes at most POLL_TIMEOUT_S for each."""
         return tuple(self._state(member) for member in self.members)
+
+    def kill(self, node_id: str) -> None:
+        """End a replica as a crash does."""
+        self._children[node_id].kill()
+        self._children[node_id].wait(STOP_S)
+
+    def restart_exited(self) -> list[str]:
+        """Start the replicas again that have exited, and return their ids."""
+        children = self._children
+        exited = [m for m in self.members if children[m.node_id].poll() is not None]
+        for member in exited:
+            children[member.node_id] = self._spawn(member)
+        return [member.node_id for member in exited]
 
     def stop(self, *, patience_s: float = STOP_S) -> None:
         """Send SIGTERM to all, and after ``patience_s`` kill the ones that remain."""
@@ -344,19 +386,20 @@ class DevCluster:
                     child.wait()
             if self._lifeline >= 0:
                 os.close(self._lifeline)
-                self._lifeline = -1
+                os.close(self._watched)
+                self._watched = self._lifeline = -1
 
-    def _spawn(self, member: DevReplica, watched: int) -> subprocess.Popen[bytes]:
+    def _spawn(self, member: DevReplica) -> subprocess.Popen[bytes]:
         with self._directory.log(member.node_id).open("ab") as log:
             return subprocess.Popen(
-                [*self._command, "--exit-with-parent", str(watched)],
+                [*self._command, "--exit-with-parent", str(self._watched)],
                 env=child_environment(
                     member, self.members, self._directory, os.environ
                 ),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
-                pass_fds=(watched,),
+                pass_fds=(self._watched,),
                 start_new_session=True,
             )
 

@@ -1,0 +1,10 @@
+"""`registry dev --demo`: a small shop of real processes, and keys that break it.
+
+    registry dev --+-- three replicas
+                   +-- launcher --+-- each instance of the shop
+                                  +-- the customers
+                                  +-- `registry canary --steps`, during a release
+
+``layout`` says what the shop consists of, and ``programs`` is its code. ``actions`` has
+what the keys do. Only ``launcher`` and ``programs`` may import aiohttp.
+"""

@@ -1,0 +1,133 @@
+"""The services of the shop, their instances, and the hosts that they run on.
+
+customers -> web -+-> shop -----+-> catalog
+                  |             +-> stock
+                  +-> checkout -+-> stock
+                                +-> payments -> the leader of ledger
+"""
+
+import socket
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec import Struct
+
+# Short, so that a kill soon shows.
+LEASE_S = 6.0
+# Longer, so that the ledger keeps its leader while the replicas elect theirs.
+ELECTION_TTL_S = 8.0
+LOOPBACK = "127.0.0.1"
+ZONES = ("eu-1a", "eu-1b", "eu-1c")
+_ADDRESSES = ("127.0.0.11", "127.0.0.12", "127.0.0.13")
+_NAMES = ("host-1.localhost", "host-2.localhost", "host-3.localhost")
+
+
+class Service(NamedTuple):
+    owner: str
+    version: str
+    # The hosts of its instances, as positions in ``ZONES``.
+    hosts: tuple[int, ...]
+    # Its paths, and the URLs that it calls to answer each.
+    paths: Mapping[str, tuple[str, ...]]
+
+
+SERVICES = {
+    "web": Service(
+        "team-web", "5.2.0", (0, 1),
+        {"/browse": ("registry://shop/",), "/buy": ("registry://checkout/",)},
+    ),
+    "shop": Service(
+        "team-shop", "2.0.4", (0, 2),
+        {"/": ("registry://catalog/", "registry://stock/")},
+    ),
+    "catalog": Service("team-shop", "1.4.0", (1, 2), {"/": ()}),
+    "stock": Service("team-logistics", "3.1.1", (0, 1), {"/": ()}),
+    "checkout": Service(
+        "team-payments", "1.9.0", (0, 2),
+        {"/": ("registry://stock/", "registry://payments/")},
+    ),
+    # It has one instance, so the loss of the last host is an outage.
+    "payments": Service(
+        "team-payments", "4.0.2", (2,), {"/": ("registry://ledger;tag=leader/",)}
+    ),
+    "ledger": Service("team-finance", "1.1.0", (0, 1), {"/": ()}),
+}  # fmt: skip
+# The service that elects a leader.
+ELECTING = "ledger"
+# The service that has a canary from the start.
+WITH_CANARY, CANARY_VERSION, CANARY_PCT = "shop", "2.1.0", 10
+# The service that gets a bad version. One service can have only one release at a time.
+WITH_BAD_VERSION, BAD_FAILURE_RATIO = "catalog", 0.3
+
+
+class Instance(Struct, frozen=True, tag=True):
+    """One process of a service. The system chooses its port."""
+
+    service: str
+    version: str
+    host: str
+    zone: str
+    failure_ratio: float = 0.0
+
+    @property
+    def name(self) -> str:
+        return f"{self.service} {self.version} on {self.host}"
+
+
+class Customers(Struct, frozen=True, tag=True):
+    """The process that sends requests to web."""
+
+    @property
+    def name(self) -> str:
+        return "customers"
+
+
+class Command(Struct, frozen=True, tag=True):
+    """A run of `registry`, whose output goes to a file."""
+
+    arguments: tuple[str, ...]
+    output: str
+
+    @property
+    def name(self) -> str:
+        return " ".join(("registry", *self.arguments))
+
+
+Program = Instance | Customers | Command
+
+
+def choose_hosts() -> tuple[str, ...]:
+    """Return three hosts that all lead to this machine.
+
+    Linux answers at every address of 127.0.0.0/8, so any client can call the shop, also
+    through DNS and xDS. macOS has only 127.0.0.1. There the hosts are names, which the
+    shop resolves by itself, as curl and browsers do.
+    """
+    try:
+        for address in _ADDRESSES:
+            with socket.socket() as probe:
+                probe.bind((address, 0))
+    except OSError:
+        return _NAMES
+    return _ADDRESSES
+
+
+def address_of(host: str) -> str:
+    """Return the address at which the instances of a host listen."""
+    return LOOPBACK if host in _NAMES else host
+
+
+def instances(hosts: tuple[str, ...]) -> list[Instance]:
+    """Return the instances of the undisturbed shop."""
+    regular = [
+        Instance(name, service.version, hosts[at], ZONES[at])
+        for name, service in SERVICES.items()
+        for at in service.hosts
+    ]
+    return [*regular, Instance(WITH_CANARY, CANARY_VERSION, hosts[1], ZONES[1])]
+
+
+def bad_instance(hosts: tuple[str, ...], attempt: int) -> Instance:
+    """Each attempt has a new version, so that it is judged by its own calls."""
+    version = f"1.5.{attempt}"
+    return Instance(WITH_BAD_VERSION, version, hosts[0], ZONES[0], BAD_FAILURE_RATIO)
