@@ -95,12 +95,12 @@ def shares_of(table):
 
 
 def test_each_step_prints_what_the_tutorial_shows(tmp_path):
-    (clone := tmp_path / "clone").mkdir()
-    (clone / ".venv").symlink_to(TOP / ".venv")
+    (folder := tmp_path / "home" / "tutorial").mkdir(parents=True)
+    (folder / ".venv").symlink_to(TOP / ".venv")
     with (
         process_cluster(tmp_path) as cluster,
         closing(ReservedPorts()) as ports,
-        closing(Terminal(clone)) as terminal,
+        closing(Terminal(folder.parent)) as terminal,
     ):
         here = {str(port): str(ports.take()) for port in range(9000, 9005)}
         here |= {f"http://localhost:81{n}0": url for n, url in enumerate(cluster.urls)}
@@ -120,10 +120,11 @@ def test_each_step_prints_what_the_tutorial_shows(tmp_path):
         def step_prints_as_shown():
             assert shape(terminal.type(next(steps))) == shape(next(shown))
 
-        assert next(steps) == "make run\n"
+        # The test has an environment and replicas already.
+        assert next(steps).endswith(".venv/bin/registry dev\n")
         terminal.type(next(steps))
         for name, program in zip(("shop", "web"), on_page("python"), strict=True):
-            (clone / "tutorial" / f"{name}.py").write_text(program)
+            (folder / f"{name}.py").write_text(program)
 
         terminal.type(next(steps), started=2)
         wait_for("shop", 2)

@@ -36,7 +36,6 @@ from tests.support.fakes.catalog import AgreedMachine
 
 WELL = Condition("1.0.0", 0.001)
 SLOW = Condition("1.0.0", 0.25, ("disk_low",))
-SYNCS_S = (0.0012, 0.0011, 0.0014)
 LEADING = ClusterView(
     node_id="a",
     cluster_id="cafe",
@@ -153,21 +152,6 @@ class FakeConsensus:
         """Let all members be there, in contact, and well."""
         members = tuple(
             replace(m, connected=True, condition=WELL) for m in self._view.members
-        )
-        self._view = replace(self._view, members=members)
-
-    def make_well(self, version: str) -> None:
-        """Let all members have applied everything, without a problem."""
-        members = tuple(
-            replace(
-                member,
-                advertise=f"http://{member.node_id}:8100",
-                connected=True,
-                applied_index=self._index,
-                contact_age_s=0.2,
-                condition=Condition(version, sync_s, ()),
-            )
-            for member, sync_s in zip(self._view.members, SYNCS_S, strict=True)
         )
         self._view = replace(self._view, members=members)
 

@@ -32,7 +32,7 @@ CALL_TIMEOUT_S = 5.0
 CUSTOMERS = (*[("/browse", 0.25)] * 4, *[("/buy", 0.5)] * 2)
 
 
-class _Hosts(aiohttp.ThreadedResolver):
+class DemoHosts(aiohttp.ThreadedResolver):
     """Resolves the names of the demo's hosts, which the system may not know."""
 
     async def resolve(
@@ -43,7 +43,9 @@ class _Hosts(aiohttp.ThreadedResolver):
 
 @asynccontextmanager
 async def _session(registry: AsyncRegistry) -> AsyncIterator[ServiceSession]:
-    connector = aiohttp.TCPConnector(resolver=_Hosts(), ssl=client_tls.system_https())
+    connector = aiohttp.TCPConnector(
+        resolver=DemoHosts(), ssl=client_tls.system_https()
+    )
     timeout = aiohttp.ClientTimeout(total=CALL_TIMEOUT_S)
     async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
         yield ServiceSession(registry, session)
