@@ -138,9 +138,7 @@ def test_catalog_and_token_outlast_switches_between_secure_and_open(
     with dev(base, data, "--secure") as process:
         exports = pasted(data.with_suffix(".out").read_text(), "export")
         token = (data / "secure/admin.token").read_text()
-        shell.run(
-            f"{exports}registry register --name web --host 127.0.0.1 --port 80 --ttl 0"
-        )
+        shell.run(f"{exports}registry register web 127.0.0.1 80 --ttl 0")
         no_token = f"{exports}unset SERVICE_REGISTRY_TOKEN_FILE\n"
         assert "token" in shell.run(f"{no_token}registry services 2>&1 && exit 1; :")
         process.terminate()
