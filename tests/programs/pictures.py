@@ -54,7 +54,7 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
 
         running.press("h", "payments is down")
         wait_until(has_lost_the_host, "the expiry of the host's leases")
-        await take("console", "", "failures are on the host", 1385)
+        await take("console", "", "failures are on the host", 1335)
         await take("map", "map", "payments", 370)
         await take("machines", "machines", "lost", 430)
 
