@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Iterable
 
 from registry import client_tls
+from registry.client import file_options
 from registry.client.credentials import file_name, shown_name
 from registry.texts.pem_files import CERTIFICATE, require_pem
 
@@ -16,8 +17,8 @@ CA_SETTING = "SERVICE_REGISTRY_CA_FILE"
 
 
 def ca_file() -> str:
-    """Return the file that the setting names; empty if it is not set."""
-    return file_name(os.environ.get(CA_SETTING, ""))
+    """Return the file that ``--ca-file`` or the setting names; empty if none does."""
+    return file_name(file_options.given(CA_SETTING) or os.environ.get(CA_SETTING, ""))
 
 
 def tls_context(urls: Iterable[str]) -> ssl.SSLContext | None:
@@ -30,10 +31,15 @@ def tls_context(urls: Iterable[str]) -> ssl.SSLContext | None:
     file = ca_file()
     if not file:
         return client_tls.system_https()
+    return trusting_setting(file, file_options.source(CA_SETTING))
+
+
+def trusting_setting(file: str, setting: str) -> ssl.SSLContext:
+    """As ``trusting``, but the error names the setting and its file."""
     try:
         return trusting(file)
     except ValueError as error:
-        raise ValueError(f"{CA_SETTING}: {shown_name(file)}: {error}") from None
+        raise ValueError(f"{setting}: {shown_name(file)}: {error}") from None
 
 
 def trusting(file: str) -> ssl.SSLContext:

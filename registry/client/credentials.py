@@ -11,6 +11,7 @@ from functools import lru_cache
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from registry.client import file_options
 from registry.texts.redaction import redact_path
 from registry.texts.text_files import decode
 
@@ -20,6 +21,8 @@ TOKEN_SETTING = "SERVICE_REGISTRY_TOKEN"
 FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
 # Passes a token into a container without a file there or a trace in its process list.
 _STDIN = "/dev/stdin"
+# Where shells put the pipe of `<(...)`, which is empty after the first read.
+_DESCRIPTORS = ("/dev/fd/", "/proc/self/fd/")
 _SAFE = "https:"
 _PREFIX = "srt_"
 # A file name of at least this length may really be a token.
@@ -32,11 +35,14 @@ def authorization(token: str = "") -> dict[str, str]:
     """Return the header with the token; empty if there is no token.
 
     The token is the argument, else the value of ``SERVICE_REGISTRY_TOKEN``, else the
-    content of the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. Raises ValueError if
-    it cannot be used.
+    content of the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. A command's
+    ``--token-file`` comes before both variables. Raises ValueError if the token cannot
+    be used.
     """
     if token:
         return _header(token, "the token")
+    if file := file_options.given(FILE_SETTING):
+        return header_from(file, file_options.source(FILE_SETTING))
     if given := os.environ.get(TOKEN_SETTING, ""):
         if not given.startswith(_PREFIX) and os.path.isfile(given):
             raise ValueError(
@@ -128,6 +134,8 @@ def _text(name: str, setting: str) -> str:
     try:
         if name == _STDIN:
             return decode(_standard_input())
+        if name.startswith(_DESCRIPTORS) and is_pipe(name):
+            return decode(_piped(name))
         with Path(name).open("rb") as file:
             return decode(file.read(MAX_FILE_BYTES))
     except ValueError as error:  # Its text has a position, but none of the content.
@@ -142,6 +150,20 @@ def _text(name: str, setting: str) -> str:
 def _standard_input() -> bytes:
     """Read it once: a pipe is empty afterwards, and another user may own its file."""
     with open(0, "rb", closefd=False) as file:
+        return file.read(MAX_FILE_BYTES)
+
+
+def is_pipe(name: str) -> bool:
+    """True if the file can be read only once, as that of a shell's ``<(...)``."""
+    try:
+        return Path(name).is_fifo()
+    except OSError:
+        return False
+
+
+@lru_cache(4)
+def _piped(name: str) -> bytes:
+    with Path(name).open("rb") as file:
         return file.read(MAX_FILE_BYTES)
 
 

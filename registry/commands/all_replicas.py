@@ -35,11 +35,13 @@ from registry.commands.replicas import (
     no_answer,
     request,
 )
+from registry.commands.waiting import Cause, waiting_for
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
 from registry.services.keys.usage import KeyUsage
 from registry.services.lock_usage import LockUsage
 from registry.services.replica_rules import is_heard
+from registry.texts.enumerations import listed
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
@@ -418,7 +420,14 @@ def _read_each(
 def _at_once(ask_one: Callable[[A], T], asked: Mapping[str, A]) -> dict[str, T]:
     """Call ``ask_one`` for all values at the same time; return the results by key."""
     with ThreadPoolExecutor(MAX_REPLICAS) as pool:
-        return dict(zip(asked, pool.map(ask_one, asked.values()), strict=True))
+        answers = {name: pool.submit(ask_one, one) for name, one in asked.items()}
+
+        def cause() -> Cause:
+            late = [name for name, answer in answers.items() if not answer.done()]
+            return Cause(f"an answer from {listed(late or list(answers))}")
+
+        with waiting_for(cause):
+            return {name: answer.result() for name, answer in answers.items()}
 
 
 def sums(text: str, names: frozenset[str]) -> dict[str, float]:

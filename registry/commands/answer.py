@@ -11,6 +11,7 @@ from registry.errors import TokenRequired, UnknownToken
 
 # The codes of refusals that another token would avoid.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
+GIVE_A_TOKEN = f"set {FILE_SETTING} to a token file, or use --token-file"
 # In ``degraded`` of a replica that hears no leader.
 LEADER_SILENT = "leader_silent"
 
@@ -79,10 +80,15 @@ class JsonAnswer:
         detail = self.field("detail") or self.field("title")
         code = self.field("code")
         if code == TokenRequired.code:
-            return f"it needs a token; set {FILE_SETTING} to a token file ({code})"
+            return f"it needs a token; {GIVE_A_TOKEN} ({code})"
         if not code:
             return f"answered {self.status}; is a service registry there?"
         return plain(f"{detail or 'refused'} ({code})")
+
+    @property
+    def hears_leader(self) -> bool:
+        """True if a replica's ``GET /cluster`` names a leader that it has heard."""
+        return bool(self.field("leader")) and not self.is_leader_silent
 
     @property
     def is_leader_silent(self) -> bool:

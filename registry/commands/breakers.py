@@ -23,6 +23,7 @@ COLUMNS = (
     "service", "service_id", "address", "state", "since", "until", "ejections", "limit",
     "cause",
 )  # fmt: skip
+INSTANCE_HELP = "INSTANCE is the id of an instance, or its HOST:PORT."
 STATES = ("all", "open", "half_open", "forced_open", "disabled", "monitor", "closed")
 
 
@@ -31,11 +32,21 @@ STATES = ("all", "open", "half_open", "forced_open", "disabled", "monitor", "clo
 @click.option(
     "--state",
     type=click.Choice(STATES),
-    help="List only this state; `all` includes closed breakers, the default does not.",
+    help="List only this state. With `all`, closed breakers are listed, too.",
 )
 @target_options
 def breakers(service: str | None, state: str | None, url: str, output: str) -> None:
-    """List the breakers that are not closed, or set one by hand."""
+    """List the circuit breakers that are not closed, or set one by hand.
+
+    A breaker opens when the calls to an instance fail. The instance then gets no calls
+    for a while.
+
+    \b
+    Examples:
+      registry breakers
+      registry breakers --service shop --state all
+      registry breakers reset shop 10.0.0.7:9000
+    """
     if click.get_current_context().invoked_subcommand is not None:
         return
     urls = parse_urls(url)
@@ -60,7 +71,7 @@ def time_limit(breaker: dict[str, object]) -> str | None:
     return f"{limit_ms / 1000:g} s" if isinstance(limit_ms, int) and limit_ms else None
 
 
-def _add_order(action: str, summary: str) -> None:
+def _add_order(action: str, summary: str, options: str = "") -> None:
     """Add the subcommand that sends this order to the breaker of one instance."""
     forces = action != "reset"
 
@@ -81,11 +92,15 @@ def _add_order(action: str, summary: str) -> None:
         print_result(_inherited("output", output), answer.body, f"{which} is {state}")
 
     command = for_option("reset")(order) if forces else order
-    breakers.command(action, help=summary)(command)
+    example = f"registry breakers {action} shop 10.0.0.7:9000 {options}".strip()
+    text = f"{summary}\n\n{INSTANCE_HELP}\n\n\b\nExample:\n  {example}"
+    breakers.command(action, help=text)(command)
 
 
-_add_order("force-open", "Keep calls away from INSTANCE (service id or HOST:PORT).")
-_add_order("force-closed", "Let calls go to INSTANCE even if they fail.")
+_add_order("force-open", "Keep calls away from INSTANCE.", "--reason slow --for 5m")
+_add_order(
+    "force-closed", "Let calls go to INSTANCE even if they fail.", "--reason test"
+)
 _add_order("reset", "Close the breaker of INSTANCE, and let calls decide again.")
 
 

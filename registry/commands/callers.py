@@ -46,12 +46,16 @@ OPTIONAL_COLUMNS = ("errors", "calls/s", "p95 ms", "asks by", "address")
 @wide_option
 @target_options
 def callers(name: str, url: str, output: str, *, wide: bool) -> None:
-    """Show who calls a service, and what it calls.
+    """Show the callers of a service, and what it calls.
 
     A caller is a program that has read, watched or picked the service in the last day,
-    at any replica. It is named by itself, by its token, by the only service at its
-    address, or else by the address. Rates are of the calls that clients have reported
-    in the last minute.
+    at any replica. It is shown under the name that it gives itself. Without one, it is
+    shown under the name of its token, as the only service at its address, or as the
+    address. The rates count the calls that callers have reported in the last minute.
+
+    \b
+    Example:
+      registry callers shop
     """
     urls, path = parse_urls(url), path_of("services", name, "callers")
     answer = ask_upgraded(urls, "GET", path, has="callers", timeout_s=ANSWER_TIMEOUT_S)
@@ -162,15 +166,18 @@ def dismiss(names: tuple[str, ...], url: str, output: str) -> None:
     """Accept that a service or its instances are gone.
 
     Use it for a service that is gone on purpose, or for an unknown name that callers
-    ask for. It holds until an instance is listed again. For a service that lists
-    instances, it ends the report of lost instances and of crashes so far.
+    ask for. The name is not shown as a problem until an instance is listed again. A
+    service that is often empty needs `registry expect NAME 0` instead.
 
-    If a missing leader is all that is left to dismiss, it ends the elections of the
-    service, until an instance takes the lead again.
-
-    A service that is often empty needs `registry expect NAME 0` instead.
+    For a service that lists instances, it clears the lost instances and the crashes so
+    far. If the only problem left is a missing leader, it stops the service's elections
+    until an instance takes the lead again.
 
     If one NAME is refused, the others are still dismissed, and the exit code is 1.
+
+    \b
+    Example:
+      registry dismiss old-shop
     """
     if "" in names:
         raise WrongSetting("NAME is empty; is a shell variable unset?")

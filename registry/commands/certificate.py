@@ -34,9 +34,15 @@ _DNS_NAME = re.compile(r"(\*\.)?([\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}", re.ASCI
 
 @click.group()
 def certificate() -> None:
-    """Make and renew the certificates of the replicas.
+    """Create and renew the certificates of the replicas.
 
-    The files are in the current folder. Keep it: renewals need its ca.key.
+    The files are in the current folder. Keep that folder: to renew the certificates,
+    you need the CA's private key, ca.key.
+
+    \b
+    Examples:
+      registry certificate create a=host1 b=host2 c=host3
+      registry certificate renew
     """
 
 
@@ -50,11 +56,17 @@ def certificate() -> None:
 )
 @DAYS
 def create(replicas: tuple[str, ...], names: tuple[str, ...], days: int) -> None:
-    """Make ID.pem and ID.key for each replica.
+    """Create ID.pem and ID.key for each replica.
 
-    Write a=host1 b=host2 c=host3, or paste the list of peers. The authority in ca.pem
-    and ca.key signs; if the folder has neither, they are made first. A replica that has
-    a valid certificate gets a new one only to add names.
+    Name each replica as ID=HOST, or paste the list of peers. The certificate authority
+    (CA) in ca.pem and ca.key signs the certificates. If the folder has neither file, a
+    new CA is created first. A replica that has a valid certificate gets a new one only
+    if you add names.
+
+    \b
+    Examples:
+      registry certificate create a=host1 b=host2 c=host3
+      registry certificate create a=host1 --name registry.example.com
     """
     shared = [_host(name) for name in items(",".join(names))]
     hosts = {node_id: [host, *shared] for node_id, host in _hosts(replicas).items()}
@@ -73,9 +85,14 @@ def create(replicas: tuple[str, ...], names: tuple[str, ...], days: int) -> None
 @certificate.command()
 @DAYS
 def renew(days: int) -> None:
-    """Sign all certificates again, with the same names.
+    """Renew all certificates before they expire.
 
-    Each replica also gets a new key. The authority stays, so clients need no change.
+    Each replica keeps its names, and gets a new private key. The certificate authority
+    stays, so clients need no change.
+
+    \b
+    Example:
+      registry certificate renew
     """
     with _current_folder() as folder:
         folder.renew(timedelta(days=days))
@@ -91,10 +108,14 @@ def renew(days: int) -> None:
 
 @certificate.command("add-authority")
 def add_authority() -> None:
-    """Begin a change of the authority.
+    """Begin to replace the certificate authority (CA).
 
-    Afterwards ca.pem holds the old and a new authority, and the new one signs. The old
-    key is not needed; if it is there, it is kept as old-ca.key.
+    Afterwards ca.pem holds the old and a new CA, and the new one signs. The old CA's
+    private key is not needed. If it is there, it is kept as old-ca.key.
+
+    \b
+    Example:
+      registry certificate add-authority
     """
     with _current_folder() as folder:
         folder.add_authority()
@@ -108,10 +129,14 @@ def add_authority() -> None:
 
 @certificate.command("remove-old-authority")
 def remove_old_authority() -> None:
-    """Finish a change of the authority.
+    """Finish replacing the certificate authority (CA).
 
-    Only the authority of ca.key stays in ca.pem. Run this when all replicas use their
-    renewed certificates.
+    Only the CA of ca.key stays in ca.pem. Run this when all replicas use their renewed
+    certificates.
+
+    \b
+    Example:
+      registry certificate remove-old-authority
     """
     with _current_folder() as folder:
         folder.remove_old_authority()

@@ -22,7 +22,7 @@ LABEL = "service-registry/secret-of"
 
 @click.command("chart-setup")
 @click.argument("name")
-@click.option("--raft-key", metavar="SECRET", help="Create the replicas' shared key.")
+@click.option("--raft-key", metavar="SECRET", help="Create the Raft key.")
 @click.option("--admin-token", metavar="SECRET", help="Create a token with all rights.")
 @click.option("--backup-token", metavar="SECRET", help="Create a token for backups.")
 @click.option(
@@ -47,6 +47,10 @@ def chart_setup(
 
     The chart runs this in a pod before each install and upgrade. It never changes a
     secret that exists.
+
+    \b
+    Example:
+      registry chart-setup prod --raft-key prod-raft-key
     """
     if check_tokens is not None:
         try:

@@ -85,10 +85,13 @@ SCRIPTS = {"bash": _BASH, "zsh": _ZSH, "fish": _FISH}
 def completion(shell: str) -> None:
     """Let SHELL complete commands, options and names.
 
+    Add the line for your shell to its start-up file.
+
     \b
-    bash, in ~/.bashrc:                    eval "$(registry completion bash)"
-    zsh, in ~/.zshrc:                      eval "$(registry completion zsh)"
-    fish, in ~/.config/fish/config.fish:   registry completion fish | source
+    Examples:
+      eval "$(registry completion bash)"  # ~/.bashrc
+      eval "$(registry completion zsh)"   # ~/.zshrc
+      registry completion fish | source   # ~/.config/fish/config.fish
     """
     click.echo(SCRIPTS[shell].strip())
 

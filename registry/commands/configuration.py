@@ -37,7 +37,13 @@ def load_or_fail(config_file: Path | None) -> Loaded:
 
 @click.group()
 def config() -> None:
-    """Check and show the configuration that `serve` would use."""
+    """Check and show the settings that `registry serve` would use.
+
+    \b
+    Examples:
+      registry config check
+      registry config show
+    """
 
 
 @config.command()
@@ -48,10 +54,15 @@ def config() -> None:
     help="Fail only if a replica could not start, or would not use a file.",
 )
 def check(config_file: Path | None, *, allow_warnings: bool) -> None:
-    """Report every mistake in the settings and their files.
+    """List every mistake in the settings and their files.
 
-    It reads the files as the present user, so run it as the user of the replica. It
-    opens no port, and connects to nothing.
+    Run it as the replica's user, because it reads the files with your rights. It opens
+    no port, and connects to nothing.
+
+    \b
+    Examples:
+      registry config check
+      registry config check --config /etc/registry.json
     """
     loaded = load_or_fail(config_file)
     # Imported here: other commands do not need the server.
@@ -79,7 +90,12 @@ def check(config_file: Path | None, *, allow_warnings: bool) -> None:
 @config_option
 @output_option
 def show(config_file: Path | None, output: str) -> None:
-    """Show each value and where it comes from; secrets are hidden."""
+    """Show each value and where it comes from; secrets are hidden.
+
+    \b
+    Example:
+      registry config show
+    """
     loaded = load_or_fail(config_file)
     rows = shown_values(loaded)
     if output == "json":
@@ -100,7 +116,12 @@ def _print_warnings(loaded: Loaded) -> None:
 
 @config.command()
 def reference() -> None:
-    """Print all settings as a table for docs/reference/configuration.md."""
+    """Describe all settings, as a table in Markdown.
+
+    \b
+    Example:
+      registry config reference
+    """
     for line in reference_lines():
         click.echo(line)
 

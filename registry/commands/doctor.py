@@ -39,10 +39,11 @@ WELL = "all is well"
 CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
 ALL_SILENT = (
-    "start the replicas that are down. If one ends again, its log says why: `journalctl"
-    " --unit service-registry` on its machine, or the log of its container. If these"
-    " are not your addresses: docs/operations/on-call.md#prepare-your-terminal. If all"
-    " disks are lost: docs/operations/on-call.md#restore-a-snapshot"
+    "start the replicas that are down. If one exits again, its log says why:"
+    " `journalctl --unit service-registry` on its machine, or the log of its"
+    " container. If these are not your addresses:"
+    " docs/operations/on-call.md#prepare-your-terminal."
+    " If all disks are lost: docs/operations/on-call.md#restore-a-snapshot"
 )
 # These findings are worth knowing, but the cluster is still well.
 NOTES = frozenset(
@@ -80,15 +81,24 @@ UNCHECKED = frozenset(
 def doctor(context: click.Context, url: str, output: str) -> None:
     """Say what is wrong with the cluster, and what to do.
 
-    It asks every replica for its own state and for how it sees the others. It also
-    names services that are down, degraded or have no healthy instance; `registry why`
-    says more about them. And it names unknown names that callers ask for, a host or
-    zone with most of the failures, Consul clients that keep doing something wrong,
-    sessions that can never end, and syncs that are stale or gone. It shows each link to
-    another datacenter. It does not look at your backups (`registry snapshot inspect`).
+    The doctor asks every replica for its own state, and how it sees the others. It does
+    not look at your backups; `registry snapshot inspect` does. It also shows:
 
-    Exit codes: 0 if the cluster is well, 1 if something is wrong or could not be
-    checked, 3 if no replica answers. Services and syncs do not change the exit code.
+    \b
+    - services that are down, degraded or without a healthy instance
+    - unknown names that callers ask for
+    - a host or zone that has most of the failures
+    - Consul clients that keep making a mistake
+    - sessions that can never expire
+    - syncs that are stale or gone, and each link to another datacenter
+
+    The exit code is 0 if the cluster is well, 1 if something is wrong or could not be
+    checked, and 3 if no replica answers. Services and syncs do not change it.
+
+    \b
+    Examples:
+      registry doctor
+      registry doctor --url https://a:8100 --token-file token --ca-file ca.pem
     """
     urls = parse_urls(url)
     try:

@@ -1,7 +1,6 @@
 """`registry expect`: how many instances a service should have."""
 
 import re
-import shlex
 from functools import partial
 
 import click
@@ -11,6 +10,7 @@ from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.failures import WrongSetting
 from registry.commands.known_names import expected_names
+from registry.commands.login_files import to_copy
 from registry.commands.outages import ask_upgraded, parsed
 from registry.commands.output import note, print_json, print_objects, print_result, say
 from registry.commands.replicas import parse_urls, target_options
@@ -45,16 +45,17 @@ def expect(
 ) -> None:
     """Say how many instances a service should have.
 
-    A service that lists fewer than NUMBER is degraded. 0 means that it may be empty, as
-    a job, or a service that scales to zero. An expectation holds until it is removed,
-    also without instances, and outranks the metadata registry-expect.
+    A service that lists fewer than NUMBER instances is degraded. With 0 it may be
+    empty, as a job or a service that scales to zero is. An expectation stays until you
+    remove it, even without instances. It overrides the metadata registry-expect.
 
     \b
-    registry expect shop 3          expect three instances
-    registry expect report 0        it may be empty
-    registry expect shop            show what is expected of it
-    registry expect shop --remove   remove the expectation
-    registry expect                 list those that operators have set
+    Examples:
+      registry expect shop 3    # expect three instances
+      registry expect backup 0  # the service may be empty
+      registry expect shop      # show the expectation
+      registry expect shop --remove
+      registry expect           # list all that operators have set
     """
     urls = parse_urls(url)
     if remove and (name is None or number is not None):
@@ -117,7 +118,7 @@ def _change(urls: list[str], name: str, number: int | None, output: str) -> None
     if unknown:
         note(f"registry: {unknown}")
         if number is not None:
-            note(f"  to undo this: `registry expect {shlex.quote(name)} --remove`")
+            note(f"  to undo this: {to_copy('expect', name, '--remove')}")
     elif output != "json" and (after := state_of(urls, name, consistent=True)):
         if after.expected_by == "metadata":
             note(f"{_in_words(name, after.expected)} by {SOURCES['metadata']}")

@@ -41,14 +41,26 @@ COSTS = "SAP HANA locks an account after a few failed logins in a row (six by de
 
 @click.group()
 def hana() -> None:
-    """Set up, test and watch the shipping of logs to SAP HANA."""
+    """Set up, test and watch the shipping of logs to SAP HANA.
+
+    \b
+    Examples:
+      registry hana init
+      registry hana status
+    """
 
 
 @hana.command()
 @config_option
 @click.option("--print", "only_print", is_flag=True, help="Only print the SQL.")
 def init(config_file: Path | None, only_print: bool) -> None:
-    """Make the log table; for OData, show the service to deploy."""
+    """Create the log table, or show the OData service to deploy.
+
+    \b
+    Examples:
+      registry hana init
+      registry hana init --print  # for your database administrator
+    """
     config = load_or_fail(config_file).config
     transport = _transport(config.hana)
     if transport == "odata":
@@ -75,10 +87,14 @@ def init(config_file: Path | None, only_print: bool) -> None:
 @hana.command()
 @config_option
 def check(config_file: Path | None) -> None:
-    """Write one test line as a replica would; report errors.
+    """Write one test line as a replica would, and show any error.
 
-    This logs in once, even if a replica on this machine has stopped trying after a
-    refused login. If the login succeeds, that replica ships its logs again.
+    The command logs in once, even if a replica on this machine has stopped trying after
+    a refused login. If the login succeeds, that replica ships its logs again.
+
+    \b
+    Example:
+      registry hana check
     """
     config = load_or_fail(config_file).config
     sink = _sink(config.hana)
@@ -91,7 +107,12 @@ def check(config_file: Path | None) -> None:
 @hana.command()
 @target_options
 def status(url: str, output: str) -> None:
-    """Show how many log lines wait, and how many were lost."""
+    """Show how many log lines wait, and how many were lost.
+
+    \b
+    Example:
+      registry hana status
+    """
     members, token = member_places(parse_urls(url))
     found, silent = metrics_of(members, COLUMNS, token)
     if not found:

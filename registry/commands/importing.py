@@ -5,6 +5,7 @@ import re
 import ssl
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -18,7 +19,13 @@ from registry.client.authorities import trusting
 from registry.commands import failures
 from registry.commands.output import json_text, plain, say
 from registry.commands.own_replica import named_authorities
-from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.replicas import (
+    authorization_for,
+    parse_urls,
+    target_options,
+    waiting_for_cluster,
+)
+from registry.commands.waiting import waiting_for
 from registry.copying.errors import UnusableSetting
 from registry.copying.importing.source import (
     API_PATHS,
@@ -72,7 +79,11 @@ MORE_RESULTS = {
     help="With --follow: also register our instances at Eureka or Consul.",
 )
 @click.option(
-    "--ca-file", default="", help="Certificate authorities for the source (PEM)."
+    "--ca-file",
+    default="",
+    metavar="FILE",
+    help="The certificate authority of the source. That of the replicas at --url comes"
+    " from SERVICE_REGISTRY_CA_FILE.",
 )
 @click.option(
     "--health-endpoint",
@@ -80,7 +91,7 @@ MORE_RESULTS = {
     show_default=True,
     help="Health check path for copied services that have none, if they answer there.",
 )
-@target_options
+@partial(target_options, has_ca_option=False)
 def import_(
     *,
     earlier: str,
@@ -94,17 +105,25 @@ def import_(
 ) -> None:
     """Copy the services of Eureka, Consul or another registry.
 
-    EARLIER_URL is the source: the registry that you move away from. It may also be
-    "the earlier registry" (--from earlier): this product's predecessor, written in
-    Rust, whose HTTP API this registry keeps. See docs/guides/migration.md.
+    EARLIER_URL is the source: the registry that you move away from. With --from
+    earlier, the source is this product's predecessor, which is written in Rust and has
+    the same HTTP API. See docs/guides/migration.md.
 
     The copies keep their ids, so the services can send their heartbeats here. With
     --follow, services that register or leave at the source do so here, too. If the
-    source cannot be reached, or has lost its list, no service is removed. The exit
-    code is 1 if something could not be copied.
+    source cannot be reached, or has lost its list, no service is removed. The exit code
+    is 1 if something could not be copied.
 
-    Put Eureka's login into its URL, and Consul's token into CONSUL_HTTP_TOKEN or into
-    the file that CONSUL_HTTP_TOKEN_FILE names.
+    For the source, put Eureka's login into its URL. Put Consul's token into
+    CONSUL_HTTP_TOKEN, or into the file that CONSUL_HTTP_TOKEN_FILE names. In this
+    command, --ca-file is for the source, too.
+
+    For this cluster, use --url, --token-file and SERVICE_REGISTRY_CA_FILE.
+
+    \b
+    Examples:
+      registry import http://eureka:8761/eureka --follow
+      registry import http://consul:8500 --from consul
     """
     source, urls = parse_source(earlier, kind or ""), parse_urls(url)
     if source.root in urls:
@@ -126,7 +145,8 @@ def import_(
         # A silent source must be reported as silent, not as a wrong use of a login or
         # of --both-ways, which the earlier registry does not take.
         silent = EUREKA if source.login or both_ways else EARLIER
-        kind = asyncio.run(connecting.recognise(source, tls, silent))
+        with waiting_for(f"an answer from {source.name}"):
+            kind = asyncio.run(connecting.recognise(source, tls, silent))
         source = replace(source, kind=kind)
     if source.kind == EARLIER:
         source = parse_source(earlier, EARLIER)  # Refuses a login.
@@ -137,7 +157,13 @@ def import_(
     elif source.kind == CONSUL and source.login:
         raise failures.WrongSetting(f"Consul's token belongs into {TOKEN_SETTING}")
     results = RESULTS if source.kind == EARLIER else RESULTS | MORE_RESULTS
-    report = partial(_print_json, results) if output == "json" else _print_lines
+    show = partial(_print_json, results) if output == "json" else _print_lines
+    first_round = ExitStack()
+
+    def report(events: "Sequence[ImportEvent]") -> None:
+        first_round.close()
+        show(events)
+
     options = connecting.Options(
         source=source,
         tls=tls,
@@ -149,7 +175,10 @@ def import_(
         health_endpoint=health_endpoint,
     )
     try:
-        refused = asyncio.run(connecting.follow(options, report, warn))
+        with first_round:
+            what = f"the services of {source.name} to be copied"
+            first_round.enter_context(waiting_for_cluster(urls, what))
+            refused = asyncio.run(connecting.follow(options, report, warn))
     except KeyboardInterrupt:
         if not follow:  # The copy is incomplete.
             raise

@@ -20,11 +20,16 @@ def new_key() -> str:
 @click.command()
 @click.argument("file", required=False, type=click.Path(path_type=Path))
 def keygen(file: Path | None) -> None:
-    """Make the shared key of a cluster's members.
+    """Create the Raft key, which the members of a cluster share.
 
-    The key protects the Raft port. It goes to FILE (mode 600) or stdout. Give the same
-    file to every member as SERVICE_REGISTRY_RAFT_KEY_FILE. To change the key of a
-    running cluster, follow docs/operations/certificates.md#rotate-the-raft-key.
+    The key protects the Raft port. It is written to FILE (mode 600), or else to stdout.
+    Give the same file to every member as SERVICE_REGISTRY_RAFT_KEY_FILE. To change the
+    key of a running cluster, follow
+    docs/operations/certificates.md#rotate-the-raft-key.
+
+    \b
+    Example:
+      registry keygen raft.key
     """
     line = new_key()
     if file is None:

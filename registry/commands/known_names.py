@@ -13,9 +13,11 @@ from urllib.parse import urlencode
 
 import click
 import msgspec
+from click.core import ParameterSource
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
 from registry.client.asking.plain_http import FAILURES
+from registry.commands import login_files
 from registry.commands.canary.traffic import ServiceTraffic
 from registry.commands.outages import MAX_OUTAGES, Outages
 from registry.commands.replicas import authorization_for, parse_urls, request
@@ -255,9 +257,24 @@ def _some(names: Iterable[str], incomplete: str) -> list[str]:
 
 def _ask(context: click.Context, path: str, wanted: type[T]) -> T:
     """Ask all replicas at once, as time is short, and return the first answer."""
+    typed = _typed(context)
     # A group, such as `policy NAME`, has no --url of its own.
-    given = context.params.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
-    urls = parse_urls(str(given))
+    given = typed.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
+    with login_files.in_use(typed):
+        return _first_answer(parse_urls(str(given)), path, wanted)
+
+
+def _typed(context: click.Context) -> dict[str, object]:
+    """Return the parameters on the line, also those of a group such as `breakers`."""
+    own = {
+        name: value
+        for name, value in context.params.items()
+        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE
+    }
+    return (_typed(context.parent) if context.parent else {}) | own
+
+
+def _first_answer(urls: list[str], path: str, wanted: type[T]) -> T:
     token = authorization_for(urls)
     # Made here, as msgspec crashes if several threads use a new type at the same time.
     decoder = msgspec.json.Decoder(wanted)

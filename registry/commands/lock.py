@@ -15,17 +15,22 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from registry.catalog.limits import NAME_PATTERN, NAME_RULE
-from registry.client.credentials import FILE_SETTING
 from registry.client.errors import LockHeld, RegistryError
 from registry.client.errors import Unavailable as NoReplica
 from registry.client.locking.lock import Lock
 from registry.client.presence.switch import is_off
+from registry.commands.answer import GIVE_A_TOKEN
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import plain_lock_names
 from registry.commands.options import LockTtl, Seconds
 from registry.commands.output import show_warnings
 from registry.commands.own_replica import named_authorities
-from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.replicas import (
+    authorization_for,
+    parse_urls,
+    target_options,
+    waiting_for_cluster,
+)
 from registry.commands.supervising.guarded import (
     ENDING_SIGNALS,
     LOST,
@@ -89,7 +94,8 @@ def _without_dashes() -> WrongSetting:
     "wait_s",
     type=Seconds(0, MAX_TIME_S),
     metavar="TIME",
-    help="Give up after this time; 0: if the lock is held. Default: wait for ever.",
+    help="Give up after this time. With 0, give up if the lock is held. Default: wait"
+    " for ever.",
 )
 @click.option(
     "--ttl",
@@ -98,7 +104,7 @@ def _without_dashes() -> WrongSetting:
     default=DEFAULT_TTL_S,
     show_default=True,
     metavar="TIME",
-    help="The lock passes on so long after this machine has failed.",
+    help="If this machine fails, the lock expires after this time.",
 )
 @click.option(
     "--hold",
@@ -106,7 +112,7 @@ def _without_dashes() -> WrongSetting:
     type=Seconds(0, MAX_TIME_S),
     default=0.0,
     metavar="TIME",
-    help="Keep the lock, and go on running, at least so long. Then a short job does not"
+    help="Keep the lock for at least this time. Then a short job does not"
     " run again on a machine whose clock is late.",
 )
 @click.option(
@@ -126,14 +132,16 @@ def lock(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
 
     The command finds the lock's fence in SERVICE_REGISTRY_LOCK_FENCE. Signals and its
     exit code are passed through. If the lock is lost, all its processes get SIGTERM,
-    and SIGKILL before the lock can pass on.
+    and SIGKILL before the lock can pass on. The command does not inherit --url,
+    --token-file or --ca-file.
+
+    The exit code is 75 if another process holds the lock, 76 if the lock was lost, 1 if
+    the registry refused, and 3 if no replica could answer.
 
     \b
-    registry lock migration -- ./migrate.sh
-    registry lock nightly --wait 0 --hold 5m -E 0 -- ./report.sh    in each crontab
-
-    Exit codes: 75 the lock is held, 76 it was lost, 1 refused, 3 no replica could
-    answer.
+    Examples:
+      registry lock migration -- ./migrate.sh
+      registry lock nightly --wait 0 --hold 5m -E 0 -- ./job.sh  # for cron
     """
     options, urls = _Options(**given), parse_urls(url)
     if options.name.startswith(ELECTION_PREFIX):
@@ -180,7 +188,7 @@ async def _with_lock(
             options.name, ttl_s=options.ttl_s, on_change=on_change
         )
         try:
-            granted = asyncio.create_task(_acquire(contender, options))
+            granted = asyncio.create_task(_acquire(contender, urls, options))
             await _first_of(granted, program.interrupted.wait())
             if program.received:
                 return -min(program.received)
@@ -193,17 +201,22 @@ async def _with_lock(
                 await contender.release()
 
 
-async def _acquire(contender: "Contender", options: _Options) -> Lock:
+async def _acquire(contender: "Contender", urls: list[str], options: _Options) -> Lock:
     began_s, wait_s = now_s(), options.wait_s
-    if wait_s != 0 and _has_reader():
+
+    def left_s() -> float | None:
+        return None if wait_s is None else max(0.0, began_s + wait_s - now_s())
+
+    with waiting_for_cluster(urls, f"the lock {options.name}"):
+        if wait_s == 0 or not _has_reader():
+            return await contender.acquire(left_s())
         try:
             return await contender.acquire(0)
         except LockHeld as error:
-            tell(f"{error.detail}; waiting")
+            tell(f"{error.detail}; waiting")  # This names the holder, too.
         except NoReplica:
             pass  # The library says so, if it lasts.
-    left_s = None if wait_s is None else max(0.0, began_s + wait_s - now_s())
-    return await contender.acquire(left_s)
+    return await contender.acquire(left_s())
 
 
 def _not_granted(error: RegistryError, options: _Options) -> int:
@@ -219,7 +232,7 @@ def _not_granted(error: RegistryError, options: _Options) -> int:
     kind = Unavailable if isinstance(error, NoReplica) else CommandFailed
     text = f"the command was not run: {error}"
     if code == "token_required":
-        text += f"; set {FILE_SETTING} to a token file"
+        text += f"; {GIVE_A_TOKEN}"
     raise kind(text, {"detail": text, "code": code} if code else None) from None
 
 
@@ -239,7 +252,7 @@ async def _run(
     await _first_of(_until_gone(program), lost.wait())
     if why := why_lost(held):
         program.terminate()
-        tell(f"{why}; ending {program.command[0]}")
+        tell(f"{why}; stopping {program.command[0]}")
         await program.end()
         return LOST
     code = program.ended.result()
@@ -248,7 +261,7 @@ async def _run(
         rest = asyncio.sleep(until_s - now_s())
         await _first_of(rest, lost.wait(), program.interrupted.wait())
         if why := why_lost(held):
-            tell(f"{why}; the command had ended before")
+            tell(f"{why}; the command had exited before")
     return code
 
 
@@ -258,7 +271,7 @@ async def _until_gone(program: GuardedProgram) -> None:
         async with asyncio.timeout(1.0):
             return await program.gone()
     if _has_reader():
-        tell(f"{program.command[0]} has ended; waiting for the processes it has left")
+        tell(f"{program.command[0]} has exited; waiting for the processes it has left")
     return await program.gone()
 
 

@@ -55,15 +55,16 @@ _ask = partial(ask_upgraded, timeout_s=ANSWER_TIMEOUT_S, subject="locks")
 def locks(
     name: str | None, fence: int | None, url: str, output: str, *, breaks: bool
 ) -> None:
-    """Show the holders of locks, or break one.
+    """Show the holders of locks, or break a lock.
 
     The election of a service is the lock leader:SERVICE. Only an administrator may
     break a lock.
 
     \b
-    registry locks                   all locks that are held or delayed
-    registry locks nightly           one lock
-    registry locks nightly --break   take it from its holder
+    Examples:
+      registry locks                  # all that are held or delayed
+      registry locks nightly
+      registry locks nightly --break  # take the lock from its holder
     """
     urls = parse_urls(url)
     if fence is not None and not breaks:

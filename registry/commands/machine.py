@@ -8,6 +8,7 @@ from registry.client.asking.addresses import path_of
 from registry.commands.answer import JsonAnswer, objects_in
 from registry.commands.failures import WrongSetting
 from registry.commands.known_names import machine_names
+from registry.commands.login_files import to_copy
 from registry.commands.options import reason_option
 from registry.commands.output import (
     is_terminal,
@@ -18,7 +19,7 @@ from registry.commands.output import (
     print_result,
     say,
 )
-from registry.commands.registrations import say_warnings, to_copy
+from registry.commands.registrations import say_warnings
 from registry.commands.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.why import check_words, machine_line, probe_lines
 
@@ -31,7 +32,13 @@ _name_argument = click.argument("name", shell_complete=machine_names)
 
 @click.group()
 def machine() -> None:
-    """List machines, or put one into maintenance."""
+    """List machines, or put one into maintenance.
+
+    \b
+    Examples:
+      registry machine list
+      registry machine maintenance web-1 --reason "new kernel"
+    """
 
 
 @machine.command("list")
@@ -40,7 +47,12 @@ def machine() -> None:
 def list_(url: str, output: str, *, with_record: bool) -> None:
     """List the machines, as the console does.
 
-    These have a record or an instance, or have lost an instance in the last hour.
+    A machine is listed if it has a record or an instance, or has lost an instance in
+    the last hour.
+
+    \b
+    Example:
+      registry machine list
     """
     listed = ask_pages(
         parse_urls(url), "machines", hosts=None if with_record else "true"
@@ -70,6 +82,10 @@ def show(name: str, url: str, output: str) -> None:
     """Show the checks and the instances of a machine.
 
     NAME is its name or one of its addresses.
+
+    \b
+    Example:
+      registry machine show web-1
     """
     answer = ask(parse_urls(url), "GET", _path(name), has="instances")
     print_result(output, answer.body, *_lines(answer))
@@ -105,10 +121,15 @@ def _lines(answer: JsonAnswer) -> Iterator[str]:
 def maintenance(
     name: str, reason: str | None, url: str, output: str, *, end: bool
 ) -> None:
-    """Take the instances on a machine out of the list.
+    """Take all instances on a machine off the list.
 
-    It holds for later instances, too. It reaches only the services that your token may
-    register.
+    The maintenance also covers instances that register later. It affects only the
+    services that your token may register.
+
+    \b
+    Examples:
+      registry machine maintenance web-1 --reason "new kernel"
+      registry machine maintenance web-1 --end
     """
     urls, path = parse_urls(url), _path(name, "maintenance")
     if end and reason:
@@ -135,6 +156,10 @@ def remove(name: str, url: str, output: str) -> None:
     """Remove a machine with its checks and its maintenance.
 
     Its instances stay.
+
+    \b
+    Example:
+      registry machine remove web-1
     """
     answer = ask(parse_urls(url), "DELETE", _path(name), has="removed")
     say_warnings(answer)

@@ -9,6 +9,7 @@ from registry.commands.all_replicas import connection_to
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.known_names import member_names
+from registry.commands.login_files import to_copy
 from registry.commands.options import Seconds
 from registry.commands.output import (
     note,
@@ -19,6 +20,7 @@ from registry.commands.output import (
     say,
 )
 from registry.commands.replicas import ask, parse_urls, target_options
+from registry.commands.waiting import waiting_for
 from registry.services.advice import OTHER_CLUSTER
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
@@ -35,13 +37,23 @@ def member() -> None:
     A cluster should have 1, 3 or 5 voters; use 2 or 4 only while you change members.
     Changes need an administrator's token. Without tokens, make them on the machine of a
     member.
+
+    \b
+    Examples:
+      registry member list
+      registry member add d --wait 5m
     """
 
 
 @member.command("list")
 @target_options
 def list_members(url: str, output: str) -> None:
-    """Show the members, and the peer list for their settings."""
+    """Show the members, and the peer list for their settings.
+
+    \b
+    Example:
+      registry member list
+    """
     answer = ask(parse_urls(url), "GET", "/cluster", has="members")
     if output == "json":
         print_json(answer.body)
@@ -78,15 +90,20 @@ def list_members(url: str, output: str) -> None:
 )
 @target_options
 def add(node_id: str, wait_s: float, url: str, output: str) -> None:
-    """Let the replica NODE_ID join.
+    """Let the replica NODE_ID join the cluster.
 
-    Start it with the present members in its peer list. It gets the catalog, and votes
-    once it has caught up. Until then no write waits for it.
+    Start the replica with the present members in its peer list. It receives the
+    catalog, and votes once it has caught up. Until then, no write waits for it.
+
+    \b
+    Example:
+      registry member add d --wait 5m
     """
     urls = parse_urls(url)
     answer = ask(urls, "PUT", _path(node_id), has="members")
     if wait_s:
-        answer = _wait_until_it_votes(urls, node_id, answer, wait_s)
+        with waiting_for(f"{node_id} to catch up, for up to {wait_s:g} s"):
+            answer = _wait_until_it_votes(urls, node_id, answer, wait_s)
     trouble = str(answer.field("trouble") or "")
     is_joining = node_id in answer.texts("joining")
     if wait_s and is_joining:
@@ -95,7 +112,7 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
         if trouble:
             later = (
                 "It joins once that is solved. `registry doctor` on its machine says"
-                f" more; `registry member remove {node_id}` cancels the join"
+                f" more; {to_copy('member', 'remove', node_id)} cancels the join"
             )
             detail = trouble if _is_in_vain(answer) else f"{late}: {trouble}. {later}"
         raise Unavailable(detail, code="still_joining")
@@ -127,11 +144,15 @@ def _is_in_vain(answer: JsonAnswer) -> bool:
 @click.argument("node_id", shell_complete=member_names)
 @target_options
 def remove(node_id: str, url: str, output: str) -> None:
-    """Remove the replica NODE_ID, running or gone for good.
+    """Remove the replica NODE_ID, whether it runs or is lost.
 
     Stop the replica first, so that no client talks to a removed replica. If it still
-    runs, it refuses writes at once, answers reads for 10 s, and stops. Then you may
+    runs, it refuses writes at once, answers reads for 10 s, and exits. Then you may
     delete its data directory.
+
+    \b
+    Example:
+      registry member remove c
     """
     answer = ask(parse_urls(url), "DELETE", _path(node_id), absent=404, has="members")
     if answer.status == 404 and not answer.repeated:

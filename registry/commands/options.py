@@ -80,7 +80,7 @@ def reason_option(*, required: bool = False) -> Callable[[F], F]:
         required=required,
         # Bytes that are not UTF-8 must not keep an instance from being drained.
         callback=lambda _c, _p, text: text and text.encode(errors="replace").decode(),
-        help="Shown by `registry why`.",
+        help="The reason, which `registry why` shows.",
     )
 
 
@@ -90,7 +90,8 @@ _INSTANCE_OPTIONS = (
         "ttl_seconds",
         type=Seconds(min=0),
         metavar="TIME",
-        help="How long it lasts without a heartbeat or a passing check; 0 is forever.",
+        help="The lease: the instance expires after this time without a heartbeat or a"
+        " passing check. With 0 it never expires.",
     ),
     click.option(
         "--health-endpoint", default="", help="Path to check, such as /health."
@@ -114,7 +115,10 @@ _INSTANCE_OPTIONS = (
     ),
     click.option("--tag", "tags", multiple=True, help="A tag; may be repeated."),
     click.option(
-        "--metadata", multiple=True, metavar="KEY=VALUE", help="May be repeated."
+        "--metadata",
+        multiple=True,
+        metavar="KEY=VALUE",
+        help="An entry of its metadata; may be repeated.",
     ),
     *(click.option(f"--{one.name}", default="", help=one.about) for one in LABELS),
 )

@@ -17,9 +17,9 @@ from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.answer import JsonAnswer
 from registry.commands.canary.asking import Service
 from registry.commands.canary.traffic import RUNNING
-from registry.commands.canary.words import command_line
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.known_names import service_names
+from registry.commands.login_files import command_line
 from registry.commands.output import (
     is_terminal,
     note,
@@ -58,6 +58,7 @@ MAX_FILE_BYTES = 4 * MAX_CHARS
 SETTING = "(the registry's setting)"
 # Scripts may say `reset history`, and mean a service with that name.
 ALSO_NAMES = ("history", "undo")
+SHOW_OPTIONS = ("--url", "--token-file", "--ca-file", "--output", "--all")
 NOT_RECORDED = "former policies are kept only after `registry upgrade finalize`"
 
 
@@ -73,7 +74,7 @@ class _PolicyGroup(click.Group):
             verbs[1] = False
         if verbs == [True, False] and not args[1].startswith("-"):
             args = [args[1], args[0], *args[2:]]
-        if len(args) > 1 and args[1].startswith(("--url", "--output", "--all")):
+        if len(args) > 1 and args[1].startswith(SHOW_OPTIONS):
             args = [args[0], "show", *args[1:]]
         return super().parse_args(context, args)
 
@@ -93,7 +94,14 @@ class _PolicyGroup(click.Group):
 @click.argument("name", shell_complete=service_names)
 @click.pass_context
 def policy(context: click.Context, name: str) -> None:
-    """Show or change how calls to a service are routed."""
+    """Show or change how calls to a service are routed.
+
+    \b
+    Examples:
+      registry policy shop  # the same as: policy shop show
+      registry policy shop edit
+      registry policy shop undo
+    """
     context.obj = name
     if context.invoked_subcommand is None:
         with show.make_context("show", [], parent=context) as showing:
@@ -106,7 +114,14 @@ def policy(context: click.Context, name: str) -> None:
 )
 @target_options
 def show(url: str, output: str, *, every: bool) -> None:
-    """Show what is set. A pipe gets all fields, with the defaults marked."""
+    """Show what the policy sets.
+
+    A pipe gets all fields, with the defaults marked.
+
+    \b
+    Example:
+      registry policy shop show --all
+    """
     urls = parse_urls(url)
     answer = _ask(urls, "GET")
     if output == "json":
@@ -122,7 +137,7 @@ def show(url: str, output: str, *, every: bool) -> None:
     else:
         preview = _preview_if_possible(urls, document)
         say(*policy_lines(own, preview))
-        say(f"All fields, with their defaults: registry policy {_name()} --all")
+        say(f"All fields, with their defaults: {_line('--all')}")
         _warn(preview)
     if is_default or own is not None:
         _warn_if_unknown(urls)
@@ -137,7 +152,15 @@ def show(url: str, output: str, *, every: bool) -> None:
 )
 @target_options
 def set_(file: IO[bytes], url: str, output: str, *, dry_run: bool) -> None:
-    """Set the whole policy to a JSON FILE, or - (standard input)."""
+    """Replace the whole policy with a JSON file.
+
+    If FILE is -, the policy is read from standard input.
+
+    \b
+    Examples:
+      registry policy shop set policy.json --dry-run
+      registry policy shop set policy.json
+    """
     try:
         # Replaces any present policy; the file may come from another service.
         document = parsed(decode(file.read(MAX_FILE_BYTES)))
@@ -167,7 +190,12 @@ def set_(file: IO[bytes], url: str, output: str, *, dry_run: bool) -> None:
 @policy.command()
 @target_options
 def reset(url: str, output: str) -> None:
-    """Remove the service's own policy: all defaults apply."""
+    """Remove the service's own policy, so that the defaults apply.
+
+    \b
+    Example:
+      registry policy shop reset
+    """
     urls = parse_urls(url)
     changed = ""
 
@@ -193,7 +221,12 @@ def reset(url: str, output: str) -> None:
 @policy.command()
 @target_options
 def history(url: str, output: str) -> None:
-    """Show the last ten changes: who made them, and what changed."""
+    """Show the last ten changes: who made them, and what changed.
+
+    \b
+    Example:
+      registry policy shop history
+    """
     urls = parse_urls(url)
     answer = _ask(urls, "GET", None, "history")
     known = _typed(answer, PolicyChanges)
@@ -208,7 +241,7 @@ def history(url: str, output: str) -> None:
             say(f"{numbers.get(place, ''):>2}  {_origin(one)}")
             say(*(f"      {sentence}" for sentence in one.summary))
         if numbers:
-            say(f"To take back the changes 1 to N: registry policy {_name()} undo N")
+            say(f"To take back the changes 1 to N: {_line('undo', 'N')}")
     else:
         times = [one.get("at") for one in answer.items("changes")]
         lines = [
@@ -227,7 +260,13 @@ def history(url: str, output: str) -> None:
 )
 @target_options
 def undo(count: int | None, url: str, output: str) -> None:
-    """Take back the last change, or the last N of `history`."""
+    """Undo the last change, or the last N that `history` shows.
+
+    \b
+    Examples:
+      registry policy shop undo
+      registry policy shop undo 3
+    """
     urls = parse_urls(url)
     answer = _ask(urls, "GET", None, "history", consistent="true")
     known = _typed(answer, PolicyChanges)
@@ -238,7 +277,7 @@ def undo(count: int | None, url: str, output: str) -> None:
     try:
         answer = _ask(urls, "POST", order, "undo")
     except CommandFailed as error:
-        hint = f"see what is in force now: registry policy {_name()} history"
+        hint = f"see what is in force now: {_line('history')}"
         raise error.with_hint(hint) from None
     changes = _typed(answer, PolicyChanges).changes
     done = next((one for one in changes if one.restores == wanted.position), None)
@@ -252,7 +291,12 @@ def undo(count: int | None, url: str, output: str) -> None:
 @policy.command()
 @target_options
 def edit(url: str, output: str) -> None:
-    """Edit the policy in $EDITOR, which reopens after a mistake."""
+    """Edit the policy in $EDITOR, which reopens after a mistake.
+
+    \b
+    Example:
+      registry policy shop edit
+    """
     urls = parse_urls(url)
     answer = _ask(urls, "GET")
     position, text = answer.field("position"), text_of(policy_of(answer))
@@ -396,7 +440,7 @@ def _warn_of_canary(urls: list[str]) -> None:
         if canary is not None and canary.phase == RUNNING:
             note(
                 f"registry: {canary.version} is a canary with {canary.pct:g} % of the"
-                f" calls; to judge it: {command_line(_name())}"
+                f" calls; to judge it: {command_line('canary', _name())}"
             )
 
 
@@ -438,12 +482,10 @@ def _before(urls: list[str], known: PolicyChanges, count: int | None) -> ChangeO
     if count is None and restored is not None:
         # A repeated command must not bring back the policy that it has just removed.
         lines = ["nothing changed: the last change was an undo already"]
-        lines.append(f"to take that undo back: registry policy {name} undo 1")
+        lines.append(f"to take that undo back: {_line('undo', '1')}")
         for number, place in enumerate(places, 1):
             if changes[place].position <= restored:
-                lines.append(
-                    f"to go further back: registry policy {name} undo {number}"
-                )
+                lines.append(f"to go further back: {_line('undo', str(number))}")
                 break
         raise CommandFailed("\n  ".join(lines))
     if (count or 1) > len(places):
@@ -471,6 +513,10 @@ def _typed(answer: JsonAnswer, wanted: type[T]) -> T:
         return msgspec.convert(answer.body, wanted)
     except msgspec.ValidationError:
         raise Unavailable(NOT_A_REGISTRY) from None
+
+
+def _line(*words: str) -> str:
+    return command_line("policy", _name(), *words)
 
 
 def _name() -> str:

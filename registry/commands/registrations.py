@@ -1,11 +1,9 @@
 """Commands that add, drain and end registrations."""
 
-import shlex
 from functools import partial
 from uuid import uuid4
 
 import click
-from click.core import ParameterSource
 
 from registry.addresses import split_host_port
 from registry.client.asking.addresses import path_of
@@ -13,6 +11,7 @@ from registry.commands import options, targets
 from registry.commands.answer import JsonAnswer
 from registry.commands.failures import WrongSetting
 from registry.commands.known_names import drained_names, instance_names, service_names
+from registry.commands.login_files import to_copy
 from registry.commands.output import print_result, say
 from registry.commands.replicas import ask, parse_urls, target_options
 from registry.commands.service_state import Left, left_of, left_on_host
@@ -42,7 +41,16 @@ def _refuse_option(
 @click.option("--weight", type=click.IntRange(min=0), help="Its share of the calls.")
 @target_options
 def register(service_id: str, url: str, output: str, **given: object) -> None:
-    """Register an instance and print its service id."""
+    """Register an instance, and print its service id.
+
+    This command sends no heartbeats. So the registration expires after its TTL, unless
+    it has a check that passes, or --ttl 0.
+
+    \b
+    Examples:
+      registry register shop 10.0.0.7 9000 --health-endpoint /health
+      registry register db 10.0.0.5 5432 --check tcp --ttl 0
+    """
     fields = options.instance_fields(given)
     # With an id of our own, the same request may be sent to the next replica.
     fields["service_id"] = service_id or str(uuid4())
@@ -58,9 +66,14 @@ def register(service_id: str, url: str, output: str, **given: object) -> None:
 @every_option
 @target_options
 def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
-    """End a registration.
+    """Remove a registration.
 
-    SERVICE_ID is its id or its HOST:PORT.
+    SERVICE_ID is the id of the registration, or its HOST:PORT.
+
+    \b
+    Examples:
+      registry deregister 10.0.0.7:9000
+      registry deregister shop-7
     """
     urls = parse_urls(url)
 
@@ -95,14 +108,6 @@ def _register_again(ended: Target) -> str:
     return f"{command}, with the options that it had, brings it back"
 
 
-def to_copy(*words: str) -> str:
-    """Return a command to copy, with the --url that the user has typed."""
-    context = click.get_current_context()
-    if context.get_parameter_source("url") is ParameterSource.COMMANDLINE:
-        words += ("--url", context.params["url"])
-    return f"`{shlex.join(('registry', *words))}`"
-
-
 @click.command()
 @click.argument("service_id", required=False, shell_complete=instance_names)
 @click.option("--host", help=HOST_HELP)
@@ -116,7 +121,13 @@ def drain(
 ) -> None:  # fmt: skip
     """Take an instance, or all instances on a host, off the list.
 
-    SERVICE_ID is the id of the instance or its HOST:PORT.
+    SERVICE_ID is the id of the instance, or its HOST:PORT. The instance stays
+    registered, and `registry undrain` puts it back.
+
+    \b
+    Examples:
+      registry drain 10.0.0.7:9000 --reason "new disk"
+      registry drain --host 10.0.0.7 --for 30m
     """
     body = {name: v for name, v in (("reason", reason), ("seconds", seconds)) if v}
     left = _order("drain", body, service_id, host, url, output, every=every)
@@ -132,9 +143,14 @@ def drain(
 def undrain(
     service_id: str | None, host: str | None, url: str, output: str, *, every: bool
 ) -> None:
-    """Put a drained instance or host back into the list.
+    """Put a drained instance or host back on the list.
 
-    SERVICE_ID is the id of the instance or its HOST:PORT.
+    SERVICE_ID is the id of the instance, or its HOST:PORT.
+
+    \b
+    Examples:
+      registry undrain 10.0.0.7:9000
+      registry undrain --host 10.0.0.7
     """
     left = _order("undrain", {}, service_id, host, url, output, every=every)
     left.warn(f"{to_copy('why', left.lost[0].service)} says why" if left.lost else "")

@@ -5,10 +5,13 @@ chose), so if a replica cannot be reached or cannot answer, the next one gets th
 request. `all_replicas` asks every one.
 """
 
+import re
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import AbstractContextManager
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from http import HTTPStatus
 from http.client import HTTPResponse
 from typing import cast
@@ -30,8 +33,8 @@ from registry.client.asking.plain_http import (
 )
 from registry.client.asking.reasons import NOT_A_REGISTRY, reason
 from registry.client.credentials import Authorization
-from registry.commands import own_replica
-from registry.commands.answer import JsonAnswer
+from registry.commands import login_files, own_replica
+from registry.commands.answer import GIVE_A_TOKEN, JsonAnswer, objects_in
 from registry.commands.failures import (
     CommandFailed,
     Unavailable,
@@ -40,9 +43,11 @@ from registry.commands.failures import (
 )
 from registry.commands.options import F
 from registry.commands.output import output_option, say
+from registry.commands.waiting import Cause, begin_notices, is_for_programs, waiting_for
 from registry.config.env_values import plain_value
 from registry.config.parsers import NO_LOGIN, items, parse_advertise
-from registry.errors import NoAvailableInstance
+from registry.errors import NoAvailableInstance, NoLeader, TokenRequired
+from registry.texts.enumerations import listed
 from registry.texts.redaction import redact_address
 
 AGENT = "registry-cli"
@@ -61,6 +66,9 @@ AGE_HEADER = "X-Registry-Age-Ms"
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
 # How long that second replica may take.
 BETTER_ANSWER_S = 3.0
+# How long a replica may take to say whether it hears a leader.
+LOOK_S = 1.0
+SILENT = "it does not answer"
 PAGE = 1000
 MAX_PAGES = 1000
 
@@ -68,28 +76,72 @@ MAX_PAGES = 1000
 # -- options
 
 
-def target_options(command: F) -> F:
-    """Add ``--url`` and ``--output``; refuse arguments that are empty or not UTF-8."""
+def target_options(command: F, *, has_ca_option: bool = True) -> F:
+    """Give a command all that it needs to ask a cluster.
+
+    It gets ``--url``, ``--token-file``, ``--ca-file`` and ``--output``, and tells about
+    long waits. Its errors say so if there is no leader. Arguments that are empty or not
+    UTF-8 are refused.
+    """
 
     @wraps(command)
     def checked(**values: object) -> object:
-        for parameter in click.get_current_context().command.params:
+        context = click.get_current_context()
+        # Until the context is closed, so that a group's files count for its commands.
+        context.with_resource(login_files.in_use(context.params))
+        values.pop(login_files.TOKEN)
+        values.pop(login_files.CA, None)
+        for parameter in context.command.params:
             if isinstance(parameter, click.Argument) and values[parameter.name] == "":
                 name = parameter.human_readable_name
                 raise WrongSetting(f"{name} is empty; is a shell variable unset?")
         for name, value in values.items():
             for item in value if isinstance(value, tuple) else (value,):
                 _require_utf8(name, item)
-        return command(**values)
+        begin_notices()
+        try:
+            return command(**values)
+        except CommandFailed as error:
+            raise _explained(error, str(values["url"])) from None
 
     with_output = output_option(cast(F, checked))
+    with_files = login_files.add_options(with_output, has_ca_option=has_ca_option)
     return click.option(
         "--url",
         envvar=URL_SETTING,
         default=DEFAULT_URL,
         show_default=True,
         help=f"Replicas, separated by commas, tried in order. [{URL_SETTING}]",
-    )(with_output)
+    )(with_files)
+
+
+def _explained(error: CommandFailed, url: str) -> CommandFailed:
+    """Add what a person needs to know about a missing leader or a missing token."""
+    if is_for_programs():
+        return error
+    if isinstance(error, Unavailable) and _lacks_leader(error, url):
+        doctor = login_files.to_copy("doctor")
+        return error.with_cause(f"the cluster has no leader; {doctor} says why")
+    # The client library's errors do not say how a command gets its token.
+    is_explained = "-token-file" in error.message  # Also that of a sync's source.
+    if f"({TokenRequired.code})" in error.message and not is_explained:
+        return error.with_hint(GIVE_A_TOKEN)
+    return error
+
+
+def _lacks_leader(error: Unavailable, url: str) -> bool:
+    """Ask the replicas, unless the error tells: a write can also just time out."""
+    codes = {
+        str(one["url"]): _code(one) for one in objects_in(error.problem.get("tried"))
+    }
+    if NoAvailableInstance.code in codes.values():
+        return False
+    if NoLeader.code in codes.values():
+        return True
+    urls = list(codes) or parse_urls(url)
+    # A replica that has just been silent is not asked again.
+    answering = [one for one in urls if codes.get(one, True)]
+    return _is_leaderless(_look_at(answering, urls))
 
 
 def _require_utf8(name: str, value: object) -> None:
@@ -107,7 +159,7 @@ def parse_urls(text: str, name: str = "--url") -> list[str]:
         shown, why = redact_address(text), str(error)
         if "@" in text:
             # Other reasons may repeat a part of the password.
-            why = f"{NO_LOGIN}; a token belongs into SERVICE_REGISTRY_TOKEN"
+            why = f"{NO_LOGIN}; give a token by --token-file or SERVICE_REGISTRY_TOKEN"
         raise WrongSetting(f"{name} {shown!r}: {why}") from None
     if not urls:
         raise WrongSetting(f"{name} is empty: it must name a replica")
@@ -130,6 +182,59 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
         raise WrongSetting(str(error)) from None
 
 
+# -- why it takes long
+
+
+def waiting_for_cluster(
+    urls: list[str], what: str = "an answer of the cluster"
+) -> AbstractContextManager[None]:
+    """As ``waiting_for``, but name the cluster's trouble instead, if it has any."""
+    return waiting_for(lambda: _cause(urls, urls, what))
+
+
+def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
+    found = _look_at(asked, urls)
+    if _is_leaderless(found):
+        return Cause("a leader: the cluster has none at the moment", is_trouble=True)
+    silent = [f"{url} ({why})" for url, why in found.items() if isinstance(why, str)]
+    if len(silent) == len(found):
+        return Cause(listed(silent), is_trouble=True)
+    return Cause(f"{what}; no answer from {listed(silent)}" if silent else what)
+
+
+def _look_at(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
+    """Return each replica's ``GET /cluster``, or in a few words why there is none.
+
+    All ``urls`` together decide which replicas get the token.
+    """
+
+    def look(url: str) -> JsonAnswer | str:
+        try:
+            token = authorization_for(urls)
+            answer = request(url, "GET", "/cluster", token=token, timeout_s=LOOK_S)
+        except TimeoutError:
+            return SILENT
+        except (*FAILURES, WrongSetting) as error:
+            return re.split(r";| \(", reason(error))[0]
+        return JsonAnswer.of(*answer)
+
+    pool = ThreadPoolExecutor(MAX_REPLICAS)
+    try:
+        looks = {url: pool.submit(look, url) for url in asked}
+    except RuntimeError:  # The command is exiting.
+        return {}
+    # The time limit of a request does not cover its DNS query.
+    wait(looks.values(), LOOK_S)
+    pool.shutdown(wait=False)
+    return {url: one.result() if one.done() else SILENT for url, one in looks.items()}
+
+
+def _is_leaderless(found: Mapping[str, JsonAnswer | str]) -> bool:
+    answers = [one for one in found.values() if isinstance(one, JsonAnswer)]
+    hearing = [one.hears_leader for one in answers if one.field("node_id")]
+    return bool(hearing) and not any(hearing)
+
+
 # -- one request
 
 
@@ -144,6 +249,7 @@ def ask(
     read: Reading = plain_http.read_answer,
     timeout_s: float = ANSWER_TIMEOUT_S,
     headers: Mapping[str, str] | None = None,
+    what: str = "an answer",
 ) -> JsonAnswer:
     """Send one request to the first replica that can answer it.
 
@@ -151,7 +257,7 @@ def ask(
     program has answered, and the next address is tried. ``read`` reads each answer,
     whatever its status, and returns the JSON to parse. Returns an answer with status
     2xx, or with the one status ``absent``. Raises CommandFailed for any other refusal,
-    Unavailable if no replica could answer.
+    Unavailable if no replica could answer. ``what`` names the answer if it takes long.
 
     If a replica hears no leader, its list may be old. Then the others are asked, too;
     if they know no better, the user is told.
@@ -181,12 +287,10 @@ def ask(
 
     for url in urls:
         try:
-            status, content = send(url)
-            for _ in range(MAX_PAUSES):
-                if status != HTTPStatus.TOO_MANY_REQUESTS:
-                    break
-                time.sleep(PAUSE_S)
+            with waiting_for(partial(_cause, [url], urls, f"{what} from {url}")):
                 status, content = send(url)
+            if status == HTTPStatus.TOO_MANY_REQUESTS:
+                status, content = _send_slowly(partial(send, url))
         except FAILURES as error:
             tried.append({"url": url, "detail": reason(error, url)})
             repeated = repeated or not isinstance(error, ConnectionRefusedError)
@@ -219,10 +323,20 @@ def ask(
         _say_once(
             AGE_HEADER,
             f"as of {newest.age_ms / 1000:.0f} s ago: no leader has been heard since"
-            " then; `registry doctor` says why",
+            f" then; {login_files.to_copy('doctor')} says why",
         )
         return newest
     raise no_answer(urls, tried)
+
+
+def _send_slowly(send: Callable[[], tuple[int, bytes]]) -> tuple[int, bytes]:
+    with waiting_for("the rate limit of the token"):
+        for _ in range(MAX_PAUSES):
+            time.sleep(PAUSE_S)
+            status, content = send()
+            if status != HTTPStatus.TOO_MANY_REQUESTS:
+                break
+    return status, content
 
 
 def _milliseconds(response: HTTPResponse, header: str) -> int:
@@ -244,17 +358,17 @@ def ask_pages(
 ) -> list[dict[str, object]]:
     """Read all pages of the list at a path, whose last segment names its field."""
     name = segments[-1]
-    listed: list[dict[str, object]] = []
+    found: list[dict[str, object]] = []
     after = ""
     for _ in range(MAX_PAGES):
         path = path_of(*segments, **query, limit=PAGE, after=after or None)
         answer = ask(urls, "GET", path, has=name)
-        listed += answer.items(name)
+        found += answer.items(name)
         following = answer.field("next")
         if not isinstance(following, str) or following == after:
             break
         after = following
-    return listed
+    return found
 
 
 def no_answer(urls: list[str], tried: list[dict[str, object]]) -> Unavailable:

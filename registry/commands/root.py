@@ -49,6 +49,57 @@ COMMANDS = {
     "why": "why:why",
 }
 
+# The list of `registry --help`, by task. It has its own summaries, so that it imports
+# no command. Commands that belong together share a row, so that it fits on a screen.
+TASKS = {
+    "Find out what is wrong": {
+        "why": "Say why a service or an instance is listed, or not.",
+        "doctor": "Say what is wrong with the cluster, and what to do.",
+        "status": "Show the leader, and how far each replica lags.",
+    },
+    "Look at services": {
+        "services": "List the services, or the instances of one.",
+        "watch, history": "Show a service's changes live, or its past ones.",
+        "callers": "Show the callers of a service, and what it calls.",
+        "route": "Show which instance a call would go to.",
+    },
+    "Change services": {
+        "register, deregister": "Add or remove an instance.",
+        "drain, undrain": "Take an instance off the list, or put it back.",
+        "machine": "List machines, or put one into maintenance.",
+        "canary": "Compare the versions of a service, and release one.",
+        "policy": "Show or change how calls to a service are routed.",
+        "breakers": "List the circuit breakers, or set one by hand.",
+        "expect": "Say how many instances a service should have.",
+        "dismiss": "Accept that a service or its instances are gone.",
+    },
+    "Connect programs": {
+        "run": "Run a program, and keep it registered.",
+        "lock, locks": "Run a command under a lock; show or break locks.",
+        "sync": "List pods, containers, files or another datacenter.",
+        "import": "Copy the services of Eureka or Consul.",
+    },
+    "Run a cluster": {
+        "serve, config": "Run one replica; check its settings.",
+        "systemd, chart-setup": "Set up a replica under systemd, or Helm's secrets.",
+        "token": "Create, list and remove tokens.",
+        "certificate, keygen": "Create the replicas' certificates and Raft key.",
+        "member": "Add, remove and list replicas.",
+        "upgrade": "Follow a rolling upgrade, and finalize it.",
+        "snapshot, recover": "Save and restore backups; recover from one replica.",
+        "hana": "Set up and check the shipping of logs to SAP HANA.",
+    },
+    "Get started": {
+        "dev": "Run a cluster on this machine, to try things out.",
+        "completion": "Let your shell complete commands and names.",
+    },
+}
+_LAST_LINES = (
+    "Options go after the command. `registry COMMAND --help` has examples.",
+    "Exit codes: 0 done, 1 refused, 2 wrong usage, 3 no replica could answer.",
+    "New here? Try `registry dev --demo`, and read the manual with `registry docs`.",
+)
+
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
@@ -84,7 +135,17 @@ class _LazyCommands(MutableMapping[str, click.Command]):
 
 
 class _Commands(click.Group):
-    """Says what was probably meant by a wrong beginning of the line."""
+    """Lists the commands by task, and says what a wrong line probably meant."""
+
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        self.format_usage(ctx, formatter)
+        width = max(len(names) for rows in TASKS.values() for names in rows)
+        for task, rows in TASKS.items():
+            with formatter.section(task):
+                formatter.write_dl([(n.ljust(width), text) for n, text in rows.items()])
+        formatter.write_paragraph()
+        for line in _LAST_LINES:
+            formatter.write_text(line)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[_WORDS] = tuple(args)
@@ -150,6 +211,7 @@ def _show_version(
 @click.group(
     cls=_Commands,
     commands=_LazyCommands(),
+    options_metavar="[--version]",
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.option(
@@ -161,10 +223,4 @@ def _show_version(
     help="Show the version and exit.",
 )
 def root() -> None:
-    """A clustered service registry.
-
-    Options go after the command, as in: registry status --url http://host:8100
-
-    Exit codes: 0 done, 1 refused, 2 wrong usage or configuration, 3 no replica could
-    answer.
-    """
+    """A clustered service registry."""

@@ -68,7 +68,13 @@ def route(
     name: str, key: str, zone: str, policy: str, attributes: tuple[str, ...],
     tags: tuple[str, ...], explain: bool, wide: bool, url: str, output: str,
 ) -> None:  # fmt: skip
-    """Show which instance a call would go to now."""
+    """Show which instance a call would go to now.
+
+    \b
+    Examples:
+      registry route shop
+      registry route shop --zone eu-1 --explain
+    """
     # Always ask for the explanation: such a request uses up no trial call of a breaker.
     wanted = {"key": key, "zone": zone, "policy": policy, "explain": "1"}
     query = {option: value for option, value in wanted.items() if value}

@@ -35,7 +35,12 @@ from registry.commands.options import (
 )
 from registry.commands.output import say, show_warnings
 from registry.commands.own_replica import named_authorities
-from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.replicas import (
+    authorization_for,
+    parse_urls,
+    target_options,
+    waiting_for_cluster,
+)
 from registry.commands.supervising import election
 from registry.commands.supervising.election import Election, Terms
 from registry.commands.supervising.guarded import LOST, GuardedProgram
@@ -47,6 +52,7 @@ from registry.commands.supervising.program import (
     tell,
 )
 from registry.commands.supervising.role_file import ROLE_FILE_SETTING, role_file
+from registry.commands.waiting import waiting_for
 from registry.locks.limits import DEFAULT_TTL_S, MAX_TTL_S
 
 if TYPE_CHECKING:
@@ -60,11 +66,13 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 
 @click.command()
 @click.option("--name", required=True, help="The service's name.")
-@click.option("--port", type=click.IntRange(1, 65535), required=True, help="Its port.")
+@click.option(
+    "--port", type=click.IntRange(1, 65535), required=True, help="The program's port."
+)
 @click.option(
     "--host",
     default="",
-    help="Its host. Default: this machine, as the registry sees it.",
+    help="The program's host. Default: this machine, as the registry sees it.",
 )
 @instance_options
 @click.option(
@@ -89,7 +97,7 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
     "--elect-ttl",
     type=LockTtl(election.MIN_TTL_S, MAX_TTL_S),
     metavar="TIME",
-    help="The lead passes on so long after this machine has failed. Default:"
+    help="If this machine fails, the lead expires after this time. Default:"
     f" {DEFAULT_TTL_S:g} s.",
 )
 @click.option(
@@ -105,16 +113,24 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 @click.option(
     "--stop-at-loss",
     is_flag=True,
-    help=f"End the program when it loses the lead, and exit with {LOST}.",
+    help=f"Stop the program when it loses the lead, and exit with {LOST}.",
 )
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
 @target_options
 def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     """Run a program, and keep it registered while it runs.
 
-    It is listed as soon as its port takes connections, and leaves the list before it
-    gets SIGTERM. Signals and its exit code are passed through. If it crashes, the
-    registry is told the cause. With SERVICE_REGISTRY_REGISTER=false it only runs.
+    The program is listed as soon as its port takes connections, and is taken off the
+    list before it gets SIGTERM. Signals and its exit code are passed through. If it
+    crashes, the registry is told the cause. With SERVICE_REGISTRY_REGISTER=false, the
+    program runs without being registered.
+
+    The program inherits the environment, but not --url, --token-file or --ca-file.
+
+    \b
+    Examples:
+      registry run --name shop --port 9000 -- ./shop
+      registry run --name db --port 5432 --elect -- ./db
     """
     urls = parse_urls(url)
     elects = given.pop("elect")
@@ -188,7 +204,7 @@ async def _supervise(
         await candidacy.end_program()
     if terms.signal and code == -terms.signal and terms.signal not in program.received:
         tell(
-            f"{command[0]} must handle the signal of --role-signal, which has ended it"
+            f"{command[0]} must handle the signal of --role-signal, which has killed it"
         )
     is_lost = candidacy.has_stopped_it and program.received.isdisjoint(STOP_SIGNALS)
     return LOST if is_lost else code
@@ -217,10 +233,12 @@ async def _serve(
         return await ended
     host = "" if is_wildcard(host) else host
     hosts = await _possible_hosts(host, urls)
-    if not await _opens_port(hosts, port, ended):
+    with waiting_for(f"{program.command[0]} to take connections at port {port}"):
+        is_open = await _opens_port(hosts, port, ended)
+    if not is_open:
         if _is_crash(code := await ended, received):
             say(
-                f"registry: {name} was never registered: it ended ({_cause(code)})"
+                f"registry: {name} was never registered: it exited ({_cause(code)})"
                 f" before port {port} took connections",
                 err=True,
             )
@@ -229,10 +247,14 @@ async def _serve(
         async with (
             AsyncRegistry(urls, caller=NO_CALLER) as registry,
             AsyncExitStack() as after_leaving,
-            registry.registered(
-                name, port=port, host=host, drain_s=drain_s, **details
-            ) as registration,
+            AsyncExitStack() as registered,
         ):
+            with waiting_for_cluster(urls):
+                registration = await registered.enter_async_context(
+                    registry.registered(
+                        name, port=port, host=host, drain_s=drain_s, **details
+                    )
+                )
             if candidacy is not None:
                 standing = asyncio.create_task(
                     candidacy.run(registry.locks, registration)

@@ -27,7 +27,13 @@ LAST_STANDARD_STREAM = 2
 def serve(config_file: Path | None, exit_with_parent: int | None) -> None:
     """Run one replica until SIGTERM or ctrl-C.
 
-    SIGHUP reads tokens, certificates and keys again.
+    On SIGHUP, the replica reads its tokens, its certificates and the Raft key again.
+    `registry config reference` lists its settings.
+
+    \b
+    Examples:
+      registry serve
+      registry serve --config /etc/registry.json
     """
     # Imported here and below: other commands do not need the server.
     from registry.node.signals import Signals

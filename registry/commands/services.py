@@ -88,7 +88,14 @@ def services(
     """List the services, or the instances of one.
 
     A terminal shows the state of each service: down, degraded, healthy, idle or
-    dismissed. Problems come first, and unknown names that callers ask for.
+    dismissed. Problems come first, with the unknown names that callers ask for.
+
+    \b
+    Examples:
+      registry services
+      registry services --troubled  # only services with a problem
+      registry services shop --all  # also instances that get no calls
+      registry services shop --output json
     """
     urls = parse_urls(url)
     if datacenter and name is not None:
@@ -248,7 +255,12 @@ def similar_names(urls: list[str], name: str) -> str:
 @wide_option
 @target_options
 def history(name: str, url: str, output: str, *, wide: bool) -> None:
-    """Show the last 50 changes of a service's instances."""
+    """Show the last 50 changes of a service's instances.
+
+    \b
+    Example:
+      registry history shop
+    """
     path = path_of("services", name, "history")
     answer = ask(parse_urls(url), "GET", path, has="history")
     if output == "json":

@@ -23,6 +23,7 @@ from registry.commands.all_replicas import peers_with_data
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.output import output_option, print_json, print_table, say
 from registry.commands.replicas import AGE_HEADER, ask, parse_urls, target_options
+from registry.commands.waiting import begin_notices
 from registry.locks.limits import MAX_TTL_S
 
 if TYPE_CHECKING:
@@ -67,7 +68,13 @@ file_argument = click.argument("file", type=StrictPath())
 
 @click.group()
 def snapshot() -> None:
-    """Save the catalog in a file, and start a new cluster with it."""
+    """Save the catalog in a file, or restore a cluster from one.
+
+    \b
+    Examples:
+      registry snapshot save catalog.snap
+      registry snapshot inspect catalog.snap
+    """
 
 
 def _note(text: str) -> None:
@@ -99,10 +106,14 @@ def _reporting_refusals() -> Iterator[None]:
 @output_option
 @_reporting_refusals()
 def inspect(file: Path, output: str) -> None:
-    """Check all of FILE, and summarize its content.
+    """Verify a snapshot, and summarize its content.
 
-    If FILE is a directory, check each snapshot that was saved into it. Exits with 1 if
-    one is damaged, or if this version cannot restore it.
+    If FILE is a directory, each snapshot in it is verified. The exit code is 1 if a
+    snapshot is damaged, or if this version cannot restore it.
+
+    \b
+    Example:
+      registry snapshot inspect catalog.snap
     """
     from registry.replication import snapshot_files
 
@@ -112,7 +123,7 @@ def inspect(file: Path, output: str) -> None:
     summary = snapshot_files.inspect(file.absolute())
     _print_summary(f"{file} is whole", summary, output=output)
     if summary.locks:
-        _note(f"a restore ends the locks in it ({summary.locks}), and {NO_LOCKS}")
+        _note(f"a restore releases the locks in it ({summary.locks}), and {NO_LOCKS}")
 
 
 def _inspect_all(directory: Path, *, output: str) -> None:
@@ -150,11 +161,15 @@ def _inspect_all(directory: Path, *, output: str) -> None:
 @click.argument("directory", type=StrictPath(file_okay=False))
 @_reporting_refusals()
 def newest(directory: Path) -> None:
-    """Print which file in DIRECTORY is the newest, for scripts.
+    """Print the name of the newest snapshot in DIRECTORY.
 
-    The content decides, not the time in the name, as a clock may have been wrong. Exits
-    with 1 if this version cannot restore the file, or if the files do not tell which is
-    the newest.
+    The content decides, not the time in the name, because a clock may have been wrong.
+    The exit code is 1 if this version cannot restore the file, or if the files do not
+    tell which is the newest.
+
+    \b
+    Example:
+      registry snapshot newest /var/backups/service-registry
     """
     from registry.replication import snapshot_files
 
@@ -178,6 +193,10 @@ def compare(first: Path, second: Path, output: str) -> None:
     It compares the instances, policies, drains, maintenance, forced breakers,
     expectations and keys. That shows what you must set again if you keep one snapshot
     and discard the other.
+
+    \b
+    Example:
+      registry snapshot compare monday.snap tuesday.snap
     """
     from registry.catalog.comparison import COMPARED, differences
     from registry.keys import comparison as of_keys
@@ -350,12 +369,19 @@ def save(
 ) -> None:  # fmt: skip
     """Save the whole catalog in FILE, as of one moment.
 
-    Any running replica can do this. FILE appears only once it is complete, on disk and
-    verified. It replaces an existing file, but if that file has later writes or is from
-    another cluster, it is kept under a second name. If FILE is a directory, the
-    snapshot goes into it and is named by the time.
+    Any running replica can send the snapshot. FILE appears only when it is complete, on
+    disk and verified. If FILE is a directory, the snapshot is saved in it, and is named
+    by the time.
+
+    An existing file is replaced. But if that file has later writes or is from another
+    cluster, it is kept under a second name.
 
     If the replicas are newer than this command, it may verify only the checksums.
+
+    \b
+    Examples:
+      registry snapshot save catalog.snap
+      registry snapshot save /var/backups/service-registry --keep 48
     """
     from registry.replication import backups, offline, snapshot_files
 
@@ -479,7 +505,7 @@ def _download(
     option = "stale" if stale else "consistent"
     try:
         question = f"/snapshot?{option}=true&confirm=true"
-        ask(urls, "GET", question, read=read, timeout_s=SILENT_S)
+        ask(urls, "GET", question, read=read, timeout_s=SILENT_S, what="the snapshot")
     except Unavailable as error:
         if "no_leader" not in error.message:
             raise
@@ -574,10 +600,14 @@ directory_option = click.option(
 def restore(file: Path, directory: Path) -> None:
     """Begin a new cluster with the catalog in FILE.
 
-    If FILE is a directory, the newest snapshot in it is used, as `newest` finds it. The
-    data directory must be empty. Start one replica on it, and the others on empty ones:
-    they get the catalog from the first. All registrations are kept, each with a full
-    TTL.
+    If FILE is a directory, its newest snapshot is used, as `newest` finds it. The data
+    directory must be empty. Start one replica on it, and the others on empty
+    directories. They get the catalog from the first replica. All registrations are
+    kept, and each lease starts again.
+
+    \b
+    Example:
+      registry snapshot restore my.snap --data-dir /var/lib/service-registry
     """
     from registry.replication import offline, snapshot_files
 
@@ -600,6 +630,7 @@ def restore(file: Path, directory: Path) -> None:
 def _warn_of_others(directory: Path) -> None:
     """Warn if the peers in this machine's settings have a cluster already."""
     try:
+        begin_notices()
         others = peers_with_data()
     except CommandFailed as error:
         _note(f"the other replicas were not asked for their data: {error.message}")
@@ -620,8 +651,12 @@ def _warn_of_others(directory: Path) -> None:
 def recover(directory: Path, *, yes: bool) -> None:
     """Begin a new cluster with the data of one surviving replica.
 
-    Use this only if the disks of a majority are lost for good. If they can be brought
-    back, start those replicas instead, and nothing is lost.
+    Use this only if the disks of a majority are permanently lost. If you can get the
+    disks back, start those replicas instead, and nothing is lost.
+
+    \b
+    Example:
+      registry recover --data-dir /var/lib/service-registry
     """
     from registry.replication import offline
 

@@ -21,6 +21,7 @@ from registry.commands.doctor import NOTES, findings_of
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.findings.services import current_urls
 from registry.commands.live_view import Frame, show, whole_table
+from registry.commands.login_files import to_copy
 from registry.commands.output import is_terminal, plain, print_json, print_table, say
 from registry.commands.replicas import (
     ask,
@@ -29,6 +30,7 @@ from registry.commands.replicas import (
     target_options,
 )
 from registry.commands.states import NO_HEADLINE, Headline, Headlines
+from registry.commands.waiting import end_notices
 from registry.texts.wording import age
 
 COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
@@ -47,7 +49,12 @@ GIB = 2**30
 def status(url: str, output: str, *, watch: bool) -> None:
     """Show the cluster as one replica sees it.
 
-    Exits with 1 while this replica hears no leader, or has not caught up.
+    The exit code is 1 if this replica hears no leader, or has not caught up.
+
+    \b
+    Examples:
+      registry status
+      registry status --watch
     """
     if watch:
         as_json = output == "json"
@@ -63,15 +70,20 @@ def status(url: str, output: str, *, watch: bool) -> None:
         say(*summary_lines(answer.body))
         print_table(COLUMNS, member_rows(answer.body))
     if not answer.field("leader"):
-        raise CommandFailed("there is no leader now", code="no_leader")
+        raise _without_leader("there is no leader now", "no_leader")
     if answer.is_leader_silent:
         heard = age(answer.field("contact_age_ms")) or "long ago"
         detail = f"this replica last heard the leader {heard}, so there may be none"
-        raise CommandFailed(detail, code=LEADER_SILENT)
+        raise _without_leader(detail, LEADER_SILENT)
     if answer.field("caught_up") is False:
         raise CommandFailed("this replica has not caught up yet", code="not_caught_up")
     if output != "json" and (line := Headlines(REFRESH_S).ask(parse_urls(url))).text:
         say(f"{line.text}; see `registry services`", err=True, colour=line.colour)
+
+
+def _without_leader(detail: str, code: str) -> CommandFailed:
+    message = f"{detail}; {to_copy('doctor')} says why"
+    return CommandFailed(message, {"detail": detail, "code": code})
 
 
 # -- once
@@ -215,6 +227,7 @@ def _words(row: dict[str, object]) -> list[str]:
 def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
     """Look at the cluster every second. Raises Unavailable if the first look fails."""
     now = _moment(urls)
+    end_notices()
     # From now on ask all members, as the replica that --url names may stop.
     urls = [replica.url for replica in now.state.replicas if replica.url]
     headlines, is_shown = Headlines(REFRESH_S), is_terminal() and not as_json

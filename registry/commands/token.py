@@ -50,7 +50,13 @@ _NEWER_RIGHTS = (Right.LOCK, Right.LINK)
 
 @click.group()
 def token() -> None:
-    """Make, list and remove tokens with their rights."""
+    """Create, list and remove tokens with their rights.
+
+    \b
+    Examples:
+      registry token create tokens.toml --name ops --admin
+      registry token list tokens.toml
+    """
 
 
 @token.command(context_settings={"allow_extra_args": True})
@@ -104,11 +110,16 @@ def create(
     per_second: float | None,
     **rights: tuple[str, ...],
 ) -> None:
-    """Make a token, and add it with its rights to TOKENS_FILE.
+    """Create a token, and add it with its rights to TOKENS_FILE.
 
-    The token goes to stdout and is not stored; the file holds only its digest. Give the
-    same file to every replica: they read it again when it changes. In a folder, the
-    entry goes into tokens.toml.
+    The token is printed on stdout, and is not stored. The file holds only its digest.
+    Give the same file to every replica; they read it again when it changes. If
+    TOKENS_FILE is a folder, the entry goes into its tokens.toml.
+
+    \b
+    Examples:
+      registry token create tokens.toml --name ops --admin > ops.token
+      registry token create tokens.toml --name shop --register shop --discover db
     """
     # A shell replaces an unquoted * by the names of the files in the current folder.
     given = {word for words in rights.values() for word in words}
@@ -235,7 +246,12 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
 @token.command("list")
 @TOKENS
 def list_tokens(tokens_file: Path) -> None:
-    """Show the tokens in TOKENS_FILE, and their rights."""
+    """Show the tokens in TOKENS_FILE, and their rights.
+
+    \b
+    Example:
+      registry token list tokens.toml
+    """
     try:
         found = read_tokens(tokens_file)
     except ValueError as error:
@@ -279,9 +295,13 @@ def _word(pattern: str) -> str:
     " and keeps their locks and sessions.",
 )
 def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
-    """Remove the entry of this name from TOKENS_FILE.
+    """Remove a token from TOKENS_FILE.
 
-    Its token is refused as soon as every replica has the new file.
+    The token is refused as soon as every replica has the new file.
+
+    \b
+    Example:
+      registry token remove tokens.toml --name shop
     """
     try:
         texts, former = token_file.read_files(tokens_file)

@@ -9,13 +9,24 @@ from registry.commands.replicas import ask, parse_urls, target_options
 
 @click.group()
 def upgrade() -> None:
-    """Follow a rolling upgrade, and finalize it."""
+    """Follow a rolling upgrade, and finalize it.
+
+    \b
+    Examples:
+      registry upgrade status
+      registry upgrade finalize
+    """
 
 
 @upgrade.command()
 @target_options
 def status(url: str, output: str) -> None:
-    """Show the schemas in use, and the next step."""
+    """Show the schemas in use, and the next step.
+
+    \b
+    Example:
+      registry upgrade status
+    """
     _print(ask(parse_urls(url), "GET", "/upgrade", has="written"), output)
 
 
@@ -24,8 +35,12 @@ def status(url: str, output: str) -> None:
 def finalize(url: str, output: str) -> None:
     """Let the new version write its new schema.
 
-    Do this once all replicas run the new version. Until then, you can go back to the
-    former version; afterwards the cluster refuses that version.
+    Do this when all replicas run the new version. Until then, you can roll the upgrade
+    back. Afterwards, the cluster refuses the former version.
+
+    \b
+    Example:
+      registry upgrade finalize
     """
     _print(ask(parse_urls(url), "POST", "/upgrade/finalize", has="written"), output)
 
@@ -54,4 +69,4 @@ def _print(answer: JsonAnswer, output: str) -> None:
         if missing:
             say(f"upgrade, or start, these first: {plain(missing)}")
         else:
-            say("all members are upgraded: `registry upgrade finalize` ends it")
+            say("all members are upgraded: `registry upgrade finalize` completes it")

@@ -4,6 +4,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -24,9 +25,15 @@ from registry.commands.output import (
     show_warnings,
     texts_of,
 )
-from registry.commands.replicas import authorization_for, parse_urls, target_options
+from registry.commands.replicas import (
+    authorization_for,
+    parse_urls,
+    target_options,
+    waiting_for_cluster,
+)
 from registry.commands.states import State, state_of
 from registry.commands.tables import compact_lines
+from registry.commands.waiting import end_notices
 from registry.labels import (
     PLAIN_NAMES,
 )
@@ -57,9 +64,15 @@ OUTAGE_REFRESH_S = 1.0
 def watch(name: str, command: str, url: str, output: str) -> None:
     """Show the instances of a service as they come and go.
 
-    This runs until ctrl-C. With --output json, it prints a line for each change.
-    COMMAND runs in a shell. If changes arrive while it runs, it then runs once more for
-    all of them.
+    The command runs until ctrl-C. With --output json, it prints a line for each change.
+
+    The COMMAND of --exec runs in a shell. If changes arrive while it runs, it then runs
+    once more for all of them. It does not inherit --url, --token-file or --ca-file.
+
+    \b
+    Examples:
+      registry watch shop
+      registry watch shop --exec ./reload-proxy.sh
     """
     urls = parse_urls(url)
     authorization_for(urls)
@@ -72,10 +85,11 @@ def watch(name: str, command: str, url: str, output: str) -> None:
     if not own.tls.cert_file:  # The library reads the setting, and can give advice.
         tls = None
     try:
-        with (
-            Registry(urls, tls=tls, caller="-") as registry,
-            registry.watch(name) as view,
-        ):
+        with ExitStack() as stack:
+            registry = stack.enter_context(Registry(urls, tls=tls, caller="-"))
+            with waiting_for_cluster(urls):
+                view = stack.enter_context(registry.watch(name))
+            end_notices()
             if command:
                 for change in view:
                     _run(command, name, change)
@@ -105,7 +119,7 @@ def _run(command: str, name: str, change: "Change") -> None:
     """Run the command. If it fails, say so and go on."""
     done = subprocess.run(command, shell=True, input=_document(name, change))
     if done.returncode:
-        say(f"registry: the command ended with {done.returncode}", err=True)
+        say(f"registry: the command exited with {done.returncode}", err=True)
 
 
 def _document(name: str, change: "Change") -> bytes:

@@ -56,10 +56,16 @@ def why(query: str, url: str, output: str) -> None:
     """Say why a service or an instance is listed, or not.
 
     QUERY is a service name, an id, HOST:PORT, a host, a machine or a linked datacenter.
-    An id may be ours, or the one that a client of Consul or Eureka has sent. Every
-    replica is asked.
+    An id may be the registry's, or the one that a client of Consul or Eureka has sent.
+    Every replica is asked.
 
     The state of a service does not change the exit code.
+
+    \b
+    Examples:
+      registry why shop
+      registry why 10.0.0.7:9000
+      registry why @west  # the link to another datacenter
     """
     if not 1 <= len(query) <= MAX_QUERY_CHARS:
         raise WrongSetting(f"QUERY must have 1 to {MAX_QUERY_CHARS} characters")
@@ -384,7 +390,7 @@ def _checks(one: dict[str, object], where: str, *, is_asked_for: bool) -> Iterat
         return  # A reported check that does not pass has a finding.
     for check in objects_in(one.get("checks")):
         if checks_matter and check.get("kind") == REPORTED_KIND:
-            state = f"reported by the service; it {check_words(check)}"
+            state = f"TTL check, sent by the service; it {check_words(check)}"
             yield f"- check {plain(check.get('id'))} of {who}:\n    {state}"
 
 

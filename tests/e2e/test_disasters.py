@@ -189,7 +189,7 @@ def test_upgrade_can_be_reverted_until_it_is_finalized(machines: Running) -> Non
         assert reply["code"] == "upgrade_pending"
         assert "`registry upgrade finalize`" in str(reply["detail"])
     assert "must be upgraded first" in early
-    assert "all members are upgraded: `registry upgrade finalize` ends it" in status
+    assert "all members are upgraded: `registry upgrade finalize` completes" in status
     assert "no upgrade is pending" in final
     replace(b, COMMAND)
     wait_until(lambda: not b.is_running, "the end of the old version")

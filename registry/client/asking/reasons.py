@@ -7,6 +7,7 @@ from errno import EADDRNOTAVAIL, ECONNREFUSED
 from http.client import HTTPException, RemoteDisconnected
 from urllib.parse import urlsplit
 
+from registry.client import file_options
 from registry.client.asking.addresses import DEFAULT_URL
 from registry.client.authorities import CA_SETTING, ca_file
 from registry.texts.pem_files import CERTIFICATE, require_pem
@@ -94,16 +95,17 @@ def _not_listening(url: str) -> str:
 
 
 def _trust_advice(code: int) -> str:
+    or_option = file_options.or_option(CA_SETTING)
     if code == NO_KEY_USAGE:
         return (
             "Python 3.13 and later require keyUsage in a certificate authority: set"
-            f" {CA_SETTING} to the authority's file, or sign the authority again"
-            " (docs/operations/security.md#an-authority-without-key-usage)"
+            f" {CA_SETTING} to the authority's file{or_option}, or sign the authority"
+            " again (docs/operations/security.md#an-authority-without-key-usage)"
         )
     if code not in UNKNOWN_AUTHORITY:
         return ""
     if given := ca_file():
-        return f"its authority is not in {given} ({CA_SETTING})"
+        return f"its authority is not in {given} ({file_options.source(CA_SETTING)})"
     if given := os.environ.get(OPENSSL_SETTING, ""):
         # OpenSSL silently ignores a file that it cannot read.
         try:
@@ -113,6 +115,6 @@ def _trust_advice(code: int) -> str:
             return f"{given} ({OPENSSL_SETTING}): {why}"
         return (
             f"its authority is not in {given} ({OPENSSL_SETTING}); {CA_SETTING} can"
-            " name another file"
+            f" name another file{or_option}"
         )
-    return f"set {CA_SETTING} to the file of its certificate authority"
+    return f"set {CA_SETTING} to the file of its certificate authority{or_option}"

@@ -46,7 +46,7 @@ MAX_TRIES = 5
     "--every",
     type=Seconds(0.1, DAY_S),
     metavar="TIME",
-    help="The least time of each step. Default: 5m.",
+    help="The minimum time of each step. Default: 5m.",
 )
 @click.option(
     "--timeout",
@@ -64,15 +64,18 @@ def canary(
 ) -> None:  # fmt: skip
     """Compare the versions of a service, and release one.
 
-    \b
-    registry canary shop             calls, errors and verdict of each version
-    registry canary shop v2 10       10 % of the calls to v2
-    registry canary shop --promote   all calls to it; --abort rolls it back
-    registry canary shop v2 --steps 5,25,50 --every 5m
+    With --steps, the command raises the version's share while its verdict is good. It
+    then promotes the version, and exits with 0. It rolls back and exits with 1 if the
+    version does worse, loses its instances or cannot be judged in time. Ctrl-C rolls
+    back, too. If the command was killed, run it again to continue.
 
-    With --steps it raises the share while the verdict is good, and promotes at the end
-    (exit code 0). It rolls back (exit code 1) if the version does worse, loses its
-    instances or cannot be judged in time, and at ctrl-C. After a kill, run it again.
+    \b
+    Examples:
+      registry canary shop            # compare the versions
+      registry canary shop v2 10      # give v2 10 % of the calls
+      registry canary shop --promote  # give the canary all calls
+      registry canary shop --abort    # roll it back
+      registry canary shop v2 --steps 5,25,50 --every 5m
     """
     urls = parse_urls(url)
     service = Service(urls, name)

@@ -1,8 +1,8 @@
 """The tables and sentences of `registry canary`."""
 
-import shlex
 from collections.abc import Iterator
 
+from registry.commands import login_files
 from registry.commands.canary.traffic import (
     PROMOTED,
     ROLLED_BACK,
@@ -132,7 +132,7 @@ def failed_rollback(traffic: ServiceTraffic) -> str:
         f"{name} {own.version} is retired, but still gets {_pct(own)} % of the calls,"
         " as no other version can take them"
         "\n  it loses them once another one is listed; see:"
-        f" registry why {shlex.quote(name)}"
+        f" {login_files.command_line('why', name)}"
     )
 
 
@@ -143,7 +143,8 @@ def unsteered_calls(traffic: ServiceTraffic) -> Iterator[str]:
     ]:
         yield (
             f"routes with a match still send calls to {listed(matched, MAX_NAMED)}; to"
-            f" change that: registry policy {shlex.quote(traffic.service_name)} edit"
+            " change that: "
+            + login_files.command_line("policy", traffic.service_name, "edit")
         )
     yield from _ignoring_callers(traffic)
 
@@ -170,7 +171,7 @@ def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
 
 def command_line(*arguments: str) -> str:
     """Return a line of this command, to be copied."""
-    return f"registry canary {shlex.join(arguments)}"
+    return login_files.command_line("canary", *arguments)
 
 
 def _name(version: str) -> str:

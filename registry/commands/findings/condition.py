@@ -89,7 +89,7 @@ def unreported(state: ClusterState) -> Iterator[Finding]:
         if missing:
             silent.setdefault(in_words(missing), []).append(status.node_id)
     for what, ids in silent.items():
-        text = f"not reported, and so not checked: {what} of {listed(ids)}"
+        text = f"not known, and so not checked: {what} of {listed(ids)}"
         yield finding("not_reported", text)
 
 
@@ -137,7 +137,7 @@ def consul_agents(state: ClusterState) -> Iterator[Finding]:
         yield finding(
             "mixed_consul_agents",
             f"only some replicas give each machine a Consul agent of its own: through"
-            f" {listed(shared)}, machines can still end each other's services",
+            f" {listed(shared)}, machines can still deregister each other's services",
         )
 
 

@@ -1,14 +1,16 @@
 """Keys that are open to all, a store that fills up, and sessions that never end."""
 
 import os
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 import msgspec
 
+from registry.client import file_options
 from registry.client.asking.addresses import path_of
 from registry.client.authorities import CA_SETTING
-from registry.client.credentials import FILE_SETTING, TOKEN_SETTING
+from registry.client.credentials import FILE_SETTING, TOKEN_SETTING, file_name
 from registry.commands.all_replicas import ClusterState
 from registry.commands.failures import CommandFailed
 from registry.commands.findings.services import current_urls
@@ -88,7 +90,7 @@ def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Find
         yield _of_session(session, urls[0], has_tokens=has_tokens)
     if (count := usage.endless_sessions - len(sessions)) > 0:
         more = "more " if sessions else ""
-        text = f"{count:,} {more}session{'s' if count > 1 else ''} can never end"
+        text = f"{count:,} {more}session{'s' if count > 1 else ''} can never expire"
         advice = ADVICE["endless_sessions" if sessions else "endless_sessions_hidden"]
         yield Finding(ENDLESS, f"{text}, for lack of a TTL or a check", advice)
 
@@ -103,8 +105,8 @@ def _of_session(session: _Session, url: str, *, has_tokens: bool) -> Finding:
     options = _curl_options(url, has_tokens=has_tokens)
     return finding(
         ENDLESS,
-        f"the session {name} of the node {session.node!r} can never end, for lack of a"
-        f" TTL or a check. It was created {ago(session.created)}{owner}, and holds"
+        f"the session {name} of the node {session.node!r} can never expire, for lack of"
+        f" a TTL or a check. It was created {ago(session.created)}{owner}, and holds"
         f" {', '.join(held) or 'no key'}",
         effect=f", which {effect} its keys" if held else "",
         command=f"curl -X PUT{options} {url}/v1/session/destroy/{session.id}",
@@ -112,13 +114,20 @@ def _of_session(session: _Session, url: str, *, has_tokens: bool) -> Finding:
 
 
 def _curl_options(url: str, *, has_tokens: bool) -> str:
-    """Let curl use the variables that this command has used."""
+    """Let curl use the files or variables that this command has used."""
     options = ""
-    if url.startswith("https:") and os.environ.get(CA_SETTING):
+    ca_file, token_file = (
+        file_name(file_options.given(one)) for one in (CA_SETTING, FILE_SETTING)
+    )
+    if url.startswith("https:") and ca_file:
+        options += f" --cacert {shlex.quote(ca_file)}"
+    elif url.startswith("https:") and os.environ.get(CA_SETTING):
         options += f' --cacert "${CA_SETTING}"'
     if has_tokens:
         from_file = f'$(cat "${FILE_SETTING}")'
         token = f"${TOKEN_SETTING}" if os.environ.get(TOKEN_SETTING) else from_file
+        if token_file:
+            token = f"$(cat {shlex.quote(token_file)})"
         options += f' --header "X-Consul-Token: {token}"'
     return options
 

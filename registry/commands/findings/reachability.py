@@ -33,15 +33,17 @@ DISK_WAS_EMPTY = "this disk was empty"
 LACKING = {
     FILE_SETTING: (
         "no token that they know",
-        f"set {FILE_SETTING} to a token file, which may be /dev/stdin",
+        f"set {FILE_SETTING} to a token file, or use --token-file; the file may be"
+        " /dev/stdin",
     ),
     CA_SETTING: (
         "no certificate authority that we could verify them with",
-        f"set {CA_SETTING} to the file of their certificate authority",
+        f"set {CA_SETTING} to the file of their certificate authority, or use"
+        " --ca-file",
     ),
     URL_SETTING: (
         "no https address for our token",
-        f"put their https addresses into {URL_SETTING}",
+        f"put their https addresses into --url or {URL_SETTING}",
     ),
     CERTIFICATE_SETTING: (
         "no certificate that they accept from clients",

@@ -134,7 +134,7 @@ class Election:
         if not (is_leaving and self._has_got_sigterm()):
             self.has_stopped_it = True
             self._program.terminate()
-            tell(f"{why_lost(lock)}; ending {self._program.command[0]}")
+            tell(f"{why_lost(lock)}; stopping {self._program.command[0]}")
         await self._program.end()
         await asyncio.Future()  # ``run`` hands over.
 

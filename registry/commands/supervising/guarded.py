@@ -288,7 +288,7 @@ class GuardedProgram(Program):
         if not has_answered or not process.stdout.readline():
             self._watchdog = None
             process.kill()
-            raise OSError(f"it has ended with the code {process.wait()}")
+            raise OSError(f"it has exited with the code {process.wait()}")
 
     def _replace_watchdog(self, ended: subprocess.Popen[bytes]) -> None:
         self._watchdog = None

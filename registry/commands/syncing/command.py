@@ -25,13 +25,25 @@ from registry.model import MARK
 
 @click.group()
 def sync() -> None:
-    """List pods, containers, files or another datacenter."""
+    """List pods, containers, files or another datacenter.
+
+    \b
+    Examples:
+      registry sync kubernetes --cluster prod --all-namespaces
+      registry sync docker
+      registry sync list
+    """
 
 
 @sync.command("list")
 @target_options
 def list_(url: str, output: str) -> None:
-    """Show all syncs, and what is wrong with them."""
+    """Show all syncs, and what is wrong with them.
+
+    \b
+    Example:
+      registry sync list
+    """
     syncs = ask_pages(parse_urls(url), "syncs")
     if output == "json":
         print_json({"syncs": syncs})
@@ -85,6 +97,11 @@ def remove(name: str, url: str, output: str, *, force: bool) -> None:
     """Remove a stopped sync with all its copies.
 
     The link to the datacenter west is the sync @west.
+
+    \b
+    Examples:
+      registry sync remove databases
+      registry sync remove @west
     """
     if name.startswith(MARK):
         checked_datacenter(name)
@@ -109,8 +126,12 @@ def remove(name: str, url: str, output: str, *, force: bool) -> None:
 def release(name: str, service: str, to: str | None, url: str, output: str) -> None:
     """Release a service's name from its namespace.
 
-    The sync NAME keeps the name SERVICE for the Kubernetes namespace that had it first.
-    Without --to, that namespace keeps the name as long as it uses it.
+    The sync NAME reserves the name SERVICE for the Kubernetes namespace that had it
+    first. Without --to, that namespace keeps the name as long as it uses it.
+
+    \b
+    Example:
+      registry sync release prod shop --to team-b
     """
     if to is not None:
         to = checked_namespace(to, "--to")

@@ -80,8 +80,12 @@ def datacenter(
 ) -> None:
     """Link another datacenter: list its services as SERVICE@NAME.
 
-    --url, the token and the authority of other commands are those of this datacenter.
-    They are never used for --from.
+    --url, --token-file and --ca-file are for this datacenter, and are never used for
+    the other one. For that, use --from, --from-token-file and --from-ca-file.
+
+    \b
+    Example:
+      registry sync datacenter west --from https://west-a:8100 --failover
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.copying.sync.datacenter.replicas import Replicas

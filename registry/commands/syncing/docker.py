@@ -39,6 +39,11 @@ def docker(
     Further labels, each after `service-registry.`:
       port, host, network, tags, metadata.KEY, zone, version, weight,
       health-endpoint, check, interval, timeout
+
+    \b
+    Examples:
+      registry sync docker --dry-run
+      registry sync docker --host 10.0.0.7
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.copying.sync.docker.engine import Address

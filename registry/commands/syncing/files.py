@@ -12,7 +12,7 @@ from registry.commands.syncing.starting import checked_name, start, sync_options
 
 @click.command()
 @click.argument("folder", metavar="DIR", type=click.Path(readable=False))
-@click.option("--once", is_flag=True, help="Make copies that never expire, and end.")
+@click.option("--once", is_flag=True, help="Make copies that never expire, and exit.")
 @click.option(
     "--name",
     help="The name of this sync. Default: made of the host name and the path of DIR."
@@ -28,9 +28,10 @@ from registry.commands.syncing.starting import checked_name, start, sync_options
 def files(folder: str, name: str | None, host: str, **options: Any) -> None:
     """List the services that the files in DIR define.
 
-    A JSON, YAML or TOML file holds the body of POST /register, or a list of them.
-    Consul's definitions in JSON or HCL work, too. Changes are followed. The services of
-    a broken or empty file stay as they are; a file with [] defines none.
+    A JSON, YAML or TOML file holds the body of POST /register, or a list of such
+    bodies. Consul's definitions in JSON or HCL work, too. The sync follows changes of
+    the files. The services of a broken or empty file stay as they are. To remove them,
+    write [] into the file.
 
     \b
     Examples:

@@ -50,7 +50,9 @@ _FILE = click.Path(dir_okay=False, path_type=Path)
     help="The API server, or `kubectl proxy`. Not needed in a pod.",
 )
 @click.option("--api-token-file", type=_FILE, help="The token for the API server.")
-@click.option("--api-ca-file", type=_FILE, help="Its certificate authority.")
+@click.option(
+    "--api-ca-file", type=_FILE, help="The API server's certificate authority."
+)
 @sync_options("1h")
 def kubernetes(
     *,
@@ -67,6 +69,14 @@ def kubernetes(
     """List the pods of Kubernetes Services.
 
     A Service takes part if it has the label service-registry/sync=true.
+
+    --url, --token-file and --ca-file are for the registry. The options that begin with
+    --api are for Kubernetes.
+
+    \b
+    Examples:
+      registry sync kubernetes --cluster prod --namespace shop --dry-run
+      registry sync kubernetes --cluster prod --all-namespaces
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.copying.sync.kubernetes.api import Api, ApiError

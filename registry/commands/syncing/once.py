@@ -8,6 +8,8 @@ from registry.addresses import host_port
 from registry.client import RegistryError, Unavailable
 from registry.commands import failures
 from registry.commands.output import plain, print_json, say
+from registry.commands.replicas import waiting_for_cluster
+from registry.commands.waiting import waiting_for
 from registry.copying.sync.reconciler import Change, Reconciler
 from registry.copying.sync.source import Source
 from registry.copying.sync.target_registry import Known, TargetRegistry
@@ -18,7 +20,11 @@ _FIELDS = ("service_id", "origin", "digest", "service_name", "host", "port")
 
 
 async def apply_once(
-    source: Source, target: TargetRegistry, *, is_dry_run: bool, output: str
+    source: Source,
+    target: TargetRegistry,
+    *,
+    is_dry_run: bool,
+    output: str,
 ) -> None:
     """Make copies that never expire, or only show them. Raises CommandFailed."""
     changes: list[Change] = []
@@ -26,11 +32,13 @@ async def apply_once(
         source, target, changes.append, ttl_s=0.0, is_dry_run=is_dry_run
     )
     try:
-        await _read(source)
-        await (reconciler.read_copies() if is_dry_run else reconciler.report())
-        await reconciler.reconcile()
-        if not is_dry_run:
-            await reconciler.report(is_stopping=True)
+        with waiting_for("the list of the source"):
+            await _read(source)
+        with waiting_for_cluster(list(target.asker.replicas.urls)):
+            await (reconciler.read_copies() if is_dry_run else reconciler.report())
+            await reconciler.reconcile()
+            if not is_dry_run:
+                await reconciler.report(is_stopping=True)
     except Unavailable as error:
         raise failures.Unavailable(str(error)) from None
     except RegistryError as error:

@@ -18,15 +18,15 @@ from registry.copying.errors import UnusableSetting
 if TYPE_CHECKING:
     from registry.copying.sync.source import Source
 
-# Four reports fit into the shortest lease, and a standby has time to take over.
+# Four heartbeats fit into the shortest TTL, and a standby has time to take over.
 MIN_TTL_S = 20.0
-_TTL_HELP = "How long the copies stay after this command has ended."
+_TTL_HELP = "How long the copies stay after this command has exited."
 
 
 def sync_options(default_ttl: str, ttl_help: str = _TTL_HELP) -> Callable[[F], F]:
     """Add the options that ``start`` takes, except ``once``."""
     options = (
-        click.option("--dry-run", is_flag=True, help="Show the difference, and end."),
+        click.option("--dry-run", is_flag=True, help="Only show what would change."),
         click.option(
             "--ttl",
             "ttl_s",
@@ -82,7 +82,7 @@ def start(
     given = click.get_current_context().get_parameter_source("ttl_s")
     if once and (listen or given is ParameterSource.COMMANDLINE):
         raise WrongSetting(
-            "--once ends at once, and its copies never expire: leave out --ttl and"
+            "--once exits at once, and its copies never expire: leave out --ttl and"
             " --listen"
         )
     urls, address = parse_urls(url), _address(listen) if listen else None

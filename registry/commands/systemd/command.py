@@ -15,7 +15,13 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 @click.group()
 def systemd() -> None:
-    """Set up a replica or hourly backups on this machine."""
+    """Set up a replica or hourly backups on this machine.
+
+    \b
+    Examples:
+      registry systemd install --node-id a --peers a=h1:8101,b=h2:8101,c=h3:8101
+      registry systemd backup --url http://h1:8100
+    """
 
 
 @contextmanager
@@ -38,7 +44,7 @@ def _host() -> Iterator[Host]:
     help="Turn on tokens and TLS with tokens.toml, ca.pem, ID.pem and ID.key from this"
     " folder. No other file is copied.",
 )
-@click.option("--raft-key", type=_FILE, help="The shared key from `registry keygen`.")
+@click.option("--raft-key", type=_FILE, help="The Raft key from `registry keygen`.")
 @click.option(
     "--advertise",
     metavar="URL",
@@ -53,12 +59,16 @@ def install(
 ) -> None:  # fmt: skip
     """Run a replica on this machine, now and after each boot.
 
-    It checks the settings, then installs the user service-registry, the settings and
-    credentials in /etc/service-registry, /usr/local/bin/registry, and the unit. It
-    needs root.
+    The command needs root. It checks the settings first. Then it installs the user
+    service-registry, the settings and credentials in /etc/service-registry,
+    /usr/local/bin/registry, and the unit.
 
     A later run renews the unit, and changes only the settings that you give. It never
     restarts a running replica. See docs/operations/deployment.md#under-systemd.
+
+    \b
+    Example:
+      registry systemd install --node-id a --peers a=h1:8101,b=h2:8101,c=h3:8101
     """
     changes = {}
     for option, setting, value in (
@@ -83,11 +93,17 @@ def install(
 def backup(url: str | None, token_file: Path | None, ca_file: Path | None) -> None:
     """Save a snapshot on this machine, now and every hour.
 
-    The newest 48 stay in /var/backups/service-registry. The timer is enabled only if
-    the first snapshot was saved. It needs root.
+    The command needs root. The newest 48 snapshots stay in
+    /var/backups/service-registry. The timer is enabled only if the first snapshot was
+    saved. It uses its own copies of --token-file and --ca-file; the variables of your
+    shell do not count.
 
     A later run renews the units, and changes only the settings that you give. See
     docs/operations/backups.md#every-hour.
+
+    \b
+    Example:
+      registry systemd backup --url https://h1:8100 --token-file backup.token
     """
     with _host() as host:
         hourly_backup.install(host, url, token_file, ca_file)

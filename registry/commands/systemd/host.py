@@ -68,7 +68,9 @@ def run_process(call: Call) -> tuple[int, str]:
         )
     except subprocess.TimeoutExpired:
         line = " ".join(call.words)
-        raise CommandFailed(f"`{line}` did not end in {call.deadline_s:g} s") from None
+        raise CommandFailed(
+            f"`{line}` did not finish in {call.deadline_s:g} s"
+        ) from None
     return done.returncode, done.stdout.decode(errors="replace").strip()
 
 

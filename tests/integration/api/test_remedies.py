@@ -128,7 +128,7 @@ async def test_why_shows_a_warning_once_and_lists_reported_checks() -> None:
         why = (await run(api, "why", "a")).stdout
 
     assert why.count("is healthy") == 1
-    assert "- check queue of 10.0.0.5:5432 (a):\n    reported by the service" in why
+    assert "- check queue of 10.0.0.5:5432 (a):\n    TTL check, sent by" in why
 
 
 async def test_a_mistyped_check_can_be_undone_as_the_warning_says() -> None:

@@ -49,7 +49,7 @@ async def test_an_operator_finishes_an_upgrade() -> None:
         ended = await upgrade(harness, "finalize")
         again = await harness.request("POST", "/upgrade/finalize")
 
-    assert "`registry upgrade finalize` ends it" in before.output
+    assert "`registry upgrade finalize` completes" in before.output
     assert ended.exit_code == 0
     assert "schema 4 is written" in ended.output
     assert "no upgrade is pending" in ended.output

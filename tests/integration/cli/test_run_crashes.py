@@ -79,5 +79,5 @@ def test_a_crash_before_the_port_opens_is_explained() -> None:
             [sys.executable, *run.split()], capture_output=True, timeout=60, check=False
         )
 
-    assert b"web was never registered: it ended (exit code 1)" in done.stderr
+    assert b"web was never registered: it exited (exit code 1)" in done.stderr
     assert done.returncode == 1

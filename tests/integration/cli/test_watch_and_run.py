@@ -77,7 +77,7 @@ async def test_watch_runs_a_command_with_the_list(tmp_path: Path) -> None:
         command = (*REGISTRY, "watch", "web", "--url", replica.url)
         async with program(*command, "--exec", f"cat >> {heard}; false") as process:
             stream = await replica.stream()
-            assert await line(process) == "registry: the command ended with 1"
+            assert await line(process) == "registry: the command exited with 1"
             await stream.send(reset(), instance("web", 1), at=8)
             await line(process)
             await stream.send(gone("web", 1), at=9)

@@ -183,7 +183,7 @@ async def test_the_doctor_names_a_session_that_can_never_end_and_its_remedy() ->
 
         result = await run(api, "doctor")
         assert result.exit_code == 0
-        assert "the session 'nightly' of the node 'n1' can never end" in result.output
+        assert "session 'nightly' of the node 'n1' can never expire" in result.output
         assert re.search(r"ago, and holds 'jobs/\\x1b\[2Jlock'\n", result.output)
 
         (path,) = re.findall(rf"`curl -X PUT {api.url}(\S+)`", result.output)
@@ -194,7 +194,7 @@ async def test_the_doctor_names_a_session_that_can_never_end_and_its_remedy() ->
 @pytest.mark.parametrize(
     ("rights", "told", "count"),
     [
-        ("", "7 sessions can never end", 1),
+        ("", "7 sessions can never expire", 1),
         ('read_keys = ["mine"]', "holds 'mine', and 1 more", 6),
         ('read_keys = ["other"]', "holds only keys that you may not read", 6),
     ],

@@ -1,5 +1,7 @@
 """Help texts, and what the command line imports."""
 
+import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -8,7 +10,8 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from registry.commands.root import root
+from registry.commands.login_files import CA, TOKEN
+from registry.commands.root import TASKS, root
 
 
 def all_commands(
@@ -25,7 +28,7 @@ def test_no_list_of_commands_is_cut_at_80_columns() -> None:
     groups = [
         name.split()[1:]
         for name, command in all_commands(root, "registry")
-        if isinstance(command, click.Group)
+        if isinstance(command, click.Group) and command is not root
     ]
     cut = []
     for group in groups:
@@ -37,6 +40,69 @@ def test_no_list_of_commands_is_cut_at_80_columns() -> None:
         cut += [line for line in listed.splitlines() if line.endswith("...")]
 
     assert cut == []
+
+
+def test_the_first_help_lists_each_command_by_task_on_one_screen() -> None:
+    lines = CliRunner().invoke(root, ["--help"], terminal_width=78).output.splitlines()
+    rows = [line for line in lines if line.startswith(" ")]
+    names = [name for row in rows for name in re.split(r"  +", row)[1].split(", ")]
+
+    assert sorted(names) == sorted(root.commands)
+    assert names[:2] == ["why", "doctor"]
+    assert len(rows) == sum(map(len, TASKS.values())), "a summary takes two lines"
+    assert len(lines) <= 50
+    assert "`registry dev --demo`" in lines[-1]
+
+
+def examples_of(command: click.Command) -> list[list[str]]:
+    """Return the words of each example, without comments and the shell's part."""
+    text = command.get_help(click.Context(command, terminal_width=78))
+    block = re.search(r"^  Examples?:\n((?:    .*\n)+)", text, re.MULTILINE)
+    found = re.findall(r"registry (.*?)(?:  | [|>#]|\)|\n)", block[1] if block else "")
+    return [shlex.split(line) for line in found]
+
+
+def parsed(words: list[str]) -> str:
+    """Return the command that a line would run. Raises click's errors."""
+    names, context = ["registry"], root.make_context("registry", words)
+    # Click has no public way to the word that names the subcommand.
+    while rest := [*context._protected_args, *context.args]:
+        assert isinstance(context.command, click.Group)
+        name, command, rest = context.command.resolve_command(context, rest)
+        assert name
+        assert command
+        names.append(name)
+        context = command.make_context(name, rest, parent=context)
+    return " ".join(names)
+
+
+def test_every_command_has_an_example_that_parses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for kind in (click.Path, click.File):  # The files of the examples do not exist.
+        monkeypatch.setattr(kind, "convert", lambda _, value, *more: value)
+    without = []
+    for name, command in all_commands(root, "registry"):
+        shown = [f"{parsed(words)} " for words in examples_of(command)]
+        has_example = any(one.startswith(f"{name} ") for one in shown)
+        if not (has_example or command.hidden or command is root):
+            without.append(name)
+
+    assert without == []
+
+
+def test_every_command_that_asks_a_cluster_takes_a_token_and_a_ca() -> None:
+    shared, asking = set(), set()
+    for name, command in all_commands(root, "registry"):
+        options = {option.opts[0]: option.name for option in command.params}
+        if "--url" in options:
+            asking.add(name)
+            assert {"--token-file", "--ca-file"} <= options.keys(), name
+            if (options["--token-file"], options["--ca-file"]) == (TOKEN, CA):
+                shared.add(name)
+
+    # There the released options are for the source, and for the timer.
+    assert asking - shared == {"registry import", "registry systemd backup"}
 
 
 def test_every_option_has_a_help_text() -> None:
@@ -90,6 +156,7 @@ def test_command_line_starts_without_aiohttp_and_the_server() -> None:
 def test_a_command_imports_no_other_command() -> None:
     asked = (
         "import sys; from registry.commands.root import root;"
+        "root(['--help'], standalone_mode=False);"
         "root(['keygen', '--help'], standalone_mode=False); print(*sys.modules)"
     )
     told = subprocess.run([sys.executable, "-c", asked], capture_output=True, text=True)

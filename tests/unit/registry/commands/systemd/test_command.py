@@ -280,5 +280,5 @@ def test_no_timer_is_enabled_for_a_service_that_fails(machine: FakeMachine) -> N
 def test_a_program_that_hangs_is_ended() -> None:
     words = (sys.executable, "-c", "import time; time.sleep(60)")
 
-    with pytest.raises(CommandFailed, match="did not end"):
+    with pytest.raises(CommandFailed, match="did not finish"):
         run_process(Call(words, deadline_s=0.01))

@@ -1,0 +1,43 @@
+"""Lets a command's options take the place of the variables that name files.
+
+The command line uses this for ``--token-file`` and ``--ca-file``. An option counts for
+all clients in the process, as a variable does. The environment stays as it is, so a
+program that the command starts does not inherit the command's token.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+# By variable: the option's name, and its file. The file is empty if none was given.
+_options: dict[str, tuple[str, str]] = {}
+
+
+@contextmanager
+def offered(variable: str, option: str, file: str) -> Iterator[None]:
+    """Let an option override a variable. Without a file, an outer option stays."""
+    outer = _options.get(variable)
+    _options[variable] = (option, file or given(variable))
+    try:
+        yield
+    finally:
+        if outer is None:
+            _options.pop(variable, None)
+        else:
+            _options[variable] = outer
+
+
+def given(variable: str) -> str:
+    """Return the file that an option names in place of this variable, if any."""
+    return _options.get(variable, ("", ""))[1]
+
+
+def source(variable: str) -> str:
+    """Return the name by which the user has set it: the option or the variable."""
+    option, file = _options.get(variable, ("", ""))
+    return option if file else variable
+
+
+def or_option(variable: str) -> str:
+    """Return the end of an advice to set the variable; empty if it has no option."""
+    option, _ = _options.get(variable, ("", ""))
+    return option and f", or use {option}"
