@@ -266,10 +266,11 @@ def _ask(context: click.Context, path: str, wanted: type[T]) -> T:
 
 def _typed(context: click.Context) -> dict[str, object]:
     """Return the parameters on the line, also those of a group such as `breakers`."""
+    elsewhere = (ParameterSource.DEFAULT, ParameterSource.ENVIRONMENT)
     own = {
         name: value
         for name, value in context.params.items()
-        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE
+        if context.get_parameter_source(name) not in elsewhere
     }
     return (_typed(context.parent) if context.parent else {}) | own
 

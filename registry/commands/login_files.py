@@ -76,13 +76,19 @@ def to_copy(*words: str) -> str:
     return f"`{command_line(*words)}`"
 
 
-def _typed_options() -> Iterator[str]:
+def typed_url() -> str:
+    """Return the --url on the line, also a group's; empty if there is none."""
     context = click.get_current_context(silent=True)
     while context is not None:
         if context.get_parameter_source("url") is ParameterSource.COMMANDLINE:
-            yield from ("--url", context.params["url"])
-            break
+            return str(context.params["url"])
         context = context.parent
+    return ""
+
+
+def _typed_options() -> Iterator[str]:
+    if url := typed_url():
+        yield from ("--url", url)
     for option, variable, _ in _OPTIONS.values():
         if file := credentials.file_name(file_options.given(variable)):
             # The pipe of a shell's <(...) is gone by the next command.

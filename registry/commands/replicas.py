@@ -37,6 +37,7 @@ from registry.commands import login_files, own_replica
 from registry.commands.answer import GIVE_A_TOKEN, JsonAnswer, objects_in
 from registry.commands.failures import (
     CommandFailed,
+    Silence,
     Unavailable,
     WrongSetting,
     silence_of,
@@ -102,7 +103,8 @@ def target_options(command: F, *, has_ca_option: bool = True) -> F:
         try:
             return command(**values)
         except CommandFailed as error:
-            raise _explained(error, str(values["url"])) from None
+            url = login_files.typed_url() or str(values["url"])
+            raise _explained(error, url) from None
 
     with_output = output_option(cast(F, checked))
     with_files = login_files.add_options(with_output, has_ca_option=has_ca_option)
@@ -134,7 +136,8 @@ def _lacks_leader(error: Unavailable, url: str) -> bool:
     codes = {
         str(one["url"]): _code(one) for one in objects_in(error.problem.get("tried"))
     }
-    if NoAvailableInstance.code in codes.values():
+    is_refusal = error.problem.get("detail") == Silence.REFUSED
+    if is_refusal or NoAvailableInstance.code in codes.values():
         return False
     if NoLeader.code in codes.values():
         return True
