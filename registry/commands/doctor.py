@@ -43,7 +43,7 @@ ALL_SILENT = (
     " `journalctl --unit service-registry` on its machine, or the log of its"
     " container. If these are not your addresses:"
     " docs/operations/on-call.md#prepare-your-terminal."
-    " If all disks are lost: docs/operations/on-call.md#restore-a-snapshot"
+    " If all disks are lost: docs/operations/recovery.md#restore-a-snapshot"
 )
 # These findings are worth knowing, but the cluster is still well.
 NOTES = frozenset(

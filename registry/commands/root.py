@@ -92,6 +92,7 @@ TASKS = {
     },
     "Get started": {
         "dev": "Run a cluster on this machine, to try things out.",
+        "docs": "Show or search the manual, without a network.",
         "completion": "Let your shell complete commands and names.",
     },
 }

@@ -30,7 +30,8 @@ MAX_NAMED = 10
 FILE_IN_FOLDER = "tokens.toml"
 FIRST_BACKUP = (
     "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
-    " it: upgrade all of them first. See docs/operations/backups.md#the-token-for-backups"
+    " it: upgrade all of them first. See"
+    " docs/operations/backups.md#the-token-for-backups"
 )
 FIRST_USE = (
     "Replicas before version 0.4.0 refuse a file with {}, and do not start with it:"

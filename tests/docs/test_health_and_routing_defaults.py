@@ -185,10 +185,8 @@ SENTENCES = {
         f"In its first {comparisons.WARM_UP_MS / 1000:g} s",
     ],
     "docs/guides/canary.md": [f"answered for {MAX_SILENCE_S / 60:g} minutes"],
-    "docs/reference/locks.md": [
-        f"The TTL is {LOCK_TTL_S:g} s by default",
-        f"no lock is granted for {MAX_TTL_S:g} s",
-    ],
+    "docs/reference/locks.md": [f"The TTL is {LOCK_TTL_S:g} s by default"],
+    "docs/operations/recovery.md": [f"grants none for {MAX_TTL_S:g} s"],
 }
 
 

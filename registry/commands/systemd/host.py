@@ -111,7 +111,8 @@ class Host:
         if not (self.root / "run/systemd/system").is_dir():  # See sd_booted(3).
             raise CommandFailed(
                 "systemd does not run on this machine. See"
-                " docs/operations/deployment.md#without-systemd and docs/operations/backups.md"
+                " docs/operations/deployment.md#without-systemd and"
+                " docs/operations/backups.md"
             )
         if not self.is_root_user:
             raise CommandFailed("only root can install units: run it again with sudo")

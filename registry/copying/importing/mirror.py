@@ -222,7 +222,7 @@ class MarkedMirror(Mirror[D]):
             return ""
         return (
             f"{len(leases_s)} not moved yet: without this command, a copy is listed"
-            f" for at most {max(leases_s):g} s more, unless its service reports here"
+            f" for at most {max(leases_s):g} s more, unless its service moves here"
         )
 
     async def look(self, there: InstanceList[D], here: InstanceList[D]) -> None:

@@ -24,8 +24,8 @@ from registry.texts import scalars
 TIMEOUT_S = 8.0
 _HINTS = {
     NotFound.code: "a sync needs replicas of version 0.3.0 or newer",
-    TokenRequired.code: f"set {FILE_SETTING} to a token file",
-    UnknownToken.code: f"{FILE_SETTING} must name a token of this cluster",
+    TokenRequired.code: f"set {FILE_SETTING} to a token file, or use --token-file",
+    UnknownToken.code: f"{FILE_SETTING} or --token-file must name a known token",
 }
 
 T = TypeVar("T")
