@@ -25,10 +25,10 @@ def test_the_table_holds_for_the_blocking_client() -> None:
 
 
 def test_the_guide_has_the_defaults_of_a_registration() -> None:
-    text = (TOP / "docs/guides/python.md").read_text()
+    text = " ".join((TOP / "docs/guides/python.md").read_text().split())
 
-    assert f"up to {TTL_S:g} s (`ttl_s`)" in text
-    assert f"{DRAIN_S:g} s later (`drain_s`)" in text
+    assert f"up to {TTL_S:g} s. The option `ttl_s`" in text
+    assert f"{DRAIN_S:g} s later. The option `drain_s`" in text
     assert f"starts after {TIMEOUT_S:g} s" in text
 
 

@@ -63,7 +63,7 @@ def _row(name: str, function: Function) -> str:
             (fields,) = get_args(parameter.annotation)
             if fields is Details and name != "registry.register":
                 # Only a registration that the library keeps has a lease of its own.
-                options += [_option("ttl_s", TTL_S), "those of `register`"]
+                options += [_option("ttl_s", TTL_S), "all options of `register`"]
             else:
                 options += [
                     _option(n, _DEFAULTS.get(n)) for n in fields.__annotations__
