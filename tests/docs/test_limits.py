@@ -416,9 +416,9 @@ BOUNDS = {
     "log that the leader": (
         f"{compaction.CATCH_UP_RATIO} times the snapshot, from "
         f"{_size(compaction.CATCH_UP_RATIO * Limits().snapshot_log_min_bytes)} to "
-        f"{_size(Limits().catch_up_max_bytes)}; "
-        f"{node.FOLLOWER_GONE_S:g} s without an answer"
+        f"{_size(Limits().catch_up_max_bytes)}"
     ),
+    "time that the leader keeps": f"{node.FOLLOWER_GONE_S:g} s",
     # Syncs
     "syncs": f"{limits.MAX_SYNCS:,}",
     "links to other": f"{limits.MAX_LINKS}",

@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.disks import lose_disk
 from tests.support.machine.on_call import PreparedMachines
 from tests.support.machine.systemd import Machines, addresses, by_machine
-from tests.support.pages import TOP, steps
+from tests.support.pages import TOP, replaced, steps
 from tests.support.processes import newer_registry
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import Heartbeats, listed, register, wait_listed
@@ -41,6 +41,7 @@ def machines(
         made.words[INSTALL] = "true"
         made.words["/opt/service-registry"] = str(made.folder / "opt")
         made.words["/var/backups/service-registry"] = "backups"
+        made.words["/root/saved.snap"] = "saved.snap"
         cluster.start()
         yield made, cluster
 
@@ -122,6 +123,66 @@ def test_all_disks_are_lost_and_a_snapshot_is_restored(machines: Running) -> Non
     reply = ask(c.url, f"/services/beating?index={seen}&wait=60s", timeout_s=20.0)
     assert reply.status == 200
     assert reply.index > seen
+
+
+def restore_of(name: str) -> str:
+    """Return the page's commands that restore the snapshot with this file name."""
+    restore, _ = steps("systemd: all disks are lost", PAGE)
+    return replaced(restore, {" snapshot=\n": f" snapshot={name}\n"})
+
+
+@pytest.mark.before_release
+@pytest.mark.parametrize(
+    ("name", "error"),
+    [("damaged.snap", "Error: .*saved.snap"), ("mistyped.snap", "No such file")],
+)
+def test_a_bad_snapshot_leaves_the_disks_alone(
+    machines: Running, name: str, error: str
+) -> None:
+    made, cluster = machines
+    made.run("mkdir -p backups && registry snapshot save backups/whole.snap")
+    content = bytearray((made.folder / "backups/whole.snap").read_bytes())
+    content[len(content) // 2] ^= 0xFF
+    (made.folder / "backups/damaged.snap").write_bytes(content)
+    pids = [replica.pid for replica in cluster]
+    canaries = [made.folder / machine / "data" / "canary" for machine in made.replicas]
+    for canary in canaries:
+        canary.touch()
+
+    with pytest.raises(AssertionError, match=error):
+        # A terminal goes on after a failed command, so only the page's && may stop it.
+        made.run(f"set +euo pipefail\n{restore_of(name)}")
+
+    assert all(canary.exists() for canary in canaries)
+    assert [replica.pid for replica in cluster if replica.is_running] == pids
+    for canary in canaries:
+        canary.unlink()
+
+
+@pytest.mark.before_release
+def test_a_running_cluster_returns_to_a_named_snapshot(machines: Running) -> None:
+    made, cluster = machines
+    a = cluster["a"]
+    kept = register(a.url, "named", "10.0.0.1", 80, ttl_seconds=0)
+    made.run("mkdir -p backups && registry snapshot save backups/older.snap")
+    register(a.url, "named", "10.0.0.2", 80, ttl_seconds=0)
+    made.run("registry snapshot save backups")
+    _, start = steps("systemd: all disks are lost", PAGE)
+
+    made.run(restore_of("older.snap"))
+    made.run(start)
+
+    cluster.wait_ready()
+    wait_listed(cluster.urls, "named", {kept})
+
+
+def test_moved_data_directories_are_shown(machines: Running) -> None:
+    made, _ = machines
+    (check,) = steps("Commands for systemd", PAGE)
+
+    assert made.run(check).splitlines() == [
+        f"{machine}: {made.folder / machine / 'data'}" for machine in made.replicas
+    ]
 
 
 def test_each_machine_installs_the_wheel_and_restarts(machines: Running) -> None:

@@ -26,6 +26,7 @@ PAGE, MEMBERS = "docs/operations/on-call.md", "docs/operations/members.md"
 RECOVERY = "docs/operations/recovery.md"
 # These sections are run by test_disasters.py.
 DISASTERS = {
+    "Commands for systemd",
     "systemd: most disks are lost",
     "systemd: all disks are lost",
     "Replace the replicas",
