@@ -135,14 +135,15 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.deny",
         "HEALTH_CHECK_DENY",
         networks(or_none=True),
-        "networks that are never checked, even if allowed; `none` empties this list",
+        "networks that are never checked, even if allowed; set the value `none` to"
+        " deny nothing",
     ),
     Setting(
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "networks whose failed checks show the start of their answer; the address that"
-        " registered the check always does",
+        "keep the start of a failed check's answer if it comes from these networks; it"
+        " is always kept if it comes from the machine that registered the check",
     ),
     Setting(
         "health_check.tls_verify",
@@ -161,7 +162,7 @@ SETTINGS: tuple[Setting, ...] = (
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
         "warn or replace, when another service registers the same address; with tokens,"
-        " replacing needs the right to register every service",
+        ' replacing needs `register = ["*"]`',
     ),
     Setting(
         "consul.datacenter",
@@ -272,7 +273,7 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.single",
         "SERVICE_REGISTRY_SINGLE",
         parse_flag,
-        "allow a replica without peers in Kubernetes, or with a node id",
+        "let a replica run without peers although it is in Kubernetes or has a node id",
     ),
     Setting(
         "auth.tokens_file",
@@ -315,7 +316,7 @@ SETTINGS: tuple[Setting, ...] = (
         "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE",
         parse_path,
         "certificate authority for clients; without tokens, every client needs a"
-        " certificate",
+        " certificate; with tokens, a client may send a token instead",
     ),
     Setting(
         "hana.odata_url",

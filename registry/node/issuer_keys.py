@@ -42,7 +42,12 @@ _log = structlog.stdlib.get_logger("registry.node.issuer_keys")
 
 
 class _Stored(msgspec.Struct):
-    """The content of the file."""
+    """The content of the file, as JSON.
+
+    A source is ``[URL, KEYS_URL, KEYS_FILE]``. ``last_sources`` names the source that
+    last had keys for each issuer. ``crc32`` covers the compact JSON of
+    ``[issuers, last_sources]``.
+    """
 
     version: Literal[1]
     issuers: list[tuple[KeySource, Published]]

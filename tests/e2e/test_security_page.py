@@ -101,6 +101,15 @@ def test_running_cluster_gets_tokens_without_downtime(
 
         assert caller.problems == []
         wait_scraped(made.folder, urls)
+        made.run(*steps("Revoke a leaked token", PAGE))
+        wait_read(cluster, 3)
+        for url in urls:
+            with (
+                Registry(url, tls=trust) as thief,
+                pytest.raises(Refused, match="token"),
+            ):
+                thief.discover("shop")
+        made.run(f"{give}\n{register}")
         monkeypatch.delenv(FILE_SETTING)
         with (
             Registry(urls, tls=trust) as stranger,

@@ -308,6 +308,7 @@ def test_cluster_returns_from_a_backup_only_if_there_is_one(blue):
     blue.paste(f"{ANY} registry register saved 10.1.2.3 5 --ttl 0")
     said = blue.paste(*steps("Backups", PAGE))
     file = said.partition("saved /backups/")[2].partition(": ")[0]
+    assert file in blue.paste(*steps("List the backups", PAGE))
     blue.paste(f"{ANY} registry register too-late 10.1.2.3 8 --ttl 0")
     (restore,) = steps("Helm: all volumes are lost", RECOVERY)
 
