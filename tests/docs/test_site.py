@@ -63,8 +63,9 @@ async def test_sidebar_and_search_work_without_the_internet(site: Path) -> None:
         listed = await page.tell(f"{sidebar}.map(link => link.pathname.slice(1))")
         await page.click(".md-search__button")
         await page.until("document.activeElement.shadowRoot?.activeElement")
-        await page.write("restore a snapshot")
-        await page.until(f"{RESULTS}[0]?.endsWith('#restore-a-snapshot')")
+        # No section has all of these words.
+        await page.write("how do I revoke my leaked token, quickly?")
+        await page.until(f"{RESULTS}[0]?.endsWith('#revoke-a-leaked-token')")
 
     assert set(map(address_of, MANUAL.contents)) <= set(listed)
     assert page.complaints == []

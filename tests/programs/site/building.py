@@ -19,6 +19,7 @@ from registry.commands.manual.pages import CONTENTS, LINK, Manual, Page
 TOP = Path(__file__).parents[3]
 GENERATOR = TOP / ".venv/docs/bin/zensical"
 SETTINGS = Path(__file__).with_name("settings.yaml")
+SEARCH = Path(__file__).with_name("search.js")
 BUILD_S = 300.0
 CHANGELOG = "CHANGELOG.md"
 # A site holds only what is in docs/.
@@ -49,6 +50,8 @@ def build(site: Path, top: Path = TOP) -> None:
             if "--strict flag" in findings:
                 findings = findings.partition("Traceback (most recent")[0]
             raise BrokenManual(findings)
+        (worker,) = copy.glob("site/assets/javascripts/workers/search.*.js")
+        worker.write_text(f"{worker.read_text()}\n{SEARCH.read_text()}")
         shutil.rmtree(site, ignore_errors=True)
         shutil.copytree(copy / "site", site)
 
