@@ -74,10 +74,6 @@ class CommandFailed(click.ClickException):
         """Return the same error with a line that says what else to try."""
         return type(self)(f"{self.message}\n  {hint}", self.problem, hint=hint)
 
-    def with_cause(self, cause: str) -> Self:
-        """Return the same error below a line for people; its document stays."""
-        return type(self)(f"{cause}\n  {self.message}", self.problem)
-
     def format_message(self) -> str:
         """Return the lines for the terminal."""
         return "\n".join(map(visible, self.message.split("\n")))

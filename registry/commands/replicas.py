@@ -122,8 +122,8 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
     if is_for_programs():
         return error
     if isinstance(error, Unavailable) and _lacks_leader(error, url):
-        doctor = login_files.to_copy("doctor")
-        return error.with_cause(f"the cluster has no leader; {doctor} says why")
+        told = Unavailable(f"the cluster has no leader: {error.message}", error.problem)
+        return told.with_hint(f"try: {login_files.command_line('doctor')}")
     # The client library's errors do not say how a command gets its token.
     is_explained = "-token-file" in error.message  # Also that of a sync's source.
     if f"({TokenRequired.code})" in error.message and not is_explained:
@@ -198,7 +198,8 @@ def waiting_for_cluster(
 def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
     found = _look_at(asked, urls)
     if _is_leaderless(found):
-        return Cause("a leader: the cluster has none at the moment", is_trouble=True)
+        text = "a leader: the cluster has none; `registry doctor` says why"
+        return Cause(text, is_trouble=True)
     silent = [f"{url} ({why})" for url, why in found.items() if isinstance(why, str)]
     if len(silent) == len(found):
         return Cause(listed(silent), is_trouble=True)

@@ -45,7 +45,7 @@ def slow_replica(cluster: str | None, *, at_most_s: float = 30.0) -> Iterator[st
 @pytest.mark.parametrize(
     ("cluster", "cause"),
     [
-        (LEADERLESS, "a leader: the cluster has none at the moment"),
+        (LEADERLESS, "a leader: the cluster has none; `registry doctor` says why"),
         (None, "{} (it does not answer)"),
     ],
 )
@@ -89,7 +89,7 @@ def test_the_error_names_the_doctor_if_there_is_no_leader(
         document = json.loads(run(server.url, *REGISTER, "--output", "json").stderr)
 
     assert done.exit_code == 3
-    told = "Error: the cluster has no leader; `registry doctor` says why\n"
-    assert (told in done.stderr) is is_told
+    assert done.stderr.startswith("Error: the cluster has no leader: ") is is_told
+    assert done.stderr.endswith("\n  try: registry doctor\n") is is_told
     assert document.keys() == {"detail", "tried"}
     assert document["detail"] == "no replica could answer"

@@ -31,6 +31,7 @@ from registry.commands.dev.demo.processes import Processes
 from registry.commands.dev.demo.survey import Survey, survey
 from registry.commands.dev.view import ended, is_ready, leader_of
 from registry.commands.failures import CommandFailed
+from registry.commands.states import HEALTHY
 
 OPEN_WITHIN_S = 90.0
 WAIT_S = 30.0
@@ -213,17 +214,26 @@ class Demo:
         missing = [one for one in self._instances if not self._is_running(one)]
         self._processes.start([*missing, Customers()])
         if not (replicas or missing or bad):
-            yield Message("Everything is running.", "Press another key to break it.")
+            yield self._when_back("Everything is running.")
             return
         yield Message("Bringing everything back …")
         # At SIGTERM the command rolls its release back.
         yield from self._stop(release)
         yield from self._stop(bad)
         if (yield from _until(lambda: is_ready(self.replicas) and self._is_whole())):
-            yield Message(
-                "Everything is back. Failed calls still count for up to a minute.",
-                "See: registry doctor",
-            )
+            yield self._when_back("Everything is back.")
+
+    def _when_back(self, event: str) -> Message:
+        """Explain why a service can be down although all of its instances run."""
+        troubled = [
+            name for name, row in self.shop.rows.items() if row.state != HEALTHY
+        ]
+        if not troubled:
+            return Message(event, "Press another key to break it.")
+        return Message(
+            f"{event} Recent failures can count for three minutes.",
+            f"See: registry why {troubled[0]}",
+        )
 
     def _stop(self, program: Program | None) -> Action:
         if program is None:
