@@ -132,7 +132,9 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
 
     def causes() -> list[str]:
         history = ask(url, f"/services/{name}-app/history").json["history"]
-        return [one["cause"] for one in reversed(history)]
+        # A lazy application also leads for a moment, at its import.
+        of_instance = (one for one in history if not one["cause"].startswith("lead "))
+        return [one["cause"] for one in of_instance][::-1]
 
     with (
         Registry(url) as registry,
