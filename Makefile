@@ -20,7 +20,7 @@ SOURCES := registry cluster typings tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-rest test-tools test-lowest test-hana test-clients install-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-rest test-release test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -31,6 +31,7 @@ help:
 	@echo "make test-all         run all tests that need no docker, browser, npm or real clients (ALL_EXAMPLES=true: all random examples)"
 	@echo "make test-tools       run only the tests of the simulation, chaos, benchmarks and other tools"
 	@echo "make test-rest        run what .ci/run runs after make test (needs docker, Chromium, npm and the real clients)"
+	@echo "make test-release     run the tests that are too slow for .ci/run (needs docker and the real clients)"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
 	@echo "make install-lowest   only install these versions"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
@@ -127,8 +128,15 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 	@touch $@
 
 # A test whose program is missing is skipped; with CI=true it fails.
-test-clients: $(VENV)/.installed-dev install-clients $(VENV)/clients/nomad/.installed $(VENV)/clients/dotnet/.installed
+test-clients: $(VENV)/.installed-dev install-clients install-slow-clients
 	$(PYTEST) tests/clients tests/k8s/chart -m clients $(ARGS)
+
+# What is too slow for the gate. As in test-rest, one kind of test computes while another waits.
+test-release: $(VENV)/.installed-dev install-clients install-slow-clients install-podman
+	$(PYTEST) -m "before_release and not (tools or kubernetes or soak)" --durations=20 $(ARGS)
+
+# The files install.mk add to these.
+install-slow-clients: $(VENV)/clients/nomad/.installed $(VENV)/clients/dotnet/.installed
 
 # Other registries' clients, side by side. The files in tests/clients/programs pin the versions.
 CLIENTS := $(VENV)/clients

@@ -1,6 +1,6 @@
 # Programs that keep their state or configuration in keys. Only tests before a release need them.
 CONFIGURATION := $(PROGRAMS)/configuration
-test-clients: $(CLIENTS)/opentofu/.installed $(CLIENTS)/consul-template/.installed $(CLIENTS)/spring-config/.installed
+install-slow-clients: $(CLIENTS)/opentofu/.installed $(CLIENTS)/consul-template/.installed $(CLIENTS)/spring-config/.installed
 
 $(CLIENTS)/opentofu/.installed:
 	@$(call INSTALL_WITH,micromamba); \

@@ -10,7 +10,7 @@ $(CLIENTS)/postgresql/.installed: | $(CLIENTS)/conda/.installed
 	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --override-channels --channel conda-forge postgresql=18.6 && touch $@
 
 # Only tests before a release need it.
-test-clients: $(CLIENTS)/vault/.installed
+install-slow-clients: $(CLIENTS)/vault/.installed
 $(CLIENTS)/vault/.installed:
 	@$(call INSTALL_WITH,micromamba); \
 	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --override-channels --channel conda-forge vault=2.0.1 && touch $@
