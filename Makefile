@@ -133,7 +133,7 @@ test-clients: $(VENV)/.installed-dev install-clients install-slow-clients
 
 # What is too slow for the gate. As in test-rest, one kind of test computes while another waits.
 test-release: $(VENV)/.installed-dev install-clients install-slow-clients install-podman
-	$(PYTEST) -m "before_release and not (tools or kubernetes or soak)" --durations=20 $(ARGS)
+	$(PYTEST) -m "before_release and not (quick or tools or kubernetes or soak)" --durations=20 $(ARGS)
 
 # The files install.mk add to these.
 install-slow-clients: $(VENV)/clients/nomad/.installed $(VENV)/clients/dotnet/.installed
@@ -343,9 +343,9 @@ lock: $(VENV)/.created
 	$(COMPILE) --extra server --constraint $(LOCKS)/build.lock --output-file $(LOCKS)/runtime.lock pyproject.toml
 	$(EXTRA) grpc | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/grpc.lock -
 	$(EXTRA) hana | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/hana.lock -
-	$(GROUP) docs | $(COMPILE) --output-file $(LOCKS)/docs.lock -
 	$(GROUP) sbom | $(COMPILE) --output-file $(LOCKS)/sbom.lock -
 	$(GROUP) dev | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/dev.lock -
+	$(GROUP) docs | $(COMPILE) --constraint $(LOCKS)/dev.lock --output-file $(LOCKS)/docs.lock -
 
 clean:
 	rm -rf $(VENV) build dist site demo.html *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
