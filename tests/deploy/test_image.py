@@ -197,3 +197,11 @@ def test_it_ends_well_on_sigterm_and_keeps_what_was_written(lone: Lone) -> None:
     lone.container.start()
     lone.wait_ready()
     assert listed(lone.url, "kept") == {kept}
+
+
+def test_the_image_has_the_manual(lone: Lone) -> None:
+    """A search reads every page."""
+    code, found = lone.run("registry", "docs", "restore", "a", "snapshot")
+
+    assert code == 0, found
+    assert "docs/operations/recovery.md#restore-a-snapshot" in found

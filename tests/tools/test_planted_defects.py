@@ -8,6 +8,7 @@ import re
 import sys
 from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -17,6 +18,7 @@ from tests.programs.chaos.findings import Finding
 from tests.programs.chaos.nemesis import Step
 from tests.programs.chaos.run import cluster_settings, run_chaos
 from tests.programs.chaos.workload import record_endings
+from tests.programs.keys.clients import KeyClients
 
 pytestmark = pytest.mark.e2e
 
@@ -113,8 +115,14 @@ def _wait_less_for_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("defect", SCRIPTS)
-def test_a_planted_defect_is_found(defect: str, tmp_path: Path) -> None:
+def test_a_planted_defect_is_found(
+    defect: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     act, expected = SCRIPTS[defect]
+    if defect == "serve-before-catch-up":
+        # An empty replica refuses keys, which would end the run before it is judged.
+        monkeypatch.setattr(KeyClients, "run", AsyncMock())
+        monkeypatch.setattr(KeyClients, "finish", AsyncMock())
     found = [
         f"{finding.checker}: {finding.text}"
         for finding in findings(tmp_path, act, command=(*PLANTED, defect, "serve"))

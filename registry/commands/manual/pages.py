@@ -92,17 +92,19 @@ class Page:
 
 
 class Manual:
-    """Raises CommandFailed if the pages were not installed."""
+    """Its methods raise CommandFailed if a page was not installed."""
 
     def __init__(self, top: Path = Path(__file__).parent) -> None:
         self._top = top
-        if not (top / CONTENTS).is_file():
-            raise CommandFailed(
-                "this installation has no manual: it was built without the folder docs/"
-            )
 
     def page(self, path: str) -> Page:
-        return Page(path, (self._top / path).read_text(encoding="utf-8"))
+        try:
+            return Page(path, (self._top / path).read_text(encoding="utf-8"))
+        except OSError as error:
+            cause = f"cannot read {path}: {error.strerror}"
+            raise CommandFailed(
+                f"{cause}; was this installation built without the folder docs/?"
+            ) from None
 
     @cached_property
     def contents(self) -> list[str]:

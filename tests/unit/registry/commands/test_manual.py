@@ -108,4 +108,4 @@ def test_a_narrow_terminal_breaks_no_command_and_cuts_no_name() -> None:
 
 def test_an_installation_without_the_pages_says_so(tmp_path: Path) -> None:
     with pytest.raises(CommandFailed, match="built without the folder docs/"):
-        Manual(tmp_path)
+        Manual(tmp_path).find("concepts")
