@@ -113,7 +113,7 @@ def _register_again(ended: Target) -> str:
 @click.option("--host", help=HOST_HELP)
 @every_option
 @options.reason_option()
-@options.for_option("undrained")
+@options.for_option("undrained, or until the instance has been gone for a day")
 @target_options
 def drain(
     service_id: str | None, host: str | None, reason: str | None, seconds: int | None,

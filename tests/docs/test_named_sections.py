@@ -8,19 +8,18 @@ from pathlib import Path
 import pytest
 import yaml
 
+from registry.commands.manual.pages import Page
 from tests.support.pages import TOP
 
 DOCS = TOP / "docs"
 OPERATIONS = (DOCS / "operations/on-call.md").read_text()
 LOG_MESSAGES = (DOCS / "reference/log-messages.md").read_text()
 _REFERENCE = re.compile(r"docs/([\w/-]+\.md)(?:#([\w-]+))?")
-_HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 
 
-def anchors(page: Path) -> set[str]:
-    """Return the anchors that GitHub gives to the headings of a page."""
-    headings = _HEADING.findall(page.read_text())
-    return {re.sub(r"[^\w -]", "", h.lower()).replace(" ", "-") for h in headings}
+def has_target(name: str, anchor: str) -> bool:
+    file = DOCS / name
+    return file.exists() and Page(name, file.read_text()).part(anchor) is not None
 
 
 def files() -> list[Path]:
@@ -36,7 +35,7 @@ def test_each_reference_to_a_page_has_a_target() -> None:
         f"{file.relative_to(TOP)}: {name}#{anchor}"
         for file in files()
         for name, anchor in _REFERENCE.findall(file.read_text())
-        if not (DOCS / name).exists() or (anchor and anchor not in anchors(DOCS / name))
+        if not has_target(name, anchor)
     ]
 
     assert missing == []

@@ -41,35 +41,51 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
 
     async with browsing() as page:
 
-        async def take(name: str, address: str, text: str, height: int) -> None:
+        async def take(name: str, address: str, height: int, *texts: str) -> None:
             await page.look(width=WIDTH, height=height)
             await page.open(f"{url}/#/{address}")
-            found[f"{name}.png"] = await _picture(page, text)
+            found[f"{name}.png"] = await _picture(page, *texts)
 
         await page.call("Emulation.setScrollbarsHidden", hidden=True)
         # On a busy machine, the picture says "too few calls" instead.
         with suppress(AssertionError):
             wait_until(is_judged, "a verdict", deadline_s=VERDICT_WITHIN_S)
-        await take("service", "services/shop", "What it calls", 1335)
+        await take(
+            "service",
+            "services/shop",
+            1335,
+            "What it calls",
+            "Verdict",
+            "new version",
+            "Named by",
+        )
 
         running.press("h", "payments is down")
         wait_until(has_lost_the_host, "the expiry of the host's leases")
-        await take("console", "", "failures are on the host", 1335)
-        await take("map", "map", "payments", 370)
-        await take("machines", "machines", "lost", 430)
+        await take(
+            "console",
+            "",
+            1335,
+            "failures are on the host",
+            "Called by",
+            "3 of 3 replicas",
+            "median",
+        )
+        await take("map", "map", 370, "1 down", "wider: more calls")
+        await take("machines", "machines", 430, "all lost", "failures are on the host")
 
         (last,) = get("/services/checkout")["instances"]
-        await take("drain", f"services/checkout/{last['service_id']}", "Drain …", 700)
+        await take("drain", f"services/checkout/{last['service_id']}", 700, "Drain …")
         await page.click("button", "Drain …")
         found["drain.png"] = await _picture(page, "last healthy instance")
     return found
 
 
-async def _picture(page: Page, text: str) -> bytes:
-    """Return what is seen as soon as this text is there."""
+async def _picture(page: Page, *texts: str) -> bytes:
+    """Each part of a view has its own request, so name a text of each part."""
     await page.until("document.getElementById('live')?.textContent == 'live'")
-    await page.until(f"document.body.textContent.includes({text!r})")
-    await asyncio.sleep(1.5)  # Lists and graphs have their own requests.
+    for text in texts:
+        await page.until(f"document.body.textContent.includes({text!r})")
     return await page.screenshot()
 
 

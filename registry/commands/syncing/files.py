@@ -31,7 +31,7 @@ def files(folder: str, name: str | None, host: str, **options: Any) -> None:
     A JSON, YAML or TOML file holds the body of POST /register, or a list of such
     bodies. Consul's definitions in JSON or HCL work, too. The sync follows changes of
     the files. The services of a broken or empty file stay as they are. To remove them,
-    write [] into the file.
+    write [] into the file, or services = [] in TOML and HCL.
 
     \b
     Examples:
