@@ -1,12 +1,13 @@
 """The programs of the guides for services, run for real."""
 
+import sys
 from typing import Any
 
 import pytest
 
 from registry.client import AsyncRegistry, Registry
 from tests.support.page_runs import END_S, block_counts, registered, run_program
-from tests.support.pages import Shell, block_with, replaced
+from tests.support.pages import TOP, Shell, block_with, replaced
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import listed
 from tests.support.processes.ports import ReservedPorts
@@ -27,6 +28,19 @@ def test_a_service_with_asyncio_is_found_while_it_runs(
         "an order goes to http://127.0.0.1:9000/orders",
         "all of them: ['127.0.0.1:9000']",
     ]
+
+
+def test_a_unit_test_starts_a_replica_of_its_own(shell: Shell) -> None:
+    ports = ReservedPorts()
+    example = block_with("python", "@pytest.fixture", CLIENT)
+    file = shell.folder / "test_shop.py"
+    file.write_text(replaced(example, {"8200": str(ports.take())}))
+    try:
+        said = shell.run(f"{sys.executable} -m pytest -q {file}", PYTHONPATH=str(TOP))
+    finally:
+        ports.close()
+
+    assert "1 passed" in said
 
 
 def test_plain_requests_are_enough_for_a_service(
@@ -84,5 +98,5 @@ def test_any_program_becomes_a_service(cluster: ProcessCluster, shell: Shell) ->
 
 
 def test_every_block_has_a_test() -> None:
-    assert block_counts(CLIENT) == {"bash": 0, "python": 2}
+    assert block_counts(CLIENT) == {"bash": 0, "python": 3}
     assert block_counts(LIBRARIES) == {"bash": 0, "python": 3}
