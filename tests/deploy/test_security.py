@@ -1,4 +1,4 @@
-"""threats.md lists an attack only with the test that shows its outcome."""
+"""tests/attacks.md lists an attack only with the test that shows its outcome."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ _TEST = re.compile(r"`(tests/[\w/]+\.py)::(test_\w+)`")
 
 
 def test_each_attack_names_a_test_that_exists() -> None:
-    page = (TOP / "docs/reference/threats.md").read_text()
+    page = (TOP / "tests/attacks.md").read_text()
     _, _, table = page.partition(
         "| attack | outcome | shown by |\n| --- | --- | --- |\n"
     )
