@@ -47,7 +47,7 @@ help:
 	@echo "make simulate SEEDS=n simulate whole clusters under faults, once for each of n seeds"
 	@echo "make chaos MINUTES=n  test real replicas under real faults, and write a page about it (SEED=s repeats a run)"
 	@echo "make fuzz MINUTES=n   test requests, frames and files that are changed at random (SEED=s repeats a run)"
-	@echo "make soak             run the long tests (docs/internals/development.md lists them)"
+	@echo "make soak             run the long tests (docs/internals/development.md describes them)"
 	@echo "make bench            measure speed (ARGS=\"--quick discovery\", ARGS=\"compare A.json B.json\", ARGS=--help)"
 	@echo "make bench-gate       check that no request needs over 10 % more CPU than in the last release"
 	@echo "make wheel            build the package for pipx and pip, in dist/"

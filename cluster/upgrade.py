@@ -1,7 +1,7 @@
 """Which schema may be written during a rolling upgrade.
 
     new cluster --all members are connected--> the newest schema that all understand
-    schema n --all members upgraded, and an operator finalizes--> schema n + 1
+    schema n --all members upgraded, and an operator finalizes--> the newest schema
 
 A new cluster that has lost a member before they agreed still works, but refuses newer
 commands until that member is back, since its version is unknown.
