@@ -156,7 +156,8 @@ class Node(Client):
         return {"NODE_EXTRA_CA_CERTS": ca_file}
 
     def start(self, port: int) -> Program:
-        verbose = self.shown + 'client.logger.level("debug");'
+        with_deltas = {"new Eureka({": "new Eureka({shouldUseDelta: true,"}
+        verbose = replaced(self.shown, with_deltas) + 'client.logger.level("debug");'
         # With --eval there is no name of a script before the arguments.
         command = ("node", "--eval", verbose, "shop.js", str(port))
         return self.site.run(
