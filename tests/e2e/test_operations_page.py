@@ -10,7 +10,7 @@ import pytest
 from cluster.links.keys import generate_key
 from tests.support.machine.on_call import PREPARE, PreparedMachines
 from tests.support.machine.systemd import Machines, addresses, by_machine
-from tests.support.pages import block_with, sections, steps
+from tests.support.pages import block_with, replaced, sections, steps
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
 from tests.support.processes.duties import register
@@ -149,7 +149,7 @@ def test_a_replica_whose_disk_is_lost_is_replaced(machines: Running) -> None:
     made, cluster = machines
     with in_use(cluster):
         for step in steps("systemd: one disk is lost", RECOVERY):
-            made.run(step)
+            made.run(replaced(step, {"MACHINE": "host3"}))
 
     assert cluster["c"].logged("Joining with an empty disk")
     cluster.wait_ready()

@@ -354,7 +354,8 @@ def test_no_request_fails_to_certificates_and_five_replicas_and_back(blue, tell)
 
 def test_replica_with_a_lost_volume_gets_the_catalog_again(blue):
     blue.paste(f"{ANY} registry register copied 10.1.2.3 6 --ttl 0")
-    blue.paste(*steps("Helm or kustomize: one volume is lost", RECOVERY))
+    (replace,) = steps("Helm or kustomize: one volume is lost", RECOVERY)
+    blue.paste(replaced(replace, {"NUMBER": "1"}))
     blue.paste("kubectl -n $ns rollout status statefulset/$name")
     assert "copied" in blue.paste("kubectl -n $ns exec $name-1 -- registry services")
 
