@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.disks import lose_disk
-from tests.support.machine.on_call import PreparedMachines
+from tests.support.machine.on_call import PreparedMachines, recovery_on_host1
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import TOP, replaced, steps
 from tests.support.processes import newer_registry
@@ -79,7 +79,7 @@ def test_two_of_three_disks_are_lost_and_the_survivor_goes_on(
             lose_disk(replica)
         assert beating in listed(a.url, "surviving")  # reads outlive the quorum
         in_use_still = made.run(f"{command} --yes 2>&1 || true")
-        recover, start = steps("systemd: most disks are lost", PAGE)
+        recover, start = recovery_on_host1()
         made.run(recover.partition("ssh host1")[0])
         unasked = made.run(f"{command} 2>&1 </dev/null || true")
         told = made.run(recover)
@@ -94,6 +94,22 @@ def test_two_of_three_disks_are_lost_and_the_survivor_goes_on(
     assert cluster_id(a) in told
     assert unknown(heartbeats) == []
     load.verify(cluster.leader().url)
+
+
+def test_commands_that_are_pasted_unchanged_empty_no_disk(machines: Running) -> None:
+    made, _ = machines
+    canaries = [made.folder / machine / "data" / "canary" for machine in made.replicas]
+    for canary in canaries:
+        canary.touch()
+    (replace,) = steps("systemd: one disk is lost", PAGE)
+    _, second = steps("systemd: most disks are lost", PAGE)
+    emptying, _, _ = second.partition("done\n")
+
+    made.run(f"set +euo pipefail\n{replace}{emptying}done\ntrue")
+
+    assert all(canary.exists() for canary in canaries)
+    for canary in canaries:
+        canary.unlink()
 
 
 def test_all_disks_are_lost_and_a_snapshot_is_restored(machines: Running) -> None:

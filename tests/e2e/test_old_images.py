@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.machine.on_call import PreparedMachines
+from tests.support.machine.on_call import PreparedMachines, recovery_on_host1
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import steps
 from tests.support.processes.cluster import ProcessCluster, process_cluster
@@ -190,7 +190,7 @@ def test_the_cluster_can_go_on_with_the_writes_of_the_third(
 ) -> None:
     made, cluster = machines
     save, _ = steps(CHOICE, PAGE)
-    for step in (save, *steps("systemd: most disks are lost", PAGE)):
+    for step in (save, *recovery_on_host1()):
         made.run(step)
     cluster.wait_ready()
 

@@ -158,7 +158,7 @@ def test_sync_lists_a_pod_and_lets_it_call_a_registered_service(blue):
         "kubectl -n shop run web --image=service-registry:0.4.0 --port=8000 --expose"
         " --command -- python -m http.server 8000"
     )
-    install, label = steps("Quick start", page)
+    install, label = steps("List the pods of a Service", page)
     blue.paste(install)
     blue.paste(steps(back, page)[0])
     blue.refresh_volumes()
@@ -201,7 +201,7 @@ def test_canary_gets_its_share_by_the_labels_of_its_pod(blue):
     may = (
         "kubectl -n shop auth can-i list pods --as=system:serviceaccount:$ns:$name-sync"
     )
-    blue.paste(replaced(steps("Quick start", page)[0], other_name))
+    blue.paste(replaced(steps("List the pods of a Service", page)[0], other_name))
     assert blue.paste(f"{may} || true") == "no\n"
     blue.paste(*steps("Versions and tags of pods", page))
     blue.refresh_volumes()
