@@ -1,5 +1,6 @@
 """The site that `make docs` builds, in a browser and beside GitHub's Markdown."""
 
+import json
 import re
 from collections import Counter
 from pathlib import Path
@@ -10,8 +11,9 @@ from aiohttp.test_utils import TestServer
 from markdown_it import MarkdownIt
 
 from registry.commands.manual.pages import Manual
+from tests.docs.questions import QUESTIONS, unanswered
 from tests.programs.site.building import BrokenManual, build, on_site
-from tests.support.machine.browser import browsing
+from tests.support.machine.browser import CONTROL, browsing
 from tests.support.pages import TOP
 
 # They share the site. `make test-browser` installs the generator.
@@ -22,6 +24,24 @@ MANUAL = Manual(TOP)
 RESULTS = """[...document.querySelectorAll('body > *')]
   .flatMap(element => [...element.shadowRoot?.querySelectorAll('a') ?? []])
   .map(link => link.pathname + link.hash)"""
+MARKED = """[...document.querySelectorAll('body > *')]
+  .flatMap(element => [...element.shadowRoot?.querySelectorAll('h2 mark') ?? []])
+  .map(mark => mark.textContent)"""
+# Sends the messages of the dialog, and returns the best three hits of each question.
+ASK_WORKER = """async (path, questions) => {
+  const index = await (await fetch('/search.json')).json(), worker = new Worker(path);
+  const send = message => new Promise(resolve => {
+    worker.onmessage = event => resolve(event.data.data);
+    worker.postMessage(message);
+  });
+  await send({type: 0, data: index});
+  const found = {};
+  for (const input of questions) {
+    const {items} = await send({type: 2, data: {input}});
+    found[input] = items.slice(0, 3).map(hit => index.items[hit.id].location);
+  }
+  return found;
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -33,6 +53,11 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def address_of(path: str) -> str:
     return on_site(path).removeprefix("docs/").replace(".md", ".html")
+
+
+def worker_of(site: Path) -> str:
+    (worker,) = site.glob("assets/javascripts/workers/search.*.js")
+    return f"/{worker.relative_to(site)}"
 
 
 def structure(html: str) -> Counter[str]:
@@ -66,8 +91,16 @@ async def test_sidebar_and_search_work_without_the_internet(site: Path) -> None:
         # No section has all of these words.
         await page.write("how do I revoke my leaked token, quickly?")
         await page.until(f"{RESULTS}[0]?.endsWith('#revoke-a-leaked-token')")
+        marked = await page.tell(MARKED)
+        await page.press("a", CONTROL)
+        await page.write("kubernets")  # A typing error.
+        await page.until(f"{RESULTS}[0]?.includes('kubernetes')")
+        arguments = json.dumps([worker_of(site), list(QUESTIONS)])
+        found = await page.tell(f"({ASK_WORKER})(...{arguments})")
 
     assert set(map(address_of, MANUAL.contents)) <= set(listed)
+    assert marked[:2] == ["Revoke", "leaked token"]
+    assert unanswered(found) == {}
     assert page.complaints == []
 
 

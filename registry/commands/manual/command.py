@@ -7,7 +7,7 @@ import click
 
 from registry.commands.failures import CommandFailed
 from registry.commands.manual.pages import CONTENTS, LINK, Manual, Page
-from registry.commands.manual.search import search
+from registry.commands.manual.search import Search
 from registry.commands.output import is_terminal, note, say
 
 MAX_HITS = 8
@@ -43,7 +43,7 @@ def docs(words: tuple[str, ...], must_search: bool) -> None:
         if others := named[1:]:
             note(f"Other pages with this name: {', '.join(others)}")
         return
-    hits = search(manual, asked)
+    hits = Search(manual).hits(asked)
     if not hits:
         raise CommandFailed(f"the manual has nothing on {asked!r}")
     for hit in hits[:MAX_HITS]:

@@ -1,21 +1,37 @@
-"""Finds the sections of the manual that are about some words."""
+"""Finds the sections of the manual that are about some words.
+
+The site ranks in the same way, in ``tests/programs/site/search.js``.
+"""
 
 import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 
 from registry.commands.manual.pages import LINK, Manual
 
 MAX_WORDS = 20
-# A word in a title counts as much as so many in the text.
-TITLE_WEIGHT = 4
-# Users look for the pages on internals least.
-INTERNALS_WEIGHT = 0.5
+# A word in a heading counts as much as so many in the text.
+HEADING_WEIGHT = 4
+PAGE_TITLE_WEIGHT = 1
+# Two words in the question's order count this much, beside each of them alone.
+PAIR_WEIGHT = 0.5
+# Most questions are about a task, and few about the internals or a former version.
+PART_WEIGHTS = {"/internals/": 0.5, "changelog": 0.5, "/reference/": 0.85}
 # As in the ranking function BM25: so many mentions give half of a word's score, in a
 # section of the usual length.
 HALF_SCORE_MENTIONS = 1.2
-USUAL_LENGTH_CHARS = 800
+USUAL_LENGTH_WORDS = 100
+_FILLERS = frozenset(
+    re.findall(
+        r"\w+",
+        """a an and are at be but by can do does for from has have how i if in into is
+        it me my of on or our s the them to we what when why with""",
+    )
+)
+# A word may begin after an underscore, as in a setting's name.
+_WORD = re.compile(r"[^\W_]+(?:\.\d+)*")
 _ENDING = re.compile(r"(?<=\w{4})(?:ing|ed|es|[esy])$")
 
 
@@ -23,42 +39,66 @@ _ENDING = re.compile(r"(?<=\w{4})(?:ing|ed|es|[esy])$")
 class Hit:
     citation: str
     title: str
-    text: str
     weight: float
+    # The words of each, without fillers. Every word follows a space.
+    page_title: str
+    heading: str
+    text: str
 
 
-def search(manual: Manual, question: str) -> list[Hit]:
-    """Return the sections that have any of the words, the best one first.
+class Search:
+    def __init__(self, manual: Manual) -> None:
+        self._sections = list(_sections(manual))
 
-    A rare word counts more than a common one. "restoring" also finds "restore".
-    """
-    words = dict.fromkeys(re.findall(r"\w+", question.lower())[:MAX_WORDS])
-    sections = list(_sections(manual))
-    scores = dict.fromkeys(sections, 0.0)
-    for word in words:
-        # A word may begin after an underscore, as in a setting's name.
-        pattern = re.compile(rf"(?<![a-z0-9]){re.escape(_ENDING.sub('', word))}")
-        mentions = {one: _mentions(pattern, one) for one in sections}
-        found = {one: count for one, count in mentions.items() if count}
-        for one, count in found.items():
-            rarity = math.log(1 + len(sections) / len(found))
-            scores[one] += one.weight * rarity * count / (count + HALF_SCORE_MENTIONS)
-    return sorted(filter(scores.get, sections), key=lambda one: -scores[one])
+    def hits(self, question: str) -> list[Hit]:
+        """Return the sections that have any of the words, the best one first.
+
+        A rare word counts more than a common one. "restoring" also finds "restore".
+        """
+        scores = dict.fromkeys(self._sections, 0.0)
+        for term, weight in _terms(question).items():
+            mentions = {one: _mentions(term, one) for one in scores}
+            found = {one: count for one, count in mentions.items() if count}
+            for one, count in found.items():
+                rarity = math.log(1 + len(scores) / len(found))
+                share = count / (count + HALF_SCORE_MENTIONS)
+                scores[one] += weight * one.weight * rarity * share
+        return sorted(filter(scores.get, scores), key=lambda one: -scores[one])
 
 
-def _mentions(pattern: re.Pattern[str], section: Hit) -> float:
-    length = (1 + len(section.text) / USUAL_LENGTH_CHARS) / 2
-    in_title = TITLE_WEIGHT * bool(pattern.search(section.title.lower()))
-    return in_title + len(pattern.findall(section.text)) / length
+def _terms(question: str) -> dict[re.Pattern[str], float]:
+    """Return a pattern and a weight for each word, and for each pair of words."""
+    words = _words(question).split()[:MAX_WORDS]
+    stems = [f" {re.escape(_ENDING.sub('', word))}" for word in words]
+    return {re.compile(stem): 1.0 for stem in stems} | {
+        re.compile(rf"{one}\S*{other}"): PAIR_WEIGHT for one, other in pairwise(stems)
+    }
+
+
+def _words(text: str) -> str:
+    return "".join(f" {w}" for w in _WORD.findall(text.lower()) if w not in _FILLERS)
+
+
+def _mentions(term: re.Pattern[str], section: Hit) -> float:
+    length = (1 + section.text.count(" ") / USUAL_LENGTH_WORDS) / 2
+    return (
+        HEADING_WEIGHT * bool(term.search(section.heading))
+        + PAGE_TITLE_WEIGHT * bool(term.search(section.page_title))
+        + len(term.findall(section.text)) / length
+    )
 
 
 def _sections(manual: Manual) -> Iterator[Hit]:
     for page in map(manual.page, manual.contents):
-        weight = INTERNALS_WEIGHT if "/internals/" in page.path else 1.0
+        weights = (w for part, w in PART_WEIGHTS.items() if part in page.path.lower())
+        weight = next(weights, 1.0)
         for section in page.sections:
-            text = LINK.sub(r"\1", section.text).lower()
-            if section.level == 1:
-                yield Hit(page.path, page.title, text, weight)
-            else:
-                title = f"{page.title}: {section.title}"
-                yield Hit(f"{page.path}#{section.anchor}", title, text, weight)
+            is_top = section.level == 1
+            yield Hit(
+                citation=page.path if is_top else f"{page.path}#{section.anchor}",
+                title=page.title if is_top else f"{page.title}: {section.title}",
+                weight=weight,
+                page_title=_words(page.title),
+                heading=_words(section.title),
+                text=_words(LINK.sub(r"\1", section.text.partition("\n")[2])),
+            )

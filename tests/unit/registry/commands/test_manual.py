@@ -8,8 +8,10 @@ from click.testing import CliRunner, Result
 
 from registry.commands.failures import CommandFailed
 from registry.commands.manual.pages import Manual, Page
+from registry.commands.manual.search import Search
 from registry.commands.manual.terminal import laid_out
 from registry.commands.root import root
+from tests.docs.questions import QUESTIONS, unanswered
 
 RUNBOOK = "docs/operations/on-call.md#no-replica-leads"
 
@@ -77,6 +79,16 @@ def test_other_words_are_searched_for(question: str, found: str) -> None:
     best_three = docs(*question.split()).stdout.splitlines()[:6]
 
     assert found in "\n".join(best_three)
+
+
+@pytest.mark.slow
+def test_the_questions_of_readers_find_their_answers() -> None:
+    search = Search(Manual())
+
+    def best_three(question: str) -> list[str]:
+        return [hit.citation for hit in search.hits(question)[:3]]
+
+    assert unanswered({one: best_three(one) for one in QUESTIONS}) == {}
 
 
 def test_a_search_without_a_result_fails() -> None:
