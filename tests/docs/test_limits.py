@@ -204,7 +204,7 @@ BOUNDS = {
         f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
         f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys"
     ),
-    "requests of a token": "that many per second and replica, also as a burst",
+    "requests of a token": "that many a second at each replica, even all at once",
     # Registrations
     "registrations that form": f"{limits.MAX_REGISTRATIONS_PER_INSTANCE}",
     "drained addresses, kept": f"{limits.MAX_DRAINS:,}",
