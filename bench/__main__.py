@@ -2,7 +2,7 @@
 
 .venv/bin/python -m bench                the usual scenarios, about five minutes
 .venv/bin/python -m bench NAME …         some scenarios
-.venv/bin/python -m bench --all          all of them, about 80 minutes
+.venv/bin/python -m bench --all          all of them, about 85 minutes
 .venv/bin/python -m bench compare A.json B.json    what changed beyond noise
 .venv/bin/python -m bench report A.json  the HTML report of a run
 .venv/bin/python -m bench page A.json    write its figures into the manual
