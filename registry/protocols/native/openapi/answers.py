@@ -53,6 +53,8 @@ class Problem(Struct, kw_only=True):
     error_id: str | UnsetType = UNSET
     reasons: dict[str, int] | UnsetType = UNSET
     mistakes: list[str] | UnsetType = UNSET
+    holder: str | UnsetType = UNSET
+    fence: int | UnsetType = UNSET
 
 
 class Written(Struct):

@@ -7,8 +7,9 @@ import orjson
 from aiohttp import web
 
 from registry import errors
-from registry.errors import InvalidField, RegistryError
-from registry.http.problems import from_http, problem_response
+from registry.errors import InvalidField, LockHeld, RegistryError
+from registry.http.problems import from_http, problem_document, problem_response
+from registry.protocols.native.openapi.answers import Problem
 
 
 def _leaves(kind: type[RegistryError]) -> Iterator[type[RegistryError]]:
@@ -23,6 +24,12 @@ def test_codes_are_unique() -> None:
     codes = [leaf.code for leaf in _leaves(RegistryError)]
 
     assert len(codes) == len(set(codes))
+
+
+def test_the_openapi_document_names_the_fields_of_a_held_lock() -> None:
+    document = problem_document(LockHeld("held", holder="web", fence=512))
+
+    assert {"holder", "fence"} <= document.keys() <= set(Problem.__struct_fields__)
 
 
 def test_the_docstring_shows_the_class_tree() -> None:
