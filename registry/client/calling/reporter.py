@@ -2,6 +2,10 @@
 
 Any thread may count a call; one task sends the reports. A report that may have arrived
 is not repeated, as it would count twice.
+
+If every error were reported soon, the registry would hear a new instance's errors
+seconds before its successes. With many callers, 15 % of errors would look like 50 %.
+So a single error waits for the regular report, unless the last one had that instance.
 """
 
 import asyncio
@@ -119,6 +123,8 @@ class Tally:
     def __init__(self) -> None:
         self.due_s: float | None = None
         self._entries: dict[tuple[str, str], _InstanceCounts] = {}
+        # The instances in the last report.
+        self._reported: set[tuple[str, str]] = set()
         # Calls that were not counted, as there were too many instances.
         self.dropped = 0
 
@@ -153,11 +159,14 @@ class Tally:
                 entry.since = None
             entry.before.ok += 1
             entry.before.slow += is_slow
-        else:
-            if entry.since is None:
-                entry.since = Counts(service, instance)
-            setattr(entry.since, name, getattr(entry.since, name) + 1)
-        return self._is_sooner(now_s + (FAILURE_S if name and is_made else SUCCESS_S))
+            return self._is_sooner(now_s + SUCCESS_S)
+        is_single_error = name == "error" and entry.since is None
+        if entry.since is None:
+            entry.since = Counts(service, instance)
+        setattr(entry.since, name, getattr(entry.since, name) + 1)
+        is_new = (service, instance) not in self._reported
+        is_urgent = is_made and not (is_single_error and is_new)
+        return self._is_sooner(now_s + (FAILURE_S if is_urgent else SUCCESS_S))
 
     def _is_sooner(self, due_s: float) -> bool:
         """Set the due time if it is earlier than the present one, and return True."""
@@ -169,6 +178,7 @@ class Tally:
     def take(self) -> list[Counts]:
         """Return all counts, and start again at zero."""
         entries, self._entries, self.due_s = self._entries, {}, None
+        self._reported = set(entries)
         found = []
         for entry in entries.values():
             found += entry.finish(MAX_SAMPLES // len(entries))

@@ -1,5 +1,10 @@
 """Calls are reported in sums, and failures soon."""
 
+import random
+
+import pytest
+
+from registry.catalog.policy import BreakerSettings
 from registry.client.calling.reporter import (
     FAILURE_S,
     MAX_INSTANCES,
@@ -9,6 +14,9 @@ from registry.client.calling.reporter import (
     Counts,
     Tally,
 )
+from registry.routing.breakers.sliding_window import SlidingWindow
+from registry.routing.breakers.thresholds import reason_to_open
+from registry.routing.outcomes.counting import aggregated
 
 A = "10.0.0.1:80"
 
@@ -33,6 +41,60 @@ def test_failure_makes_the_report_due_soon() -> None:
         Counts("billing", A, timeout=1, sample_ms=[1]),
     ]
     assert tally.due_s is None
+
+
+@pytest.mark.parametrize(
+    ("last_report", "outcomes", "due_s"),
+    [
+        ([], ["error"], SUCCESS_S),
+        ([], ["reset", "success", "error"], SUCCESS_S),
+        ([], ["error", "error"], FAILURE_S),
+        ([], ["connect_error"], FAILURE_S),
+        (["success"], ["error"], FAILURE_S),
+        (["error"], ["error"], FAILURE_S),
+    ],
+)
+def test_only_a_single_error_of_a_new_instance_waits(
+    last_report: list[str], outcomes: list[str], due_s: float
+) -> None:
+    tally = Tally()
+    counted(tally, *last_report)
+    tally.take()
+    counted(tally, *outcomes)
+
+    assert tally.due_s == due_s
+
+
+def first_cause_to_open(seed: int, failure_ratio: float) -> str | None:
+    """300 callers begin to call an instance, each about once a second, for 10 s."""
+    chance, settings = random.Random(seed), BreakerSettings()
+    window, callers = SlidingWindow(settings.window), [Tally() for _ in range(300)]
+    for tally in callers:  # They are calling other instances already.
+        counted(tally, "success", instance="other", now_s=-chance.uniform(0, SUCCESS_S))
+    for now_s in (step / 10 for step in range(100)):
+        for tally in chance.choices(callers, k=30):
+            is_failed = chance.random() < failure_ratio
+            counted(tally, "error" if is_failed else "success", now_s=now_s)
+        for number, tally in enumerate(callers):
+            if tally.due_s is None or tally.due_s > now_s:
+                continue
+            for one in (one for one in tally.take() if one.instance == A):
+                counts = aggregated(
+                    ok=one.ok,
+                    errors=one.error,
+                    connect_errors=0,
+                    slow=0,
+                    settings=settings,
+                )
+                window.add(f"caller {number}", counts, now_s)
+        if cause := reason_to_open(settings, window, now_s):
+            return cause
+    return None
+
+
+def test_many_callers_cut_off_a_new_instance_by_its_real_failure_rate() -> None:
+    assert [first_cause_to_open(seed, 0.15) for seed in range(10)] == [None] * 10
+    assert all(first_cause_to_open(seed, 0.6) for seed in range(10))
 
 
 def test_failures_in_a_row_are_a_separate_entry() -> None:
