@@ -67,6 +67,9 @@ class _Server:
         self._instance = instance
         self._services = services
         self.is_follower = instance.service == ELECTING
+        # Failures are spread evenly. Random ones would sometimes cluster, and open the
+        # breaker before the canary has a verdict.
+        self._failures_due = 0.0
 
     async def answer(self, request: web.BaseRequest) -> web.Response:
         status = await self._status(request.path)
@@ -79,7 +82,9 @@ class _Server:
             return HTTPStatus.NOT_FOUND
         if self.is_follower:
             return HTTPStatus.MISDIRECTED_REQUEST
-        if random.random() < self._instance.failure_ratio:
+        self._failures_due += self._instance.failure_ratio
+        if self._failures_due >= 1:
+            self._failures_due -= 1
             return HTTPStatus.INTERNAL_SERVER_ERROR
         for url in needed:
             if not await _succeeds(self._services, url):
