@@ -8,7 +8,7 @@ import pytest
 
 from tests.clients.lock_site import LockSite
 from tests.clients.patroni_server import TIMES, PatroniServer
-from tests.support.processes.waiting import wait_until
+from tests.support.processes.waiting import wait_for, wait_until
 
 pytestmark = pytest.mark.clients
 
@@ -165,10 +165,18 @@ def test_failed_check_of_the_session_frees_the_lock(lock_site: LockSite) -> None
     primary.expect_quiet_loops(2)
     assert_no_failover(primary, standby)
 
+    session = site.holder(LEADER_KEY)
     site.ask("PUT", "/v1/agent/check/fail/disk")
-    standby.expect_role("primary")
-    wait_until(lambda: not primary.tries[-1].is_written, "the end of the old primary")
+    # The session would otherwise live on, as the primary renews it.
+    wait_until(lambda: site.holder(LEADER_KEY) != session, "the end of the session")
+    primary.expect_role("replica")
 
+    # The standby takes over only if it looks while the old primary restarts. Later it
+    # yields to that server's newer WAL, and neither leads until the check passes.
     site.ask("PUT", "/v1/agent/check/pass/disk")
-    site.expect_listed("db", "primary", standby.port)
     primary.expect_quiet_loops(1)
+    new = wait_for(
+        lambda: next((s for s in (primary, standby) if s.tries[-1].is_written), None),
+        "a server that takes writes",
+    )
+    site.expect_listed("db", "primary", new.port)
