@@ -17,3 +17,7 @@ def test_getting_started_and_the_guides_are_short() -> None:
     folders = ("getting-started", "guides")
 
     assert 0 < words(p for p in PAGES if p.parent.name in folders) <= 25_000
+
+
+def test_the_whole_manual_is_short() -> None:
+    assert words(PAGES) < 95_000
