@@ -7,6 +7,9 @@ from tests.support.api.lives import Act, Course, Stop, hold, release
 from tests.support.api.random_requests import fixed, frequent, whole
 
 PAUSES_S = (0.0, 0.0, 0.001, 0.02, 0.5, 3.0, 9.0, 9.99, 10.01, 15.0)
+# Writes begin to hang a moment later. In the very instant of a request it is a matter
+# of turns whether that request still passes.
+HOLD_LATER_S = 0.0001
 
 _pieces = st.builds(
     lambda data, place: cut(data, [place]),
@@ -21,9 +24,9 @@ def _moved(steps: list[tuple[float, list[Act]]]) -> Course:
     now_s, course = 0.0, list[tuple[float, Act]]()
     for pause_s, acts in steps:
         for act in acts:
-            now_s += pause_s
-            course.append((round(now_s, 3), act))
-    return [*course, (round(now_s, 3) + 0.5, release)]
+            now_s += pause_s + (HOLD_LATER_S if act is hold else 0.0)
+            course.append((round(now_s, 4), act))
+    return [*course, (round(now_s, 4) + 0.5, release)]
 
 
 _others: st.SearchStrategy[list[Act]] = st.sampled_from(([hold], [release], [release]))
