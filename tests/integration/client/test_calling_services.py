@@ -320,7 +320,6 @@ async def test_instances_are_judged_by_their_answers(opened: Open) -> None:
         lists(registry, {"shop": [shop.listed()]})
         for path, expected in status.items():
             assert (await call("GET", f"registry://shop{path}")).status == expected
-        await until(lambda: "error" in reported(registry, shop))
 
     assert reported(registry, shop) == {"ok": 2, "error": 1}
 
@@ -340,7 +339,6 @@ async def test_an_answer_that_breaks_off_is_a_failure(opened: Open) -> None:
         lists(registry, {"shop": [shop.listed()]})
         with pytest.raises(Exception):  # noqa: B017, PT011 - each library has its own
             await call("GET", "registry://shop/")
-        await until(lambda: bool(reported(registry, shop)))
 
     assert reported(registry, shop) == {"error": 1}
 
