@@ -101,8 +101,10 @@ class Resolver(AbstractResolver):
         self._rules = rules
         self._now_s = now_s
         self._max_names = max_names
-        # Reads only the hosts file, so it answers at once.
-        self._hosts = aiodns.DNSResolver(lookups="f")
+        # Without name servers it reads only the hosts file, so it answers at once.
+        # `lookups="f"` is not safe: pycares 5.2 frees that text before c-ares reads it.
+        self._hosts = aiodns.DNSResolver()
+        self._hosts.nameservers = []
         self._nameservers = list(nameservers) or None
         self._dns = self._new_channel()
         # c-ares keeps answers for their TTL, too, and only a new channel has none.

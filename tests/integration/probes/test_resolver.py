@@ -1,6 +1,9 @@
 """Names are looked up once at a time, remembered, and delay no other checks."""
 
 import asyncio
+import os
+import subprocess
+import sys
 
 import pytest
 
@@ -150,3 +153,21 @@ async def test_dead_name_server_delays_no_check_that_needs_no_look_up(
         for task in lost:
             task.cancel()
         await asyncio.gather(*lost, return_exceptions=True)
+
+
+@pytest.mark.slow
+def test_hosts_file_is_read_whatever_becomes_of_freed_memory() -> None:
+    # glibc then overwrites all memory that is freed.
+    malloc = ("tcache_count=0", "mxfast=0", "perturb=1")
+    tunables = ":".join(f"glibc.malloc.{one}" for one in malloc)
+    test = f"{__file__}::{test_answer_of_the_hosts_file_is_used_after_a_pause.__name__}"
+    run = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", test],
+        env=os.environ | {"GLIBC_TUNABLES": tunables},
+        capture_output=True,
+        text=True,
+        timeout=WAIT_S,
+        check=False,
+    )
+
+    assert run.returncode == 0, run.stdout
