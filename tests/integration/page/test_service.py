@@ -48,7 +48,7 @@ async def test_problems_come_first_and_the_filter_stands_in_the_address() -> Non
         await page.until(_shows(MARKUP))
         row = "document.querySelector('.row.instance').innerText"
         for told in ("unhealthy", "eu-1", "1.4.2", "7"):
-            assert told in await page.tell(row)
+            await page.until(f"{row}.includes('{told}')")
 
         await page.write("0.10", into="input[name=text]")
         await page.until(_lists(10))
