@@ -10,6 +10,7 @@ import pytest
 from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
+from tests.e2e.disks import lose_disk
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import try_register
 from tests.support.processes.http import ask
@@ -66,3 +67,19 @@ def test_it_waits_for_that_replica_and_not_for_an_operator(tmp_path: Path) -> No
         )
         cluster.wait_ready()
         assert "members_unknown" not in findings(cluster)
+
+
+def test_replica_with_an_empty_disk_does_not_deny_the_keys(tmp_path: Path) -> None:
+    """Before it has a log, it cannot know whether the cluster has keys."""
+    with process_cluster(tmp_path) as cluster:
+        replica = cluster["c"]
+        assert ask(replica.url, "/v1/kv/a", method="PUT", body=1).status == 200
+        for other in cluster.others(replica):
+            other.kill()
+        lose_disk(replica)
+        replica.settings["SERVICE_REGISTRY_REQUEST_DEADLINE"] = "0.5"
+        replica.start()
+        wait_until(lambda: replica.get("/health") is not None, "the port of c")
+
+        assert ask(replica.url, "/v1/kv/a").status == 500
+        assert ask(replica.url, "/v1/session/create", method="PUT").status == 500
