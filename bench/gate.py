@@ -44,9 +44,10 @@ LIMIT = 1.10
 # from both. The next release has the gain, so beside it LIMIT keeps it.
 GAINS = {"0.3.0": {COLD_READ: 0.8, STEADY_HEARTBEAT: 0.8}}
 # The gate ends after the least turns if each figure is this far below its limit.
-# Otherwise it takes more turns, so only a steadier median can turn it red. The median
-# of nine still varies by some per cent, so a miss by less than this gets the most.
+# Otherwise it takes more turns, so only a steadier median can turn it red.
 CLEAR = 0.05
+# That median still varies. A figure this near its limit, on either side, gets the most.
+NEAR = 0.02
 LEAST_TURNS, MORE_TURNS, MAX_TURNS = 5, 9, 21
 # A machine that stands still causes an election, which can fail a request.
 REPEATED_TURNS = 2
@@ -109,7 +110,7 @@ def measure(
         figures = _figures(turns, release)
         if len(turns) == LEAST_TURNS and all(map(_is_clear, figures)):
             break
-        if len(turns) == MORE_TURNS and not any(map(_is_narrow_miss, figures)):
+        if len(turns) == MORE_TURNS and not any(map(_is_near, figures)):
             break
     return _figures(turns, release)
 
@@ -128,8 +129,8 @@ def _is_clear(one: Figure) -> bool:
     return one.floor is not None and one.value <= one.floor - CLEAR
 
 
-def _is_narrow_miss(one: Figure) -> bool:
-    return one.floor is not None and one.floor < one.value < one.floor + CLEAR
+def _is_near(one: Figure) -> bool:
+    return one.floor is not None and abs(one.value - one.floor) < NEAR
 
 
 def _figures(turns: Sequence[Turn], release: str) -> list[Figure]:

@@ -28,7 +28,8 @@ def test_clear_result_is_green_after_five_turns(read_us: float) -> None:
 
 
 def test_loss_within_the_limit_is_green_after_all_turns() -> None:
-    assert verdict(*[109.0] * 9) == (0, 9)
+    assert verdict(*[107.0] * 9) == (0, 9)
+    assert verdict(*[109.0] * 21) == (0, 21)
 
 
 def test_loss_in_one_figure_is_red_and_named(
@@ -44,13 +45,14 @@ def test_unlucky_first_turns_do_not_make_it_red() -> None:
     assert verdict(*[150.0] * 4, *[100.0] * 5) == (0, 9)
 
 
-def test_narrow_miss_is_judged_by_all_of_more_turns() -> None:
+def test_result_near_the_limit_is_judged_by_all_of_more_turns() -> None:
     assert verdict(*[111.0] * 9, *[105.0] * 12) == (0, 21)
     assert verdict(*[111.0] * 11, *[105.0] * 10) == (1, 21)
+    assert verdict(*[109.0] * 9, *[112.0] * 12) == (1, 21)
 
 
 def test_lucky_turns_do_not_hide_a_loss() -> None:
-    assert verdict(80.0, 80.0, *[116.0] * 7) == (1, 9)
+    assert verdict(80.0, 80.0, *[115.0] * 7) == (1, 9)
 
 
 @pytest.mark.parametrize("kind", [COLD_READ, STEADY_HEARTBEAT])
