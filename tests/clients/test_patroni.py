@@ -170,6 +170,7 @@ def test_failed_check_of_the_session_frees_the_lock(lock_site: LockSite) -> None
     # The session would otherwise live on, as the primary renews it.
     wait_until(lambda: site.holder(LEADER_KEY) != session, "the end of the session")
     primary.expect_role("replica")
+    wait_until(lambda: not primary.tries[-1].is_written, "the end of the old primary")
 
     # The standby takes over only if it looks while the old primary restarts. Later it
     # yields to that server's newer WAL, and neither leads until the check passes.

@@ -35,6 +35,12 @@ def opened(request: pytest.FixtureRequest) -> Open:
     return partial(stage, request.param)
 
 
+@pytest.fixture
+def _quick_reports(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A new instance's single error waits for the regular report."""
+    monkeypatch.setattr("registry.client.calling.reporter.SUCCESS_S", 0.1)
+
+
 @asynccontextmanager
 async def stage(
     name: str, tls: ssl.SSLContext | None = None
@@ -310,6 +316,7 @@ async def test_a_kept_connection_that_was_closed_is_no_failure_of_a_read(
     assert (statuses, len(shop.seen)) == ([200, 200], 3)
 
 
+@pytest.mark.usefixtures("_quick_reports")
 async def test_instances_are_judged_by_their_answers(opened: Open) -> None:
     status = {"/ok": 200, "/missing": 404, "/busy": 429, "/broken": 500}
 
@@ -320,10 +327,12 @@ async def test_instances_are_judged_by_their_answers(opened: Open) -> None:
         lists(registry, {"shop": [shop.listed()]})
         for path, expected in status.items():
             assert (await call("GET", f"registry://shop{path}")).status == expected
+        await until(lambda: "error" in reported(registry, shop))
 
     assert reported(registry, shop) == {"ok": 2, "error": 1}
 
 
+@pytest.mark.usefixtures("_quick_reports")
 async def test_an_answer_that_breaks_off_is_a_failure(opened: Open) -> None:
     class Broken(web.StreamResponse):
         async def write_eof(self, data: bytes = b"") -> None:
@@ -339,6 +348,7 @@ async def test_an_answer_that_breaks_off_is_a_failure(opened: Open) -> None:
         lists(registry, {"shop": [shop.listed()]})
         with pytest.raises(Exception):  # noqa: B017, PT011 - each library has its own
             await call("GET", "registry://shop/")
+        await until(lambda: bool(reported(registry, shop)))
 
     assert reported(registry, shop) == {"error": 1}
 
