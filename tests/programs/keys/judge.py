@@ -11,7 +11,7 @@
 """
 
 from bisect import bisect_left
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import permutations
@@ -138,7 +138,7 @@ def _judge_order(
 ) -> Iterator[Violation]:
     operations = [
         Operation(key, c.op, c, c.result, c.invoked_s, _known_end_s(c))
-        for c in calls
+        for c in _without_spare_locks(calls)
         if c.op != "get" or c.result
     ]
     lockers = {
@@ -160,6 +160,24 @@ def _judge_order(
         stuck = finding.stuck
         text = f"NOT LINEARIZABLE: no order explains the {stuck.op}: {stuck.argument}"
         yield Violation(stuck.invoked_s, text)
+
+
+def _without_spare_locks(calls: list[KeyCall]) -> Iterator[KeyCall]:
+    """Leave out the unanswered locks that an earlier one can stand for.
+
+    A contender tries again and again while the cluster is down, and each try doubles
+    the search. But a session takes a free lock once, and once more after each unlock.
+    Leaving out an unanswered call only takes orders away, so it hides no violation.
+    """
+    read = {call.value for call in calls if call.op == "get"}
+    unlocks = Counter(call.session for call in calls if call.op == "unlock")
+    tries: Counter[str] = Counter()
+    for call in calls:
+        if call.op == "lock" and call.result is None and call.value not in read:
+            tries[call.session] += 1
+            if tries[call.session] > 1 + unlocks[call.session]:
+                continue
+        yield call
 
 
 def _known_end_s(call: KeyCall) -> float | None:
