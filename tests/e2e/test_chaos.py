@@ -25,7 +25,11 @@ def test_a_seeded_run_of_faults_breaks_no_promise(tmp_path: Path) -> None:
     bed = process_bed(tmp_path, settings=lambda _: cluster_settings())
     with bed as running:
         outcome = run_chaos(
-            running, seed=seed, seconds=FAULTS_S, folder=tmp_path / "run"
+            running,
+            seed=seed,
+            seconds=FAULTS_S,
+            least_faults=LEAST_FAULTS,
+            folder=tmp_path / "run",
         )
 
     assert outcome.findings == []

@@ -80,6 +80,7 @@ class Nemesis:
         seed: int,
         ttl_s: float,
         steps: Iterable[Step] | None = None,
+        least_faults: int = 0,
         wait: Callable[[float], object] = time.sleep,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -90,12 +91,14 @@ class Nemesis:
         self._seed = seed
         self._ttl_s = ttl_s
         self._steps = steps
+        self._least_faults = least_faults
         self._wait = wait
         self._clock = clock
 
     def run(self, seconds: float) -> None:
         """Do one step after the other; the last begins before the time is over.
 
+        It goes on until ``least_faults`` are done, as one episode may use up the time.
         A long run ends in a long calm: what a process leaks shows in one life of it.
 
         Raises:
@@ -106,7 +109,7 @@ class Nemesis:
         ends_s = began_s + seconds - calm_s
         for step in self._plan(seconds) if self._steps is None else self._steps:
             self._wait(step.pause_s)
-            if self._clock() >= ends_s:
+            if self._clock() >= ends_s and self._bed.faults >= self._least_faults:
                 break
             self._do(step)
         if calm_s:

@@ -52,6 +52,7 @@ class Recorded:
         self.service_host = bed.service_host
         # Told in the detail of each fault.
         self.episode = ""
+        self.faults = 0
         self.down: set[str] = set()
         self._links = Links(bed.node_ids)
         self._wiped: set[str] = set()
@@ -259,6 +260,7 @@ class Recorded:
         began_s = time.monotonic()
         do()
         told = ": ".join(filter(None, (self.episode, detail)))
+        self.faults += 1
         self._recorder.add(Fault(verb, targets, began_s, time.monotonic(), told))
 
     def _end(self, verb: str, targets: tuple[str, ...], do: Callable[[], None]) -> None:

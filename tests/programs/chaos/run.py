@@ -81,10 +81,12 @@ def run_chaos(
     progress: Progress | None = None,
     ttl_s: float = TTL_S,
     steps: Iterable[Step] | None = None,
+    least_faults: int = 0,
 ) -> Outcome:
     """Let faults befall the bed for so many seconds, under load; judge what was seen.
 
     ``steps`` are done instead of what the seed says, as long as the time lasts.
+    The time is extended until ``least_faults`` are done.
 
     Raises:
         BedFailed: a fault could not be done, so the run says nothing.
@@ -97,7 +99,9 @@ def run_chaos(
         began_s = time.monotonic()
         recorder.add(Run(bed.name, seed, bed.node_ids, ttl_s, began_s))
         recorded = Recorded(bed, recorder)
-        nemesis = Nemesis(recorded, seed=seed, ttl_s=ttl_s, steps=steps)
+        nemesis = Nemesis(
+            recorded, seed=seed, ttl_s=ttl_s, steps=steps, least_faults=least_faults
+        )
         _happen(recorded, recorder, nemesis, seconds, progress or _silent)
     finally:
         recorder.close()
