@@ -46,9 +46,12 @@ async def test_problems_come_first_and_the_filter_stands_in_the_address() -> Non
         await _report(harness, "shop-9", MARKUP)
         await page.until(_lists(9, 2, 10))
         await page.until(_shows(MARKUP))
-        row = "document.querySelector('.row.instance').innerText"
+        await page.until(_shows("1 instance is unhealthy"))
+        # That pushes the row out of the window, where the browser does not draw it.
+        row = "document.querySelector('.row.instance')"
+        await page.tell(f"{row}.scrollIntoView({{block: 'center'}})")
         for told in ("unhealthy", "eu-1", "1.4.2", "7"):
-            await page.until(f"{row}.includes('{told}')")
+            await page.until(f"{row}.innerText.includes('{told}')")
 
         await page.write("0.10", into="input[name=text]")
         await page.until(_lists(10))
