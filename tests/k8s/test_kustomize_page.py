@@ -79,7 +79,7 @@ def test_the_overlay_of_a_user_has_its_settings_and_image(tmp_path: Path) -> Non
     assert settings["SERVICE_TTL"] == "60"
     assert settings["SERVICE_REGISTRY_EXCLUSIVE_ADDRESS"] == "replace"
     images = {pods.spec["containers"][0]["image"] for pods in manifests.pods()}
-    assert images == {"YOUR.REGISTRY/service-registry:0.4.0"}
+    assert images == {"YOUR.REGISTRY/service-registry:0.5.0"}
 
 
 # The log of a job is empty at first, as the kubelet takes a pod that starts for ended.

@@ -38,7 +38,7 @@ PROGRAMS = (
 )
 SEPARATE = ("--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
 # The names of the image in our manifests.
-NAMES = ("service-registry:dev", "service-registry:0.4.0")
+NAMES = ("service-registry:dev", "service-registry:0.5.0")
 
 
 class Kubernetes:
