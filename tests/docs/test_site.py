@@ -13,7 +13,7 @@ from markdown_it import MarkdownIt
 from registry.commands.manual.pages import Manual
 from tests.docs.questions import QUESTIONS, unanswered
 from tests.programs.site.building import BrokenManual, build, on_site
-from tests.support.machine.browser import CONTROL, browsing
+from tests.support.machine.browser import browsing, shared_chromium  # noqa: F401
 from tests.support.pages import TOP
 
 # They share the site. `make test-browser` installs the generator.
@@ -81,8 +81,7 @@ def test_the_site_shows_each_page_as_github_does(site: Path) -> None:
 async def test_sidebar_and_search_work_without_the_internet(site: Path) -> None:
     app = web.Application()
     app.router.add_static("/", site)
-    async with TestServer(app) as server, browsing() as page:
-        await page.look(width=1280, height=900)
+    async with TestServer(app) as server, browsing(width=1280, height=900) as page:
         await page.open(str(server.make_url("/index.html")))
         sidebar = "[...document.querySelectorAll('.md-nav--primary a')]"
         listed = await page.tell(f"{sidebar}.map(link => link.pathname.slice(1))")
@@ -92,7 +91,7 @@ async def test_sidebar_and_search_work_without_the_internet(site: Path) -> None:
         await page.write("how do I revoke my leaked token, quickly?")
         await page.until(f"{RESULTS}[0]?.endsWith('#revoke-a-leaked-token')")
         marked = await page.tell(MARKED)
-        await page.press("a", CONTROL)
+        await page.press("ControlOrMeta+a")
         await page.write("kubernets")  # A typing error.
         await page.until(f"{RESULTS}[0]?.includes('kubernetes')")
         arguments = json.dumps([worker_of(site), list(QUESTIONS)])

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.dev.ports import free_base
 from tests.support.dev.running import dev
-from tests.support.machine.browser import browsing
+from tests.support.machine.browser import browsing, shared_chromium  # noqa: F401
 from tests.support.processes.http import ask
 from tests.support.processes.sync import sync_process
 
@@ -24,12 +24,12 @@ async def test_a_drain_in_the_browser_reaches_the_other_replicas(
         async with browsing() as page:
             await page.open(f"{second}/#/services/shop/shop-7")
             await page.click("button", "Drain …")
-            await page.until("document.body.innerText.includes('the last healthy')")
+            await page.until_shows("the last healthy")
             await page.press("Enter")
-            await page.until("document.body.innerText.includes('is drained')")
+            await page.until_shows("is drained")
 
             await page.open(f"{third}/#/services/shop")
-            await page.until("document.body.innerText.includes('idle: none listed')")
+            await page.until_shows("idle: none listed")
             assert page.complaints == []
 
 
@@ -42,7 +42,7 @@ async def test_a_copy_shows_its_origin_as_text(cluster, tmp_path: Path) -> None:
         sync.wait_for_log("Copy added")
         async with browsing() as page:
             await page.open(f"{url}/#/services/db")
-            await page.until("document.body.innerText.includes('file <b>db.yaml')")
+            await page.until_shows("file <b>db.yaml")
             await page.open(f"{url}/#/services/db/db-1")
-            await page.until("document.body.innerText.includes('by the sync vms')")
+            await page.until_shows("by the sync vms")
             assert page.complaints == []

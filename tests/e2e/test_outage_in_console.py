@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.support.machine.browser import browsing
+from tests.support.machine.browser import browsing, shared_chromium  # noqa: F401
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.replica import TOP
 
@@ -43,11 +43,6 @@ async def _service(*arguments: str) -> AsyncIterator[asyncio.subprocess.Process]
         await process.communicate(b"")
 
 
-def _shows(selector: str, *texts: str) -> str:
-    has_all = f"{list(texts)}.every(text => e.innerText.includes(text))"
-    return f"[...document.querySelectorAll({selector!r})].some(e => {has_all})"
-
-
 async def test_a_killed_service_is_red_and_names_its_callers_at_every_replica(
     cluster: ProcessCluster,
 ) -> None:
@@ -58,19 +53,20 @@ async def test_a_killed_service_is_red_and_names_its_callers_at_every_replica(
         _service(second, "storefront", "checkout"),
     ):
         await page.open(f"{third}/#/map")
-        await page.until(_shows(".map-node[data-level=ok]", "checkout"))
+        await page.until_shows("checkout", within=".map-node[data-level=ok]")
 
         checkout.kill()
 
         for url in (third, first, second):
             await page.open(f"{url}/#/map")
-            await page.until(f"location.origin == {url!r}")
-            await page.until(_shows(".map-node[data-level=bad]", "checkout", "down"))
-            await page.until(_shows(".map-node", "storefront", "calls checkout"))
+            await page.until_shows(
+                "checkout", "down", within=".map-node[data-level=bad]"
+            )
+            await page.until_shows("storefront", "calls checkout", within=".map-node")
             await page.open(f"{url}/#/")
-            await page.until("!document.querySelector('.map-node')")
+            await page.until_gone(".map-node")
             facts = ("checkout", "lease expired", "storefront")
-            await page.until(_shows("[data-level=bad]", *facts))
+            await page.until_shows(*facts, within="[data-level=bad]")
             await page.open(f"{url}/#/services/checkout")
-            await page.until(_shows("#state[data-level=bad]", *facts))
+            await page.until_shows(*facts, within="#state[data-level=bad]")
         assert page.complaints == []

@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from PIL import Image
 
 from tests.support.dev.demo import RunningDemo, demo
-from tests.support.machine.browser import Page, browsing
+from tests.support.machine.browser import Page, browsing, chromium
 from tests.support.processes.http import ask
 from tests.support.processes.waiting import wait_until
 
@@ -42,11 +42,10 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
     async with browsing() as page:
 
         async def take(name: str, address: str, height: int, *texts: str) -> None:
-            await page.look(width=WIDTH, height=height)
+            await page.resize(width=WIDTH, height=height)
             await page.open(f"{url}/#/{address}")
             found[f"{name}.png"] = await _picture(page, *texts)
 
-        await page.call("Emulation.setScrollbarsHidden", hidden=True)
         # On a busy machine, the picture says "too few calls" instead.
         with suppress(AssertionError):
             wait_until(is_judged, "a verdict", deadline_s=VERDICT_WITHIN_S)
@@ -83,10 +82,9 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
 
 async def _picture(page: Page, *texts: str) -> bytes:
     """Each part of a view has its own request, so name a text of each part."""
-    await page.until("document.getElementById('live')?.textContent == 'live'")
-    for text in texts:
-        await page.until(f"document.body.textContent.includes({text!r})")
-    return await page.screenshot()
+    await page.until_has("#live:text-is('live')")
+    await page.until_has("body", *texts)
+    return await page.do(page.tab.screenshot())
 
 
 def _with_palette(png: bytes) -> bytes:
@@ -98,7 +96,11 @@ def _with_palette(png: bytes) -> bytes:
 
 
 def main(target: str) -> None:
-    with TemporaryDirectory() as folder, demo(Path(folder, "demo")) as running:
+    with (
+        TemporaryDirectory() as folder,
+        demo(Path(folder, "demo")) as running,
+        chromium(),
+    ):
         found = asyncio.run(pictures(running))
     for name, picture in found.items():
         Path(target, name).write_bytes(_with_palette(picture))

@@ -10,7 +10,7 @@ from tests.support.machine.browser import ALIAS, Page, browsing
 
 pytestmark = pytest.mark.browser
 
-FACTS = "document.querySelector('dialog .facts').innerText"
+FACTS = "dialog .facts"
 LAST = "This is the last healthy instance of shop: calls to it will fail."
 
 
@@ -22,10 +22,6 @@ async def _open(harness: Harness, page: Page, service_id: str = "shop-1") -> Non
     await page.open(f"{harness.url}/#/services/shop/{service_id}")
 
 
-def _shows(text: str) -> str:
-    return f"document.body.innerText.includes({text!r})"
-
-
 async def test_drain_says_who_takes_the_calls_and_can_be_ended() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
@@ -34,20 +30,20 @@ async def test_drain_says_who_takes_the_calls_and_can_be_ended() -> None:
         await _open(harness, page)
 
         await page.click("button", "Drain …")
-        await page.until(f"{FACTS}.includes('The other 2 healthy instances of shop')")
+        await page.until_shows("The other 2 healthy instances of shop", within=FACTS)
         await page.write("new <b>disk</b>", into="dialog input[name=reason]")
-        await page.tell("document.querySelector('dialog select').value = '3600'")
+        await page.do(page.tab.locator("dialog select").select_option("3600"))
         await page.press("Enter")
 
-        await page.until(_shows("10.0.0.1:80 is drained."))
+        await page.until_shows("10.0.0.1:80 is drained.")
         drain = (await _status(harness, "shop-1"))["drain"]
         assert (drain["reason"], drain["limit_seconds"]) == ("new <b>disk</b>", 3600)
-        await page.until(_shows("This instance is not listed"))
+        await page.until_shows("This instance is not listed")
 
         await page.click("button", "End the drain …")
-        await page.until(f"{FACTS}.includes('receives calls to shop again')")
+        await page.until_shows("receives calls to shop again", within=FACTS)
         await page.click("dialog button", "End the drain")
-        await page.until(_shows("This instance is listed"))
+        await page.until_shows("This instance is listed")
         assert (await _status(harness, "shop-1"))["drain"] is None
         assert page.complaints == []
 
@@ -59,18 +55,20 @@ async def test_a_dialog_follows_what_changes_and_does_not_let_it_slip() -> None:
             await harness.add("shop", number)
         await _open(harness, page)
         await page.click("button", "Drain …")
-        await page.until(f"{FACTS}.includes('Only one healthy instance of shop')")
+        await page.until_shows("Only one healthy instance of shop", within=FACTS)
 
         await harness.request("POST", "/heartbeat/shop-2", body={"status": "unhealthy"})
         # The click comes at the moment when the text changes.
         submit = "document.querySelector('dialog button.main').click()"
-        await page.until(f"{FACTS}.includes({LAST!r}) && ({submit}, true)")
-        await page.until(_shows("Not done: the consequences have just changed"))
-        assert await page.tell(f"{FACTS}.includes('Changed since you opened this')")
+        facts = f"document.querySelector({FACTS!r}).innerText"
+        await page.until(f"{facts}.includes({LAST!r}) && ({submit}, true)")
+        await page.until_shows("Not done: the consequences have just changed")
+        assert "Changed since you opened this" in await page.text(FACTS)
         assert (await _status(harness, "shop-1"))["drain"] is None
 
         again = "document.querySelector('dialog button.main')?.click()"
-        await page.until(f"({again}, {_shows('10.0.0.1:80 is drained.')})")
+        done = "document.body.innerText.includes('10.0.0.1:80 is drained.')"
+        await page.until(f"({again}, {done})")
         assert (await _status(harness, "shop-1"))["status"] == "draining"
 
 
@@ -79,16 +77,16 @@ async def test_deregistering_warns_of_a_process_that_still_runs() -> None:
         await harness.add("shop", 1)
         await _open(harness, page)
         await page.click("button", "Deregister …")
-        await page.until(f"{FACTS}.includes({LAST!r})")
-        await page.until(_shows("it will register again"))
+        await page.until_shows(LAST, within=FACTS)
+        await page.until_shows("it will register again")
         await page.press("Escape")
-        await page.until("!document.querySelector('dialog')")
+        await page.until_gone("dialog")
         assert (await _status(harness, "shop-1"))["status"] == "healthy"
 
         await page.click("button", "Deregister …")
         await page.click("dialog button.grave")
-        await page.until(_shows("shop-1 is deregistered."))
-        await page.until(_shows("it must register again"))
+        await page.until_shows("shop-1 is deregistered.")
+        await page.until_shows("it must register again")
         assert (await _status(harness, "shop-1"))["status"] == "gone"
 
 
@@ -99,10 +97,10 @@ async def test_an_address_of_two_processes_stays_until_the_last_one_leaves() -> 
         await harness.register(second)
         await _open(harness, page)
         await page.click("button", "Deregister …")
-        await page.until(f"{FACTS}.includes('1 other process has registered the same')")
+        await page.until_shows("1 other process has registered the same", within=FACTS)
 
         await harness.request("DELETE", "/deregister/new")
-        await page.until(f"{FACTS}.includes({LAST!r})")
+        await page.until_shows(LAST, within=FACTS)
 
 
 async def test_callers_get_failing_instances_once_the_last_good_one_is_drained() -> (
@@ -123,11 +121,11 @@ async def test_callers_get_failing_instances_once_the_last_good_one_is_drained()
         await harness.cases.propose(command)
         await _open(harness, page)
         await page.click("button", "Drain …")
-        await page.until(
-            f"{FACTS}.includes('All other instances are cut off because calls')"
+        await page.until_shows(
+            "All other instances are cut off because calls", within=FACTS
         )
         await page.click("dialog button.main")
-        await page.until(_shows("10.0.0.1:80 is drained."))
+        await page.until_shows("10.0.0.1:80 is drained.")
 
         listed = (await harness.get("/services/shop")).json["instances"]
         assert [one["service_id"] for one in listed] == ["shop-2"]
@@ -142,9 +140,9 @@ async def test_a_dialog_knows_what_the_policy_does_without_the_last_instance() -
         await harness.request("PUT", "/services/shop/policy", body=policy)
         await _open(harness, page)
         await page.click("button", "Drain …")
-        await page.until(f"{FACTS}.includes('use GET /route fail over, to shop-dr')")
+        await page.until_shows("use GET /route fail over, to shop-dr", within=FACTS)
         await page.click("dialog button.main")
-        await page.until(_shows("10.0.0.1:80 is drained."))
+        await page.until_shows("10.0.0.1:80 is drained.")
 
         assert (await harness.get("/services/shop")).json["instances"] == []
         assert (await harness.get("/route/shop")).json["service"] == "shop-dr"
@@ -160,16 +158,16 @@ async def test_breaker_is_forced_open_with_a_limit_and_reset() -> None:
         await page.write("bad build", into="dialog input[name=reason]")
         await page.click("dialog button.main")
 
-        await page.until(_shows("an operator has cut the instance off."))
+        await page.until_shows("an operator has cut the instance off.")
         (breaker,) = (await harness.get("/breakers?service=shop")).json["breakers"]
         assert breaker["state"] == "forced_open"
         assert breaker["limit_ms"] == 3_600_000
-        await page.until(_shows("forced open: bad build"))
+        await page.until_shows("forced open: bad build")
 
         await page.click("button", "Reset …")
-        await page.until(f"{FACTS}.includes('receives calls again immediately')")
+        await page.until_shows("receives calls again immediately", within=FACTS)
         await page.click("dialog button.main")
-        await page.until(_shows("Closed: the instance receives calls"))
+        await page.until_shows("Closed: the instance receives calls")
         assert (await harness.get("/breakers")).json["breakers"] == []
 
 
@@ -181,15 +179,15 @@ async def test_draining_a_host_names_the_services_that_lose_their_last_one() -> 
         await harness.add("billing", 1, port=81)
         await _open(harness, page)
         await page.click("button", "Drain the host …")
-        await page.until(f"{FACTS}.includes('billing will have no healthy instance')")
+        await page.until_shows("billing will have no healthy instance", within=FACTS)
         await page.click("dialog button.main")
 
-        await page.until(_shows("2 instances on 10.0.0.1 are drained."))
+        await page.until_shows("2 instances on 10.0.0.1 are drained.")
         assert (await _status(harness, "billing-1"))["status"] == "draining"
         assert (await _status(harness, "shop-2"))["status"] == "healthy"
         await page.click("button", "End the host's drains …")
         await page.click("dialog button.main")
-        await page.until(_shows("2 drains on 10.0.0.1 ended."))
+        await page.until_shows("2 drains on 10.0.0.1 ended.")
         assert (await _status(harness, "billing-1"))["status"] == "healthy"
 
 
@@ -203,11 +201,11 @@ async def test_what_the_token_does_not_permit_is_not_offered() -> None:
         await page.tell(f"sessionStorage.setItem({token})")
         await page.open(f"{harness.url}/#/services/billing/b")
 
-        await page.until(_shows("Deregister …"))
+        await page.until_shows("Deregister …")
         buttons = "[...document.querySelectorAll('.actions button')]"
         assert await page.tell(f"{buttons}.every(button => button.disabled)")
-        assert await page.tell(_shows('token file needs register = ["billing"]'))
-        assert await page.tell(_shows("token file needs admin = true"))
+        assert 'token file needs register = ["billing"]' in await page.text()
+        assert "token file needs admin = true" in await page.text()
 
 
 async def test_the_back_button_takes_a_dialog_away_with_its_view() -> None:
@@ -216,11 +214,11 @@ async def test_the_back_button_takes_a_dialog_away_with_its_view() -> None:
         await page.open(f"{harness.url}/#/services/shop")
         await page.click(".row.instance")
         await page.click("button", "Drain …")
-        await page.until("document.querySelector('dialog[open]')")
+        await page.until_has("dialog[open]")
 
-        await page.tell("history.back()")
+        await page.back()
 
-        await page.until("!document.querySelector('dialog')")
+        await page.until_gone("dialog")
         await page.until("document.activeElement.textContent == 'shop'")
 
 
@@ -228,9 +226,9 @@ async def test_without_tokens_the_page_only_reads_under_another_name() -> None:
     async with running() as harness, browsing() as page:
         await harness.add("shop", 1)
         await page.open(f"http://{ALIAS}:{harness.port}/#/services")
-        await page.until(f"{_shows('Read-only')} && {_shows('1 listed')}")
+        await page.until_shows("Read-only", "1 listed")
         assert await page.tell("document.querySelector('.title button').disabled")
 
         await page.tell("location.hash = '#/access'")
-        await page.until(_shows("This page cannot change anything"))
-        assert not await page.tell(_shows("You may do everything"))
+        await page.until_shows("This page cannot change anything")
+        assert "You may do everything" not in await page.text()

@@ -16,11 +16,6 @@ WIDTHS = """[...document.querySelectorAll('.map-drawing path')]
 HAS_LIBRARY = "performance.getEntries().some(e => e.name.endsWith('dagre.js'))"
 
 
-def _has(selector: str, *texts: str) -> str:
-    has_all = f"{list(texts)}.every(text => e.textContent.includes(text))"
-    return f"[...document.querySelectorAll({selector!r})].some(e => {has_all})"
-
-
 async def _crash(harness: Harness, name: str) -> None:
     path = f"/deregister/{name}?crashed=exit+code+3"
     assert (await harness.request("DELETE", path)).status == 200
@@ -31,7 +26,7 @@ async def test_the_map_marks_problems_in_place_and_follows_the_keyboard() -> Non
         await harness.add("shop", port=80, service_id="shop")
         await harness.add("db", port=81, service_id="db")
         await page.open(f"{harness.url}/#/map")
-        await page.until(_has("main", "No callers seen", "X-Registry-Caller"))
+        await page.until_has("main", "No callers seen", "X-Registry-Caller")
         await page.click("nav a", "Services")
         assert not await page.tell(HAS_LIBRARY)
 
@@ -39,19 +34,19 @@ async def test_the_map_marks_problems_in_place_and_follows_the_keyboard() -> Non
         await note_callers(harness, [(caller, "shop") for caller in callers])
         await note_callers(harness, [("shop", "db"), ("<b>web", "shpo")])
         await page.click("nav a", "Map")
-        await page.until(_has(".map-node", "Unnamed", "2 addresses"))
-        assert await page.tell(_has(".map-node", "shpo", "unknown name"))
-        assert await page.tell(_has(".map-node", "<b>web", "calls shop, shpo"))
+        await page.until_has(".map-node", "Unnamed", "2 addresses")
+        assert await page.has(".map-node", "shpo", "unknown name")
+        assert await page.has(".map-node", "<b>web", "calls shop, shpo")
 
-        await page.tell("document.querySelector('.map-node[title=db]').focus()")
+        await page.focus(".map-node[title=db]")
         traced = "document.querySelectorAll('.map-node:not(.faded)')"
         await page.until(f"[...{traced}].map(e => e.title).sort() == 'db,shop'")
         places = await page.tell(PLACES)
         await _crash(harness, "db")
-        await page.until(_has(".map-node[data-level=bad]", "db", "down"))
+        await page.until_has(".map-node[data-level=bad]", "db", "down")
         assert await page.tell(PLACES) == places
         await page.press("Enter")
-        await page.until(_has(".map-node[aria-current]", "db", "down"))
+        await page.until_has(".map-node[aria-current]", "db", "down")
         assert page.complaints == []
 
 
@@ -63,13 +58,13 @@ async def test_a_large_map_shows_the_neighbours_of_a_service_that_is_down() -> N
         await note_callers(harness, [("shop", "db"), ("web", "shop")])
         await _crash(harness, "shop")
         await page.open(f"{harness.url}/#/map")
-        await page.until(_has(".map-node[aria-current]", "shop", "down"))
+        await page.until_has(".map-node[aria-current]", "shop", "down")
 
         await page.click(".map-node[title=db]")
-        await page.until(_has(".map-frame", "101 callers", "shop", "93 more"))
+        await page.until_has(".map-frame", "101 callers", "shop", "93 more")
         await page.write("SHO", into=".map-chooser input")
         await page.press("Enter")
-        await page.until(_has(".map-node[aria-current]", "shop"))
+        await page.until_has(".map-node[aria-current]", "shop")
         assert page.complaints == []
 
 
@@ -85,7 +80,7 @@ async def test_the_map_draws_busy_arrows_wider() -> None:
             )
         for place, title in (("map", "Map"), ("map/shop", "Neighbours")):
             await page.open(f"{harness.url}/#/{place}")
-            await page.until(_has("main", title, "wider: more calls, up to 500/s"))
+            await page.until_has("main", title, "wider: more calls, up to 500/s")
 
             cron, mail, web = await page.tell(WIDTHS)
             assert cron + 0.5 < mail < web / 2, place
@@ -136,20 +131,20 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
             ("Drain the host", "db: shop."),
         ):
             await page.click("button", button)
-            await page.until(_has("dialog", f"Affected callers of {text}"))
+            await page.until_has("dialog", f"Affected callers of {text}")
             await page.click("dialog button", "Cancel")
 
         await _crash(harness, "shop")
         await page.open(f"{harness.url}/#/services/shopp")
-        await page.until(_has("[aria-label='Unknown name']", "mail"))
-        assert not await page.tell(_has("main", "registry register"))
+        await page.until_has("[aria-label='Unknown name']", "mail")
+        assert not await page.has("main", "registry register")
         await page.click("[aria-label='Unknown name'] a", "shop")
-        await page.until(_has("#state", "down", "exit code 3", "<b>web"))
-        await page.until(_has("tr", "<b>web", "itself", "20/s", "10 %", "3 ms"))
-        await page.until(_has("[aria-label='What it calls']", "db", "healthy"))
+        await page.until_has("#state", "down", "exit code 3", "<b>web")
+        await page.until_has("tr", "<b>web", "itself", "20/s", "10 %", "3 ms")
+        await page.until_has("[aria-label='What it calls']", "db", "healthy")
         await page.click("button", "Dismiss …")
         await page.click("dialog button.main")
-        await page.until(_has("#state", "was dismissed"))
+        await page.until_has("#state", "was dismissed")
         assert page.complaints == []
 
 
@@ -158,12 +153,12 @@ async def test_during_an_upgrade_callers_are_unknown_and_a_drain_works() -> None
         await harness.add("shop", port=80, service_id="shop")
         for address in ("map", "services/shop"):
             await page.open(f"{harness.url}/#/{address}")
-            await page.until(_has("main p", "not known", "upgrade is finalized"))
+            await page.until_has("main p", "not known", "upgrade is finalized")
         await page.click("nav a", "Overview")
-        await page.until(_has("#summary", "unknown whether a service is down"))
-        await page.tell("history.back()")
+        await page.until_has("#summary", "unknown whether a service is down")
+        await page.back()
         await page.click(".row.instance")
         await page.click("button", "Drain …")
-        await page.until(_has("dialog", "callers of shop: not known"))
+        await page.until_has("dialog", "callers of shop: not known")
         await page.click("dialog button.main")
-        await page.until(_has("#said", "is drained"))
+        await page.until_has("#said", "is drained")

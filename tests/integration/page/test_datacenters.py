@@ -1,7 +1,5 @@
 """Our own datacenter, links and failovers, in a browser."""
 
-import json
-
 import pytest
 
 from registry.config.load import read_unchecked
@@ -18,12 +16,6 @@ NOTHING_CUT = (
     "[...document.querySelectorAll('.map-node .health')]"
     ".every(e => e.scrollWidth <= e.clientWidth)"
 )
-NO_BUTTON = "!document.querySelector('main button')"
-
-
-def _has(selector: str, *texts: str) -> str:
-    has_all = f"{json.dumps(texts)}.every(text => e.textContent.includes(text))"
-    return f"[...document.querySelectorAll({selector!r})].some(e => {has_all})"
 
 
 async def _log_in(page, name):
@@ -35,11 +27,11 @@ async def test_login_header_and_title_name_the_datacenter():
     config = read_unchecked({"SERVICE_REGISTRY_DATACENTER": "staging"})
     async with running(gate=gate_of("guest"), config=config) as api, browsing() as page:
         await page.open(f"{api.url}/#/map")
-        await page.until(_has(".login #datacenter.named", "staging"))
+        await page.until_has(".login #datacenter.named", "staging")
         assert await page.tell("document.title") == "staging · service-registry"
         await _log_in(page, "guest")
-        await page.until("document.querySelector('.brand small')")
-        assert await page.tell(_has("header #datacenter.named", "staging"))
+        await page.until_has(".brand small")
+        assert await page.has("header #datacenter.named", "staging")
         assert await page.tell("document.title") == "staging · Map · service-registry"
 
 
@@ -52,37 +44,36 @@ async def test_a_failover_is_shown_and_its_instances_are_not_ours():
         await at.crash("shop")
         await at.look_up("shop", "web")
         await page.open(at.api.url)
-        await page.until(_has("#degraded", "shop", "failed over to west"))
-        await page.until(_has("#summary", "Failed over to west: shop"))
-        await page.until(_has("[data-link=west]", "current", "2shop*, web7"))
-        await page.until(_has(".history .mark", "failed over to west"))
-        await page.until(_has("#summary", "2 services", "1 instance"))
+        await page.until_has("#degraded", "shop", "failed over to west")
+        await page.until_has("#summary", "Failed over to west: shop")
+        await page.until_has("[data-link=west]", "current", "2shop*, web7")
+        await page.until_has(".history .mark", "failed over to west")
+        await page.until_has("#summary", "2 services", "1 instance")
 
         await page.click("header a", "Map")
-        await page.until(_has(".map-node", "shop", "failed over to west"))
+        await page.until_has(".map-node", "shop", "failed over to west")
         await page.until(NOTHING_CUT)
         await page.tell("location.hash = '/services/web/web-1'")
         await page.click("main button", "Drain")
-        await page.until(
-            _has("dialog[open]", "will fail, unless it fails over to west")
-        )
+        await page.until_has("dialog[open]", "will fail, unless it fails over to west")
         await page.press("Escape")
-        assert not await page.tell(_has("main", "Also on"))
+        assert not await page.has("main", "Also on")
 
         await page.click("main .up a", "Services")
         await page.until(f"{ROWS} == 'shop,web'")
         await page.click(".row", "shop")
-        await page.until(_has("#elsewhere a", "shop@west"))
-        assert await page.tell(_has("main", "runs in west"))
+        await page.until_has("#elsewhere a", "shop@west")
+        assert await page.has("main", "runs in west")
         await page.click(".row.instance", "stand-in")
-        await page.until(_has("main", "It runs in the datacenter west", "Registered"))
-        assert await page.tell(f"{NO_BUTTON} && !{_has('dt', 'Machine')}")
+        await page.until_has("main", "It runs in the datacenter west", "Registered")
+        assert not await page.has("main button")
+        assert not await page.has("dt", "Machine")
 
         await page.click("header a", "Overview")
         await page.click("[data-link=west] a")
-        await page.until(_has(".row", "mail@west", "remote"))
+        await page.until_has(".row", "mail@west", "remote")
         await page.click("header a", "Overview")
-        await page.until(_has("#summary", "2 services", "1 instance"))
+        await page.until_has("#summary", "2 services", "1 instance")
         assert page.complaints == []
 
 
@@ -98,8 +89,8 @@ async def test_a_narrow_token_follows_a_remote_service_and_sees_its_age():
         await west.report(source_error="no route", source_age_seconds=600)
         await west.put("10.1.0.2", name="cafe")
         await page.until(f"{ROWS} == '10.1.0.1:80,10.1.0.2:80'")
-        await page.until(_has("#late", "10 min ago"))
-        assert await page.tell(NO_BUTTON)
+        await page.until_has("#late", "10 min ago")
+        assert not await page.has("main button")
         assert [one for one in page.complaints if "401" not in one] == []
 
 
@@ -107,4 +98,4 @@ async def test_the_overview_counts_a_service_that_only_runs_elsewhere():
     async with bed() as at, browsing() as page:
         await (await Link(at.api).report(failover=["*"])).put("10.1.0.1")
         await page.open(at.api.url)
-        await page.until(_has("#summary", "The only service is healthy"))
+        await page.until_has("#summary", "The only service is healthy")

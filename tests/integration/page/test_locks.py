@@ -16,10 +16,6 @@ pytestmark = pytest.mark.browser
 MARKUP = "<img src=x> &#?%"
 
 
-def _shows(*texts: str) -> str:
-    return f"{list(texts)}.every(text => document.body.innerText.includes(text))"
-
-
 async def _take(api: Harness, name: str, **body: object) -> Any:
     answer = await api.request("PUT", f"/locks/{name}/me", body=body, headers=by("ops"))
     return answer.json["fence"]
@@ -30,43 +26,46 @@ async def test_an_administrator_breaks_only_the_grant_that_was_shown() -> None:
         await api.add("shop")
         fence = await _take(api, "leader:shop", service_id="shop-1", holder=MARKUP)
         await page.open(f"{api.url}/#/services/shop")
-        await page.until(_shows(f"Leader: {MARKUP}", f"with the fence {fence}"))
+        await page.until_shows(f"Leader: {MARKUP}", f"with the fence {fence}")
 
         await page.click("#leader button")
-        await page.until(_shows(f"which has the fence {fence}", "for up to 15 s"))
+        await page.until_shows(f"which has the fence {fence}", "for up to 15 s")
         await api.request("DELETE", "/locks/leader:shop/me")
         await _take(api, "leader:shop", service_id="shop-1", holder="next")
         await page.click("dialog button", "Break the lock")
-        await page.until(_shows("Not done", "nothing was broken", "Leader: next"))
+        await page.until_shows("Not done", "nothing was broken", "Leader: next")
         assert (await read(api, "/locks/leader:shop"))["state"] == "held"
 
         await page.click("dialog button", "Cancel")
         await page.click("#leader button")
         await page.click("dialog button", "Break the lock")
-        await page.until(_shows("1 listed, no leader", "An administrator broke it"))
+        await page.until_shows("1 listed, no leader", "An administrator broke it")
         await page.click("#state button", "Dismiss")
-        await page.until(_shows("This ends the elections of shop"))
+        await page.until_shows("This ends the elections of shop")
 
 
 async def test_a_narrow_token_browses_its_own_locks_and_cannot_break_them() -> None:
-    async with serving(gate=gate_with('lock = ["job-*"]')) as api, browsing() as page:
+    async with (
+        serving(gate=gate_with('lock = ["job-*"]')) as api,
+        browsing(width=360, height=700) as page,
+    ):
         await asyncio.gather(*(_take(api, f"job-{n:03}") for n in range(1_000)))
         await _take(api, "job-last", holder=MARKUP)
         await _take(api, "hidden", holder=MARKUP)
-        await page.look(width=360, height=700)
         await page.open(
             api.url.replace("//", f"//me:{TOKENS['guest'][0]}@") + "/#/locks"
         )
 
-        await page.until(_shows("job-999", "You see only", "Only an administrator"))
+        await page.until_shows("job-999", "You see only", "Only an administrator")
         await page.click("a", "Next page")
-        await page.until(f"{_shows('job-last')} && !{_shows('job-999')}")
+        await page.until_shows("job-last")
+        assert "job-999" not in await page.text()
         await page.write("job-05", into="input[name=search]")
-        await page.until(_shows("job-050"))
+        await page.until_shows("job-050")
         await page.write("<img", into="input[name=search]")
-        await page.until(_shows("job-last", MARKUP, "ops"))
-        assert not await page.tell(_shows("hidden"))
-        assert not await page.tell("Boolean(document.querySelector('#locks button'))")
+        await page.until_shows("job-last", MARKUP, "ops")
+        assert "hidden" not in await page.text()
+        assert not await page.has("#locks button")
         assert await page.tell("document.documentElement.scrollWidth <= 360")
         assert page.complaints == []
 
@@ -78,4 +77,4 @@ async def test_the_page_says_that_a_restored_cluster_grants_no_lock() -> None:
 
         await page.click("header a", "Locks")
 
-        await page.until(_shows("The cluster was restored", "No lock is held."))
+        await page.until_shows("The cluster was restored", "No lock is held.")

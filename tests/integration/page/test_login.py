@@ -12,12 +12,8 @@ from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser
 
-LIVE = "document.getElementById('live')?.textContent == 'live'"
-ASKED = "document.querySelector('.login #token')"
-
-
-def _shows(text: str) -> str:
-    return f"document.body.innerText.includes({text!r})"
+LIVE = "#live:text-is('live')"
+ASKED = ".login #token"
 
 
 def _other(page: Page) -> list[str]:
@@ -37,10 +33,10 @@ async def test_a_token_for_keys_is_found_in_pasted_text() -> None:
     gate = Gate(read(token_file.entry("ops", {}, admin=True) % digest))
     async with running(gate=gate) as harness, browsing() as page:
         await page.open(harness.url)
-        await page.until(ASKED)
+        await page.until_has(ASKED)
         await page.write(f"CONSUL_HTTP_TOKEN={token}", into="#token")
         await page.press("Enter")
-        await page.until(LIVE)
+        await page.until_has(LIVE)
 
 
 async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
@@ -48,20 +44,21 @@ async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
     async with running(gate=gate_of("ops", "shop")) as harness, browsing() as page:
         await _catalog(harness)
         await page.open(f"{harness.url}/#/services/shop")
-        await page.until(f"document.activeElement == {ASKED}")
+        await page.until_has(f"{ASKED}:focus")
         await page.write("wrong")
         await page.press("Enter")
-        await page.until(_shows("Not logged in: the registry does not know this token"))
+        await page.until_shows("Not logged in: the registry does not know this token")
         await page.write("two words", into="#token")
         await page.press("Enter")
-        await page.until(_shows("Not logged in: a token cannot contain spaces"))
+        await page.until_shows("Not logged in: a token cannot contain spaces")
 
         await page.write(f' "Authorization: Bearer {token}"\n', into="#token")
         await page.press("Enter")
-        await page.until(f"{LIVE} && {_shows('10.0.0.1:80')}")
+        await page.until_has(LIVE)
+        await page.until_shows("10.0.0.1:80")
         assert await page.tell("location.hash") == "#/services/shop"
         await page.click(".who a", "shop")
-        await page.until(_shows("You are logged in as shop"))
+        await page.until_shows("You are logged in as shop")
         rights = (
             "[...document.querySelectorAll('[data-right] b')].map(b => b.innerText)"
         )
@@ -74,13 +71,14 @@ async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
         ]
 
         await page.click("button", "Log out")
-        await page.until(ASKED)
+        await page.until_has(ASKED)
         left = "JSON.stringify([{...sessionStorage}, {...localStorage}, location.href])"
         assert token not in await page.tell(left)
-        assert not await page.tell(_shows("shop"))
-        await page.tell("history.back()")
-        await page.until(f"location.hash == '#/services/shop' && {ASKED}")
-        assert not await page.tell(_shows("10.0.0.1"))
+        assert "shop" not in await page.text()
+        await page.back()
+        await page.until("location.hash == '#/services/shop'")
+        await page.until_has(ASKED)
+        assert "10.0.0.1" not in await page.text()
         assert _other(page) == []
 
 
@@ -91,16 +89,18 @@ async def test_a_removed_token_ends_the_view_and_says_why() -> None:
         await page.open(f"{harness.url}/#/services")
         await page.write(TOKENS["shop"][0], into="#token")
         await page.press("Enter")
-        await page.until(LIVE)
+        await page.until_has(LIVE)
 
         gate.tokens = gate_of("ops").tokens
 
-        await page.until(f"{ASKED} && {_shows('it may have been removed')}")
-        assert not await page.tell(_shows("billing"))
+        await page.until_has(ASKED)
+        await page.until_shows("it may have been removed")
+        assert "billing" not in await page.text()
         await page.write(TOKENS["ops"][0], into="#token")
         await page.press("Enter")
-        await page.until(f"{LIVE} && {_shows('billing')}")
-        assert not await page.tell(_shows("it may have been removed"))
+        await page.until_has(LIVE)
+        await page.until_shows("billing")
+        assert "it may have been removed" not in await page.text()
         assert _other(page) == []
 
 
@@ -109,12 +109,13 @@ async def test_a_token_in_the_address_logs_in_until_one_logs_out() -> None:
         await _catalog(harness)
         url = harness.url.replace("://", f"://me:{TOKENS['ops'][0]}@")
         await page.open(f"{url}/#/services")
-        await page.until(f"{LIVE} && {_shows('billing')}")
+        await page.until_has(LIVE)
+        await page.until_shows("billing")
         assert page.complaints == []
 
         await page.click("button", "Log out")
 
-        await page.until(ASKED)
+        await page.until_has(ASKED)
 
 
 async def test_a_token_with_a_limit_per_second_is_not_locked_out() -> None:
@@ -126,7 +127,8 @@ async def test_a_token_with_a_limit_per_second_is_not_locked_out() -> None:
         await page.write(TOKENS["shop"][0], into="#token")
         await page.press("Enter")
 
-        await page.until(f"{LIVE} && {_shows('billing')}")
+        await page.until_has(LIVE)
+        await page.until_shows("billing")
 
 
 async def test_a_token_for_names_that_begin_alike_asks_for_one() -> None:
@@ -137,15 +139,16 @@ async def test_a_token_for_names_that_begin_alike_asks_for_one() -> None:
         await page.open(f"{harness.url}/#/services")
         await page.write(TOKENS["guest"][0], into="#token")
         await page.press("Enter")
-        await page.until(_shows("Your token may see only sho*"))
-        await page.until(_shows("This page cannot list the services."))
-        assert not await page.tell(_shows("not connected"))
+        await page.until_shows("Your token may see only sho*")
+        await page.until_shows("This page cannot list the services.")
+        assert "not connected" not in await page.text()
 
         await page.write("shop", into="[name=service]")
         await page.press("Enter")
 
-        await page.until(f"{LIVE} && {_shows('shop')}")
-        assert not await page.tell(_shows("billing"))
+        await page.until_has(LIVE)
+        await page.until_shows("shop")
+        assert "billing" not in await page.text()
         assert _other(page) == []
 
 
@@ -157,8 +160,8 @@ async def test_a_token_that_may_see_nothing_is_told_so() -> None:
         await page.write(token, into="#token")
         await page.press("Enter")
 
-        await page.until(_shows("Your token may not see any service"))
-        await page.until(f"!{_shows('Loading')} && !{_shows('not connected')}")
+        await page.until_shows("Your token may not see any service")
+        await page.until("!/Loading|not connected/.test(document.body.innerText)")
 
 
 async def test_a_token_that_only_reads_is_not_offered_to_register() -> None:
@@ -167,4 +170,4 @@ async def test_a_token_that_only_reads_is_not_offered_to_register() -> None:
         await page.write(TOKENS["guest"][0], into="#token")
         await page.press("Enter")
 
-        await page.until("document.querySelector('.title button')?.disabled")
+        await page.until_has(".title button:disabled")

@@ -10,8 +10,8 @@ from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser
 
-CLUSTER = "(document.getElementById('cluster')?.innerText ?? '')"
-SERVICES = "(document.getElementById('summary')?.innerText ?? '')"
+CLUSTER = "#cluster"
+SERVICES = "#summary"
 TROUBLED = "[...document.querySelectorAll('#degraded li b')].map(a => a.textContent)"
 CHANGES = "[...document.querySelectorAll('.history li')].map(l => l.innerText)"
 PLOTS = "[...document.querySelectorAll('[role=slider]')]"
@@ -28,10 +28,6 @@ async def _fail(harness: Harness, service_id: str) -> None:
     assert answer.status == 200
 
 
-def _has(text: str, where: str = "document.body.innerText") -> str:
-    return f"{where}.includes({json.dumps(text)})"
-
-
 async def test_cluster_and_services_are_judged_apart() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
@@ -40,26 +36,24 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         for number in range(11):
             await harness.add(f"job-{number}")
         await page.open(harness.url)
-        await page.until(_has("All 12 services are healthy", SERVICES))
-        await page.until(_has("The cluster is healthy", CLUSTER))
-        assert await page.tell(
-            _has("leader is a; 3 of 3 replicas are reachable", CLUSTER)
-        )
-        assert not await page.tell(_has("Try:"))
+        await page.until_shows("All 12 services are healthy", within=SERVICES)
+        await page.until_shows("The cluster is healthy", within=CLUSTER)
+        assert "leader is a; 3 of 3 replicas are reachable" in await page.text(CLUSTER)
+        assert "Try:" not in await page.text()
 
         # A lost replica is no trouble of the services.
         harness.consensus.lose("b")
-        await page.until(_has("works, with 1 problem", CLUSTER))
-        assert await page.tell(_has("b does not answer a", CLUSTER))
-        assert await page.tell(_has("start it again on its data directory", CLUSTER))
-        assert await page.tell(_has("are healthy", SERVICES))
+        await page.until_shows("works, with 1 problem", within=CLUSTER)
+        assert "b does not answer a" in await page.text(CLUSTER)
+        assert "start it again on its data directory" in await page.text(CLUSTER)
+        assert "are healthy" in await page.text(SERVICES)
 
         # Of many services that are down, it describes some and names the others.
         await _fail(harness, "shop-2")
         for number in range(9):
             await _fail(harness, f"job-{number}-1")
-        await page.until(_has("9 services are down", SERVICES))
-        assert await page.tell(_has("1 service is degraded", SERVICES))
+        await page.until_shows("9 services are down", within=SERVICES)
+        assert "1 service is degraded" in await page.text(SERVICES)
         assert await page.tell(TROUBLED) == ["shop"]
         await page.until(
             "document.querySelectorAll('#down .others span a').length == 4"
@@ -67,7 +61,7 @@ async def test_cluster_and_services_are_judged_apart() -> None:
         await page.click("#summary a", "1 degraded")
         await page.until("document.querySelectorAll('.row').length == 1")
         assert await page.tell("document.querySelector('.row b').textContent") == "shop"
-        await page.tell("history.back()")
+        await page.back()
         await page.click("#summary a", "10 unhealthy")
         await page.until("document.querySelectorAll('.row').length == 10")
         assert page.complaints == []
@@ -78,19 +72,25 @@ async def test_nothing_is_called_well_that_is_not_known() -> None:
         harness.consensus.elect_all()
         await harness.add("shop")
         await page.open(harness.url)
-        await page.until(_has("The only service is healthy", SERVICES))
+        await page.until_shows("The only service is healthy", within=SERVICES)
         await page.tell(f"({TOO_MANY})(100001)")
-        await page.until(_has("more than this page can hold"))
-        assert await page.tell(_has("The only service is healthy", SERVICES))
+        await page.until_shows("more than this page can hold")
+        assert "The only service is healthy" in await page.text(SERVICES)
         await page.tell(f"({TOO_MANY})(0)")
         harness.consensus.silent_leader(7.0)
-        await page.until(_has("Writes fail at this replica", CLUSTER))
-        await page.until(_has("The current state of the services is unknown", SERVICES))
+        await page.until_shows("Writes fail at this replica", within=CLUSTER)
+        await page.until_shows(
+            "The current state of the services is unknown", within=SERVICES
+        )
 
         await harness.server.stop()
 
-        await page.until(_has("The current state of the cluster is unknown", CLUSTER))
-        await page.until(_has("The current state of the services is unknown", SERVICES))
+        await page.until_shows(
+            "The current state of the cluster is unknown", within=CLUSTER
+        )
+        await page.until_shows(
+            "The current state of the services is unknown", within=SERVICES
+        )
         level = "document.querySelector('#summary .mark').dataset.level"
         assert await page.tell(level) == "calm"
         states = "[...document.querySelectorAll('[data-replica] .mark')]"
@@ -119,8 +119,8 @@ async def test_latest_changes_include_those_from_before_the_page() -> None:
 async def test_an_empty_registry_shows_the_command_that_fills_it() -> None:
     async with running() as harness, browsing() as page:
         await page.open(harness.url)
-        await page.until(_has("No service is registered", SERVICES))
-        await page.until("document.querySelector('.copyable')")
+        await page.until_shows("No service is registered", within=SERVICES)
+        await page.until_has(".copyable")
         line = await page.tell("document.querySelector('.copyable pre').textContent")
         _, url, _, body = line.split(" ", 3)
         assert url == f"{harness.url}/register"
@@ -137,8 +137,8 @@ async def test_an_empty_registry_shows_the_command_that_fills_it() -> None:
             "POST", "/register", body=json.loads(body.strip("'"))
         )
         assert answer.status == 200
-        await page.until(_has("The only service is healthy", SERVICES))
-        assert not await page.tell("document.querySelector('.copyable')")
+        await page.until_shows("The only service is healthy", within=SERVICES)
+        assert not await page.has(".copyable")
         assert page.complaints == []
 
 
@@ -176,36 +176,35 @@ async def test_graphs_tell_their_values_to_the_mouse_and_the_keyboard() -> None:
 
         box = await page.tell(f"{PLOTS}[0].getBoundingClientRect().toJSON()")
         at = {"x": box["x"] + box["width"] / 2, "y": box["y"] + 20}
-        await page.call("Input.dispatchMouseEvent", type="mouseMoved", **at)
+        await page.do(page.tab.mouse.move(**at))
         await page.until(f"/^at .* all (29|30|31).s$/.test({_values(page)})")
         assert page.complaints == []
 
 
 async def test_a_replica_has_a_view_of_its_own() -> None:
-    async with running() as harness, browsing() as page:
+    async with running() as harness, browsing(width=390, height=800) as page:
         harness.consensus.elect_all()
         harness.consensus.lose("b")
-        await page.look(width=390, height=800)
         await page.open(harness.url)
         await page.until("document.querySelectorAll('[data-replica]').length == 3")
-        await page.until(_has("Register the first service".upper()))
-        assert await page.tell(_has("registry dev --demo"))
+        await page.until_shows("Register the first service".upper())
+        assert "registry dev --demo" in await page.text()
         assert await page.tell("document.documentElement.scrollWidth") <= 390
         await page.click("[data-replica] a", "b")
-        await page.until(_has("Replica b"))
+        await page.until_shows("Replica b")
         for told in (
             "unreachable",
             "http://b.invalid:8100",
             "10.0.0.2",
             "b does not answer a",
         ):
-            assert await page.tell(_has(told)), told
+            assert told in await page.text(), told
         own = "document.querySelector('#main > p a').href"
         assert await page.tell(own) == "http://b.invalid:8100/#/replicas/b"
 
         await page.tell("location.hash = '#/replicas/a'")
-        await page.until(_has("1.0 GiB"))
-        assert await page.tell(_has("a certificate or the shared key"))
+        await page.until_shows("1.0 GiB")
+        assert "a certificate or the shared key" in await page.text()
         await page.tell("location.hash = '#/replicas/z'")
-        await page.until(_has("of this name. Its replicas are a, b, c."))
+        await page.until_shows("of this name. Its replicas are a, b, c.")
         assert page.complaints == []

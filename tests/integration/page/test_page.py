@@ -9,12 +9,12 @@ from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
-from tests.support.machine.browser import SHIFT, Page, browsing
+from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser
 
 ORDER = "[...document.querySelectorAll('.row b')].map(b => b.textContent)"
-LIVE = "document.getElementById('live')?.textContent == 'live'"
+LIVE = "#live:text-is('live')"
 MARKUP = "<img src=x onerror=alert(1)>"
 OWNER = {"owner": MARKUP}
 COUNT_ATTEMPTS = """{
@@ -25,10 +25,6 @@ COUNT_ATTEMPTS = """{
         return send(url, options);
     };
 }"""
-
-
-def _shows(text: str) -> str:
-    return f"document.body.innerText.includes({text!r})"
 
 
 async def test_the_list_is_live_and_shows_problems_first() -> None:
@@ -45,9 +41,9 @@ async def test_the_list_is_live_and_shows_problems_first() -> None:
         await page.until(f"{ORDER}[0] == 'search'")
         await page.tell("location.hash = '#/services?level=bad'")
         await page.until(f"{ORDER} == 'search'")
-        await page.tell("history.back()")
+        await page.back()
 
-        await page.until(_shows(MARKUP))
+        await page.until_shows(MARKUP)
         assert await page.tell("document.images.length") == 0
         await harness.request("DELETE", "/deregister/api-1")
         await page.until(f"{ORDER}.length == 2")
@@ -60,7 +56,7 @@ async def test_hidden_characters_are_shown() -> None:
         await harness.add("api", metadata={"owner": text})
         await page.open(f"{harness.url}/#/services/api/api-1")
 
-        await page.until(_shows(visible(text).replace("\\x9b", "\\u009b")))
+        await page.until_shows(visible(text).replace("\\x9b", "\\u009b"))
         assert page.complaints == []
 
 
@@ -71,21 +67,21 @@ async def test_a_person_searches_filters_and_comes_back() -> None:
         await harness.add("billing", zone="eu", tags=["blue"], metadata=OWNER)
         await harness.add("billing", 2, zone="us", metadata=OWNER)
         await page.open(harness.url)
-        await page.until(LIVE)
+        await page.until_has(LIVE)
         await page.press("/")
         for letter in "bill":
             await page.press(letter)
         await page.until(f"{ORDER} == 'billing'")
         assert await page.tell("location.hash") == "#/services?text=bill"
 
-        await page.tell("document.querySelector('select[name=zone]').focus()")
+        await page.focus("select[name=zone]")
         await page.press("u")
         await page.until("location.hash == '#/services?text=bill&zone=us'")
-        await page.until(_shows("1 match"))
+        await page.until_shows("1 match")
 
         await page.click(".row")
         await page.until("location.hash.startsWith('#/services/billing')")
-        await page.tell("history.back()")
+        await page.back()
         await page.until(f"{ORDER} == 'billing'")
         assert await page.tell("location.hash") == "#/services?text=bill&zone=us"
         await page.click("button", "Clear the filter")
@@ -103,9 +99,9 @@ async def test_a_search_explains_a_service_that_has_gone() -> None:
 
         await harness.request("DELETE", "/deregister/billing-1")
 
-        await page.until(_shows("No service matches"))
+        await page.until_shows("No service matches")
         await page.write("billing", into="#search")
-        await page.until(_shows("deregistered"))
+        await page.until_shows("deregistered")
 
 
 async def test_the_page_can_follow_one_service_only() -> None:
@@ -116,17 +112,17 @@ async def test_the_page_can_follow_one_service_only() -> None:
         await page.until(f"{ORDER} == 'billing'")
 
         await page.open(f"{harness.url}/?services=api")
-        await page.until(_shows("did you mean service?"))
+        await page.until_shows("did you mean service?")
 
 
 async def test_a_mistyped_address_is_harmless() -> None:
     async with running() as harness, browsing() as page:
         await harness.add("api", metadata=OWNER)
         await page.open(f"{harness.url}/#10%")
-        await page.until(_shows("No service matches"))
+        await page.until_shows("No service matches")
 
         await page.open(f"{harness.url}/?x#/nowhere/50%")
-        await page.until(_shows("Page not found"))
+        await page.until_shows("Page not found")
         assert page.complaints == []
 
 
@@ -134,11 +130,11 @@ async def test_a_lost_connection_is_shown() -> None:
     async with running() as harness, browsing() as page:
         await harness.add("api", metadata=OWNER)
         await page.open(f"{harness.url}/#/services")
-        await page.until(LIVE)
+        await page.until_has(LIVE)
 
         await harness.server.stop()
 
-        await page.until(_shows("No live connection to this replica"))
+        await page.until_shows("No live connection to this replica")
         assert await page.tell(ORDER) == ["api"]
 
         # An attempt to connect brings no news, so the time of the state stays.
@@ -155,37 +151,43 @@ async def test_the_page_connects_again_after_a_503_and_a_restart() -> None:
         await harness.add("api", metadata=OWNER)
         harness.consensus.not_caught_up()
         await page.open(harness.url)
-        await page.until(_shows("No live connection to this replica ("))
+        await page.until_shows("No live connection to this replica (")
 
         await harness.consensus.elect()
-        await page.until(LIVE)
+        await page.until_has(LIVE)
 
         port = harness.port
         await harness.server.stop()
-        await page.until(f"!({LIVE})")
+        await page.until_gone(LIVE)
         context = context_of(UseCases(clock=LoopClock(), gathers=True))
         again = server_of(context, host=LOOPBACK, port=port)
         await again.start()
         try:
-            await page.until(LIVE)
+            await page.until_has(LIVE)
         finally:
             await again.stop()
 
 
 async def test_the_page_fits_a_phone_and_has_a_dark_mode() -> None:
-    async with running() as harness, browsing() as page:
+    async with running() as harness, browsing(width=390, height=740) as page:
         await harness.add("a-service-with-a-name-" + "x" * 60, metadata=OWNER)
-        await page.look(width=390, height=740)
         await page.open(f"{harness.url}/#/services")
         await page.until(f"{ORDER}.length == 1")
         colour = "getComputedStyle(document.body).backgroundColor"
         light = await page.tell(colour)
-        await page.look(width=390, height=740, dark=True)
+        await page.do(page.tab.emulate_media(color_scheme="dark"))
 
         assert await page.tell(colour) != light
-        for place in ("#/services", "#/", "#/register", "#/replicas/a"):
-            await page.tell(f"location.hash = {place!r}")
-            await page.until("document.querySelector('main h1')")
+        # Each part of a view has its own request, and may widen the page when it comes.
+        for place, *parts in (
+            ("#/services", ".row[data-level=ok]"),
+            ("#/", "#summary .counts", "[data-replica]", ".history a"),
+            ("#/register", "#field-name"),
+            ("#/replicas/a", ".title h1:text('Replica a')"),
+        ):
+            await page.open(f"{harness.url}/{place}")
+            for part in parts:
+                await page.until_has(part)
             assert await page.tell("document.documentElement.scrollWidth") <= 390, place
 
 
@@ -196,9 +198,9 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
             names = [f"service-{n:05}" for n in range(start, start + 500)]
             await asyncio.gather(*(harness.add(name, metadata=OWNER) for name in names))
         await page.open(f"{harness.url}/#/services")
-        await page.until(_shows("10,000 services"))
+        await page.until_shows("10,000 services")
         await _drawn(page, "service-00000")
-        assert await page.tell(_shows("The search above finds the rest"))
+        assert "The search above finds the rest" in await page.text()
 
         await page.press("End")
         await _drawn(page, "service-09999")
@@ -209,17 +211,19 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
         # With the keyboard alone: each row follows the one before, also unseen ones.
         await page.press("Home")
         await _drawn(page, "service-00000")
-        await page.tell("document.querySelector('.row').focus()")
-        for _ in range(40):
+        await page.focus(".row")
+        for number in range(1, 41):
+            # The list adds rows with the next frame. A test can press keys faster.
+            row = f".row[href$=service-{number:05}]"
+            await page.until_has(row)
             await page.press("Tab")
-        await page.until("document.activeElement.textContent.includes('service-00040')")
+            assert await page.has(f"{row}:focus"), number
 
         await page.write("service-04321", into="#search")
         await page.until(f"{ORDER} == 'service-04321'")
         note = {"status": "unhealthy"}
         await harness.request("POST", "/heartbeat/service-00007-1", body=note)
         await page.write("", into="#search")
-        await page.press("Backspace")
         await page.until(f"{ORDER}[0] == 'service-00007'")
         assert page.complaints == []
 
@@ -239,18 +243,17 @@ async def test_the_page_starts_in_a_tab_in_the_background() -> None:
     """
     async with running() as harness, browsing() as page:
         await harness.add("api", metadata=OWNER)
-        await page.call("Page.enable")
-        await page.call("Page.addScriptToEvaluateOnNewDocument", source=hidden)
+        await page.do(page.tab.add_init_script(hidden))
         await page.open(f"{harness.url}/#/services")
 
-        await page.until(f"{LIVE} && {ORDER} == 'api'")
+        await page.until_has(LIVE)
+        await page.until(f"{ORDER} == 'api'")
 
 
 async def test_the_back_button_returns_to_the_same_place_in_a_long_list() -> None:
-    async with running() as harness, browsing() as page:
+    async with running() as harness, browsing(width=1000, height=600) as page:
         tags = [letter * 60 for letter in "abcd"]  # They wrap, so the rows are tall.
         await asyncio.gather(*(harness.add(f"s-{n:03}", tags=tags) for n in range(500)))
-        await page.look(width=1000, height=600)
         await page.open(f"{harness.url}/#/services")
         await _drawn(page, "s-000")
         for name in ("s-100", "s-200"):
@@ -261,7 +264,7 @@ async def test_the_back_button_returns_to_the_same_place_in_a_long_list() -> Non
         await page.until("document.activeElement.textContent == 's-200'")
         assert await page.tell("scrollY") == 0
 
-        await page.tell("history.back()")
+        await page.back()
 
         await page.until("document.activeElement.textContent == 'Services'")
         await _drawn(page, "s-200")
@@ -279,11 +282,10 @@ async def test_a_filter_says_that_it_does_not_offer_all_tags() -> None:
 
 
 async def test_the_row_with_the_focus_can_be_seen() -> None:
-    async with running() as harness, browsing() as page:
+    async with running() as harness, browsing(width=390, height=740) as page:
         await asyncio.gather(
             *(harness.add(f"s-{n:03}", metadata=OWNER) for n in range(60))
         )
-        await page.look(width=390, height=740)
         await page.open(f"{harness.url}/#/services")
         await _drawn(page, "s-000")
         await page.tell("scrollTo(0, document.body.scrollHeight)")
@@ -293,7 +295,7 @@ async def test_the_row_with_the_focus_can_be_seen() -> None:
         top = "document.activeElement.getBoundingClientRect().top"
         header = "document.querySelector('header').offsetHeight"
         for number in range(58, 44, -1):
-            await page.press("Tab", SHIFT)
+            await page.press("Shift+Tab")
             await page.until(f"document.activeElement.hash.endsWith('s-{number:03}')")
             assert await page.tell(f"{top} >= {header}"), number
         ring = "getComputedStyle(document.activeElement).outlineOffset"

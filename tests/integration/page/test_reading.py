@@ -25,10 +25,6 @@ TEXTS = """[document.body.innerText, ...['title', 'aria-valuetext'].flatMap(name
 TIME = re.compile(r"(?<![T:.\d])\d\d?:\d\d(?::\d\d)?(?!\d)(?:\s[AP]M)?(.{0,6})")
 
 
-def _shows(text: str) -> str:
-    return f"document.querySelector('main').textContent.includes({text!r})"
-
-
 async def _finds(page: Page, text: str) -> None:
     """``window.find`` searches like ctrl-F."""
     await page.until(f"getSelection().empty() ?? window.find({text!r})")
@@ -50,12 +46,11 @@ async def test_the_browser_finds_the_last_row_of_some_hundred() -> None:
             await page.open(f"{harness.url}/#/{place}")
             for text in texts:
                 await _finds(page, text)
-            assert not await page.tell(_shows("finds the rest"))
+            assert not await page.has("main", "finds the rest")
 
 
 async def test_every_time_is_local_and_names_its_zone() -> None:
-    async with running() as harness, browsing() as page:
-        await page.call("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
+    async with running() as harness, browsing(timezone_id="Asia/Tokyo") as page:
         last_hour = harness.context.versions.last_hour
         last_hour.restored()
         for number, ago_ms in ((1, 120_000), (2, 0)):
@@ -63,9 +58,9 @@ async def test_every_time_is_local_and_names_its_zone() -> None:
             await last_hour.look(harness.cases.clock.wall_ms() - ago_ms)
         await harness.request("POST", "/heartbeat/shop-1", body={"status": "unhealthy"})
         await page.open(f"{harness.url}/#/services/shop")
-        await page.until(_shows("is unhealthy since"))
-        await page.until("document.querySelector('.marks time')")
-        await page.tell("document.querySelector('.plot').focus()")
+        await page.until_has("main", "is unhealthy since")
+        await page.until_has(".marks time")
+        await page.focus(".plot")
         await page.press("Home")
         await page.until("document.querySelector('figcaption .dim').innerText != 'now'")
         texts = await page.tell(TEXTS)
@@ -73,7 +68,7 @@ async def test_every_time_is_local_and_names_its_zone() -> None:
         assert all("GMT+9" in tip for tip in await page.tell(tips))
 
         await harness.server.stop()
-        await page.until("document.body.innerText.includes('shows the state at')")
+        await page.until_shows("shows the state at")
         texts += await page.tell(TEXTS)
 
         assert set(TIME.findall(texts)) == {" GMT+9"}
@@ -96,9 +91,9 @@ async def test_long_texts_are_not_cut_off_in_a_wide_window() -> None:
             (f"map/{NAME}", ".around .map-node"),
         ):
             await page.open(f"{harness.url}/#/{place}")
-            await page.until(f"document.querySelector({part!r})")
+            await page.until_has(part)
             for width in (1280, 1920):
-                await page.look(width=width, height=900)
+                await page.resize(width=width, height=900)
                 assert await page.tell(CUT_OFF) == [], (place, width)
                 used = await page.tell("document.querySelector('main').offsetWidth")
                 assert used > 0.9 * width

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.browser
 
 MARKUP = "<img src=x onerror=alert(1)>"
 RUNBOOK = "https://wiki.example/checkout"
-GREEN = "document.querySelector('main [data-level=ok]:not(#cluster, .instance, .mark)')"
+GREEN = "main [data-level=ok]:not(#cluster, .instance, .mark)"
 # Counts the page's requests for states. `window.answer(send)` may answer them.
 INTERCEPT = """{
     const send = fetch;
@@ -24,12 +24,6 @@ INTERCEPT = """{
     };
 }"""
 STATES = "import('./page/states.js').then(({ states }) => %s)"
-
-
-def _has(selector: str, *texts: str) -> str:
-    has_all = f"{json.dumps(texts)}.every(text => e.textContent.includes(text))"
-    found = f"document.querySelectorAll({json.dumps(selector)})"
-    return f"[...{found}].some(e => {has_all})"
 
 
 def _hide(*, hidden: bool) -> str:
@@ -44,20 +38,20 @@ async def test_a_lost_instance_degrades_its_service_in_each_view():
         await at.crash("shop")
         await note_callers(at.api, [("web", "shop")])
         await page.open(at.api.url)
-        await page.until(_has("#degraded", "shop degraded 1 listed, 1 lost", "by web"))
-        assert await page.tell(_has("#summary", "1 service is degraded"))
+        await page.until_has("#degraded", "shop degraded 1 listed, 1 lost", "by web")
+        assert await page.has("#summary", "1 service is degraded")
 
         await page.click("header a", "1 degraded")
-        await page.until(_has(".row[data-level=warn]", "degraded", "1 listed, 1 lost"))
+        await page.until_has(".row[data-level=warn]", "degraded", "1 listed, 1 lost")
         await page.click("nav a", "Map")
-        await page.until(_has(".map-node[data-level=warn]", "shop", "degraded"))
+        await page.until_has(".map-node[data-level=warn]", "shop", "degraded")
         await page.tell("location.hash = '#/services/shop'")
-        await page.until(_has(".title [data-level=warn]", "degraded: 1 listed, 1 lost"))
+        await page.until_has(".title [data-level=warn]", "degraded: 1 listed, 1 lost")
 
         await page.click("#state button", "Dismiss")
-        await page.until(_has("dialog", "forgets the lost instances"))
+        await page.until_has("dialog", "forgets the lost instances")
         await page.click("dialog button.main")
-        await page.until(_has(".title [data-level=ok]", "healthy: 1 listed"))
+        await page.until_has(".title [data-level=ok]", "healthy: 1 listed")
         assert page.complaints == []
 
 
@@ -78,33 +72,32 @@ async def test_crashes_calls_and_policies_are_problems_of_listed_services():
         )
         await page.open(at.api.url)
 
-        await page.until(_has("#down li", "It keeps crashing", "team-pay", "Dismiss"))
-        assert await page.tell(_has("#down li", "to version v1", *hostile.values()))
-        assert not await page.tell(_has("#down li", "search", "Dismiss"))
+        await page.until_has("#down li", "It keeps crashing", "team-pay", "Dismiss")
+        assert await page.has("#down li", "to version v1", *hostile.values())
+        assert not await page.has("#down li", "search", "Dismiss")
         failing = ("6 % of the reported calls fail", "Called by web")
-        assert await page.tell(_has("#degraded li", *failing))
+        assert await page.has("#degraded li", *failing)
         links = "[...document.querySelectorAll('.contact a')].map(a => a.href)"
         assert await page.tell(links) == [RUNBOOK]
         assert await page.tell("document.images.length") == 0
         await page.until("document.title.includes('2 services are down')")
 
         await page.click("#down a", "checkout")
-        await page.until(_has("#state", "keeps crashing", "Try:", "team-pay", RUNBOOK))
+        await page.until_has("#state", "keeps crashing", "Try:", "team-pay", RUNBOOK)
         assert page.complaints == []
 
 
 async def test_many_outages_get_one_line_and_leave_room_for_the_rest():
-    async with bed() as at, browsing() as page:
+    async with bed() as at, browsing(width=390, height=800) as page:
         for port in range(1, 61):
             await at.crash(f"job-{port}", port=port)
-        await page.look(width=390, height=800)
         await page.open(at.api.url)
 
-        await page.until(_has("h1 + #together", "60 services went down within one"))
-        assert await page.tell(_has("#together", "and 57 more", "the host 10.0.0.1"))
-        assert not await page.tell(_has("#together", "Z ("))
+        await page.until_has("h1 + #together", "60 services went down within one")
+        assert await page.has("#together", "and 57 more", "the host 10.0.0.1")
+        assert not await page.has("#together", "Z (")
         assert await page.tell("document.querySelectorAll('#down li').length") == 5
-        assert await page.tell(_has("#down .others", "and 5 more"))
+        assert await page.has("#down .others", "and 5 more")
         assert await page.tell("document.documentElement.scrollWidth") <= 390
 
         # The focus stays on a service that moves in the list, also in older browsers.
@@ -125,14 +118,14 @@ async def test_no_service_is_called_healthy_if_the_problems_are_cut():
         for port in (1, 2):
             await at.crash(f"job-{port}", port=port)
         await page.open(f"{at.api.url}/#/services")
-        await page.until(_has(".row[data-level=ok]", "api", "healthy"))
+        await page.until_has(".row[data-level=ok]", "api", "healthy")
 
         fewer = "(states.question.path = 'states?limit=1', states.refresh())"
         await page.tell(STATES % fewer)
 
-        await page.until(_has("#gap", "1 of them are left out"))
-        assert await page.tell(_has(".row[data-level=calm]", "api", "unknown"))
-        assert await page.tell(_has("header", "2 down"))
+        await page.until_has("#gap", "1 of them are left out")
+        assert await page.has(".row[data-level=calm]", "api", "unknown")
+        assert await page.has("header", "2 down")
 
 
 async def test_an_idle_service_names_the_maintenance():
@@ -141,14 +134,14 @@ async def test_an_idle_service_names_the_maintenance():
         await at.send("PUT", "/machines/10.0.0.1/maintenance", {"reason": "new disk"})
         # Links with the former word still find drained instances.
         await page.open(f"{at.api.url}/#/services?status=draining")
-        await page.until(_has(".row[data-level=calm]", "idle", "1 drained", "new disk"))
+        await page.until_has(".row[data-level=calm]", "idle", "1 drained", "new disk")
 
         await at.send("DELETE", f"/deregister/{service_id}?crashed=killed")
         await page.tell("location.hash = '#/services/db'")
 
-        await page.until(_has("#state", "db is idle", "was in maintenance: new disk"))
-        await page.until("!document.querySelector('.instance')")
-        assert not await page.tell(_has("main", "calls to it fail"))
+        await page.until_has("#state", "db is idle", "was in maintenance: new disk")
+        await page.until_gone(".instance")
+        assert not await page.has("main", "calls to it fail")
         assert await page.tell("document.title") == "db · service-registry"
 
 
@@ -156,18 +149,18 @@ async def test_an_expectation_is_set_and_removed_with_the_keyboard():
     async with bed() as at, browsing() as page:
         await at.start("shop", metadata={"registry-expect": 1})
         await page.open(f"{at.api.url}/#/services/shop")
-        await page.until(_has(".expectation", "Expected: 1 instance", "its metadata"))
+        await page.until_has(".expectation", "Expected: 1 instance", "its metadata")
 
-        await page.tell("document.querySelector('.expectation button').focus()")
+        await page.focus(".expectation button")
         await page.press("Enter")
         await page.write("3", into="dialog input")
         await page.press("Enter")
-        await page.until(_has(".title", "degraded: 1 listed of 3 expected"))
+        await page.until_has(".title", "degraded: 1 listed of 3 expected")
         assert await page.tell("document.activeElement.textContent") == "Expect …"
 
         await page.click("button", "Remove the expectation")
         await page.click("dialog button.main")
-        await page.until(_has(".title", "healthy: 1 listed of 1 expected"))
+        await page.until_has(".title", "healthy: 1 listed of 1 expected")
         assert page.complaints == []
 
 
@@ -177,23 +170,23 @@ async def test_without_an_answer_each_state_is_unknown():
         await at.crash("checkout", "10.0.0.2")
         await note_callers(at.api, [("web", "shop")])
         await page.open(at.api.url)
-        await page.until(_has("#down[data-level=bad]", "checkout"))
+        await page.until_has("#down[data-level=bad]", "checkout")
 
         await page.tell(INTERCEPT)
         await page.tell("window.answer = async () => new Response('', {status: 404})")
         await page.tell(STATES % "states.refresh()")
 
-        await page.until(_has("#summary", "is unknown", "an older version"))
-        assert await page.tell(_has("#down[data-level=calm]", "Last known as down"))
-        assert await page.tell(_has("header", "states unknown"))
-        for address, shown in (
-            ("services", _has(".row", "shop", "unknown")),
-            ("map", _has(".map-node", "shop", "unknown")),
-            ("services/shop", _has("#state", "The state of shop is unknown")),
+        await page.until_has("#summary", "is unknown", "an older version")
+        assert await page.has("#down[data-level=calm]", "Last known as down")
+        assert await page.has("header", "states unknown")
+        for address, *shown in (
+            ("services", ".row", "shop", "unknown"),
+            ("map", ".map-node", "shop", "unknown"),
+            ("services/shop", "#state", "The state of shop is unknown"),
         ):
             await page.tell(f"location.hash = '#/{address}'")
-            await page.until(shown)
-            assert not await page.tell(GREEN), address
+            await page.until_has(*shown)
+            assert not await page.has(GREEN), address
 
 
 async def test_a_hidden_tab_asks_for_no_states_and_still_shows_an_outage():
@@ -201,7 +194,7 @@ async def test_a_hidden_tab_asks_for_no_states_and_still_shows_an_outage():
     async with bed() as at, browsing() as page:
         service_id = await at.start("shop")
         await page.open(at.api.url)
-        await page.until(_has("#summary", "The only service is healthy"))
+        await page.until_has("#summary", "The only service is healthy")
         plain = await page.tell(icon)
         await page.tell(f"{INTERCEPT}; {_hide(hidden=True)}")
 
@@ -218,9 +211,10 @@ async def test_a_hidden_tab_asks_for_no_states_and_still_shows_an_outage():
                 .then(send);
         }""")
         await page.tell(_hide(hidden=False))
-        await page.until(f"window.go && {_has('#summary', 'is unknown')}")
+        await page.until("window.go")
+        await page.until_has("#summary", "is unknown")
         await page.tell("go()")
-        await page.until(_has("#summary", "1 service is down"))
+        await page.until_has("#summary", "1 service is down")
 
 
 async def test_slow_answers_are_asked_for_less_often():

@@ -28,12 +28,6 @@ OVERTAKE = """{
 }"""
 
 
-def _has(selector: str, *texts: str) -> str:
-    has_all = f"{json.dumps(texts)}.every(text => e.textContent.includes(text))"
-    found = f"document.querySelectorAll({json.dumps(selector)})"
-    return f"[...{found}].some(e => {has_all})"
-
-
 async def _release(harness: Harness) -> None:
     harness.consensus.elect_all()
     await harness.add("shop", 1, version="v1")
@@ -42,54 +36,51 @@ async def _release(harness: Harness) -> None:
 
 
 async def test_a_worse_canary_shows_in_table_rows_and_charts_and_is_rolled_back():
-    async with running() as harness, browsing() as page:
+    async with running() as harness, browsing(width=390, height=2500) as page:
         await _release(harness)
         await note_round(harness, "shop", Called(*V1, 800), Called(*V2, 200, 50))
-        await page.look(width=390, height=2500)
         await page.open(f"{harness.url}/#{SHOP}")
 
-        await page.until(_has(".versions [data-level=bad]", "<b>v2", "25 %", "worse"))
-        await page.until(_has("#state", "Version <b>v2 does worse"))
+        await page.until_has(".versions [data-level=bad]", "<b>v2", "25 %", "worse")
+        await page.until_has("#state", "Version <b>v2 does worse")
         first = "li:first-child .instance[data-level=bad]"
-        await page.until(_has(first, "Version <b>v2", "25 % errors", "worse version"))
-        assert await page.tell(_has(".instance[data-level=ok]", "v1", "0 % errors"))
+        await page.until_has(first, "Version <b>v2", "25 % errors", "worse version")
+        assert await page.has(".instance[data-level=ok]", "v1", "0 % errors")
         errors = "document.querySelector('.plot[aria-label^=Errors]')"
         await page.until(f"{errors}.ariaValueText.includes('<b>v2 25 %, v1 0 %')")
         assert await page.tell("document.documentElement.scrollWidth") == 390
 
         # A change of the policy that leaves the canary's share needs no second click.
         await page.click(".versions button", "Roll back")
-        await page.until(_has("dialog", "registry canary shop '<b>v2' --abort"))
-        assert await page.tell(_has("dialog", "They go to v1."))
+        await page.until_has("dialog", "registry canary shop '<b>v2' --abort")
+        assert await page.has("dialog", "They go to v1.")
         routes = (await harness.get(f"{SHOP}/policy")).json["routes"]
         other = {"routes": routes, "failover": ["shop-dr"]}
         await page.tell(OVERTAKE % (f"{SHOP}/policy", json.dumps(other)))
         await page.click("dialog button.main")
-        await page.until(_has(".versions", "<b>v2 was rolled back"))
-        await page.until(
-            _has(".policy", "All of the calls go to version v1", "shop-dr")
-        )
+        await page.until_has(".versions", "<b>v2 was rolled back")
+        await page.until_has(".policy", "All of the calls go to version v1", "shop-dr")
         assert len(page.complaints) == 1
         assert "412" in page.complaints[0]
 
         first = (await harness.get(f"{SHOP}?version=v1")).json["instances"][0]
         await harness.request("DELETE", f"/deregister/{first['service_id']}")
-        await page.until(_has(".versions", "<b>v2 is retired, but still gets calls"))
+        await page.until_has(".versions", "<b>v2 is retired, but still gets calls")
 
 
 async def test_promoting_warns_of_too_few_calls_and_stops_at_another_step():
     async with running() as harness, browsing() as page:
         await _release(harness)
         await page.open(f"{harness.url}/#{SHOP}")
-        await page.until(_has(".versions [data-level=calm]", "v2", "too few calls"))
-        assert not await page.tell(_has(".versions [data-level=ok]"))
+        await page.until_has(".versions [data-level=calm]", "v2", "too few calls")
+        assert not await page.has(".versions [data-level=ok]")
 
         await page.click(".versions button", "Promote")
-        await page.until(_has("dialog [data-level=bad]", 'not "good"'))
+        await page.until_has("dialog [data-level=bad]", 'not "good"')
         step = json.dumps(CANARY | {"pct": 50})
         await page.tell(OVERTAKE % (f"{SHOP}/canary", step))
         await page.click("dialog button.main")
-        await page.until(_has("dialog", "Not done: the release has just changed"))
+        await page.until_has("dialog", "Not done: the release has just changed")
         assert (await harness.get(f"{SHOP}/traffic")).json["canary"]["pct"] == 50
 
 
@@ -99,16 +90,16 @@ async def test_the_split_of_a_release_survives_the_editor_and_can_be_brought_bac
         before = (await harness.get(f"{SHOP}/policy")).json
         await page.open(f"{harness.url}/#{SHOP}")
         await page.click(".policy button", "Change the policy")
-        assert await page.tell(_has(".policy", "is listed, the calls go to any inst"))
+        assert await page.has(".policy", "is listed, the calls go to any inst")
         await page.write("shop-dr", into="#field-failover")
         await page.press("Enter")
         await page.click("dialog button.main")
-        await page.until(_has(".policy-changes li", "shop-dr"))
+        await page.until_has(".policy-changes li", "shop-dr")
         assert (await harness.get(f"{SHOP}/policy")).json["routes"] == before["routes"]
 
         await page.click(".policy-changes button", "Bring back")
         await page.click("dialog button.main")
-        await page.until(_has("#said", "has its earlier policy again"))
+        await page.until_has("#said", "has its earlier policy again")
         after = (await harness.get(f"{SHOP}/policy")).json
         assert (after["routes"], after["failover"]) == (before["routes"], [])
         assert page.complaints == []
@@ -125,8 +116,8 @@ async def test_a_token_without_the_right_cannot_release():
         await page.write(TOKENS["shop"][0], into="#token")
         await page.press("Enter")
 
-        await page.until(_has(".versions", "Promote", 'needs policy = ["shop"]'))
-        assert not await page.tell(_has(".versions button:enabled"))
+        await page.until_has(".versions", "Promote", 'needs policy = ["shop"]')
+        assert not await page.has(".versions button:enabled")
 
 
 async def test_before_the_upgrade_is_finalized_the_page_has_none_of_this():
@@ -135,6 +126,6 @@ async def test_before_the_upgrade_is_finalized_the_page_has_none_of_this():
             await harness.add("shop", number, version=f"v{number}")
         await page.open(f"{harness.url}/#{SHOP}")
         await page.until("performance.getEntries().some(e => /traffic/.test(e.name))")
-        await page.until(_has(".policy", "no policy of its own"))
-        assert await page.tell(_has(".instance", "v2"))
-        assert not await page.tell(_has(".versions, .last-hour, main .refused"))
+        await page.until_has(".policy", "no policy of its own")
+        assert await page.has(".instance", "v2")
+        assert not await page.has(".versions, .last-hour, main .refused")
