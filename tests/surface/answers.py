@@ -13,6 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.parse import urlsplit
 
+from tests.formats.asking import NO_CALLER
 from tests.support.processes.cluster import process_cluster
 
 RECORD = Path(__file__).parent / "answers.txt"
@@ -94,7 +95,8 @@ def _exchange(url: str, line: str, body: object) -> str:
     connection = HTTPConnection(urlsplit(url).netloc, timeout=30.0)
     try:
         method, path = line.split()
-        connection.request(method, path, body=sent.encode())
+        # Callers are noted once a second, so `/why` would show this one only at times.
+        connection.request(method, path, body=sent.encode(), headers=NO_CALLER)
         answer = connection.getresponse()
         told = answer.read().decode()
     finally:

@@ -1,4 +1,4 @@
-"""All tests of this folder share their replicas, as starting one costs most time."""
+"""The tests of names share their replicas, as starting one costs most time."""
 
 from collections.abc import Iterator
 
