@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext, suppress
 from functools import partial
@@ -19,12 +20,14 @@ import pytest
 
 from cluster.upgrade import NONE_YET
 from registry.catalog.commands import (
+    KEYS,
     LENIENT_CHECKS,
     NAMED_CHECKS,
     OUTAGES,
     SCHEMA,
     SEPARATE_INSTANCES,
 )
+from tests.formats.features_of_0_4 import LINK, remote_copy
 from tests.formats.logins import (
     ADMIN,
     demand_tokens,
@@ -48,7 +51,7 @@ from tests.support.processes.other_version import (
 from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess, environment
 from tests.support.processes.waiting import wait_for, wait_until
 from tests.support.registrations import registration
-from tests.support.releases import RELEASES, SCHEMAS
+from tests.support.releases import LAST_RELEASE, RELEASES, SCHEMAS
 
 pytestmark = pytest.mark.e2e
 
@@ -64,11 +67,14 @@ LARGE = {f"large-{port}" for port in range(1, 101)}
 HOSTS = {"large": "10.8.0.1", "beating": "10.9.0.1"}
 # The answers of a replica without a leader; Eureka's clients get 504.
 TRY_AGAIN = (503, 504)
-# The gate leaves out the first release. `tests/formats/` still opens its data, reads
-# its Raft messages, and has its code follow our log.
+NO_LEADER = ("no_leader", "not_caught_up", "outcome_unknown", "stopping")
+# The gate leaves out the older releases. `tests/formats/` still opens their data, reads
+# their Raft messages, and has their code follow our log.
 CASES = [
-    pytest.param(release, marks=() if number else pytest.mark.before_release)
-    for number, release in enumerate(RELEASES)
+    pytest.param(
+        release, marks=() if release == LAST_RELEASE else pytest.mark.before_release
+    )
+    for release in RELEASES
 ]
 
 
@@ -90,8 +96,9 @@ def test_upgrade_from_a_released_version_loses_nothing(
     with process_cluster(tmp_path, with_key=True, start=False) as cluster:
         team = None
         if old_schema >= OUTAGES:
-            demand_tokens(cluster, tmp_path, login)
-            team = Team([replica.url for replica in cluster], login.token)
+            demand_tokens(cluster, tmp_path, login, with_keys=old_schema >= KEYS)
+            kind = TeamWithKeys if old_schema >= KEYS else Team
+            team = kind([replica.url for replica in cluster], login.token)
         for replica in cluster:
             replica.command = old
         cluster.start()
@@ -144,9 +151,11 @@ def test_upgrade_from_a_released_version_loses_nothing(
                     assert sync()["code"] == "upgrade_pending"
                     assert ask(urls[0], "/outages")["code"] == "upgrade_pending"
                 set_key = partial(ask, urls[1], "/v1/kv/a", method="PUT", body=1)
-                assert (set_key().status, ask(urls[2], "/v1/kv/a").status) == (400, 404)
+                if old_schema < KEYS:
+                    assert set_key().status == 400
+                    assert ask(urls[2], "/v1/kv/a").status == 404
                 finalize(cluster)
-                if team:  # Its tokens are from before, and none of them has `backup`.
+                if team and old_schema < KEYS:  # None of its tokens has `backup`.
                     assert b"backup = true" in set_key().body
                 else:
                     assert set_key().body == b"true"
@@ -177,7 +186,7 @@ def test_upgrade_from_a_released_version_loses_nothing(
             assert listed(replica.url, "large") == LARGE
     clients = filter(None, (a, b, c, others, team))
     refused = [reply for one in clients for reply in one.refused]
-    assert [reply for reply in refused if reply.status not in TRY_AGAIN] == []
+    assert [reply for reply in refused if not may_be_repeated(reply)] == []
     tell(f"upgrade from {release}: {len(load.acknowledged_s)} writes, none lost")
 
 
@@ -326,7 +335,8 @@ class Team(Background):
         self._report = {"kind": "files", "holder": "vm/1", "ttl_seconds": TTL_S}
         # How many rounds `write` has finished. Each round has its own ids and names.
         self._rounds = 0
-        self._has_worker = False
+        # What the background thread sends: requests with their bodies.
+        self._renewals: dict[str, object] = {}
 
     def write(self, admin: str) -> None:
         """Write one of each kind, at the replica with this URL."""
@@ -346,7 +356,11 @@ class Team(Background):
         check = {"id": "queue", "kind": "reported", "ttl_seconds": ttl_s}
         worker = {"host": "10.5.1.1", "separate": True, "checks": [check]}
         add(url, f"worker-{n}", "team-workers", **worker)
-        self._has_worker = True
+        self._renewals |= {
+            f"PUT {self.SYNC}": self._report,
+            "GET /services/team-workers": None,
+            "POST /heartbeat/worker-1": {"check": "queue", "status": "healthy"},
+        }
 
         # The copy of the round before this one crashes.
         registration = {"name": "team-copies", "host": f"10.5.2.{n}", "port": 80}
@@ -381,12 +395,9 @@ class Team(Background):
 
     def run(self) -> None:
         urls = cycle([with_token(url, self._token) for url in self._urls])
-        passed = {"check": "queue", "status": "healthy"}
         while not self.is_over:
-            if self._has_worker:
-                self._send(urls, f"PUT {self.SYNC}", self._report)
-                self._send(urls, "GET /services/team-workers", None)
-                self._send(urls, "POST /heartbeat/worker-1", passed)
+            for request, body in self._renewals.copy().items():
+                self._send(urls, request, body)
             self.pause(0.5)
 
     def _send(self, urls: Iterator[str], request: str, body: object) -> None:
@@ -417,6 +428,100 @@ class Team(Background):
             return "team/web" in [caller["name"] for caller in callers]
 
         wait_until(knows_the_caller, f"the team as a caller at {url}")
+
+
+class TeamWithKeys(Team):
+    """A team that also uses what 0.4.0 has brought.
+
+    Only its renewals keep a lock, an election and a session through the whole upgrade.
+    """
+
+    def __init__(self, urls: list[str], token: str) -> None:
+        super().__init__(urls, token)
+        self._session = ""
+        # Of the locks that it holds throughout, and of the lock that changes hands.
+        self._fences: dict[str, object] = {}
+        self._last_fence = 0
+
+    def write(self, admin: str) -> None:
+        super().write(admin)
+        url, n = with_token(admin, self._token), self._rounds
+        if n == 1:
+            self._begin(url)
+
+        send(url, f"PUT /v1/kv/team/rounds/{n}?flags={n}", n)
+        value = b64encode(b"%d" % n).decode()
+        move = (
+            {"Verb": "set", "Key": f"team/moved/{n}", "Value": value},
+            {"Verb": "delete", "Key": f"team/moved/{n - 1}"},
+        )
+        send(url, "PUT /v1/txn", [{"KV": operation} for operation in move])
+
+        rival = send(url, "PUT /v1/session/create", {})["ID"]
+        assert send(url, f"PUT /v1/kv/team/primary?acquire={rival}", n).body == b"false"
+        send(url, f"PUT /v1/session/destroy/{rival}")
+        assert answer(url, "PUT /locks/team-held/rival").status == 409
+
+        grant = f"/locks/team-turns/grant-{n}"
+        fence: Any = send(url, f"PUT {grant}", {"ttl_seconds": 60})["fence"]
+        assert fence > self._last_fence
+        self._last_fence = fence
+        # If the outcome was unknown, the repetition may get a 404.
+        assert answer(url, f"DELETE {grant}").status in (200, 404)
+
+        changes = {
+            "term": send(admin, "PUT /syncs/@west", LINK)["term"],
+            "step": n,
+            "put": [remote_copy("far-shop", n, "west")],
+            "remove": [f"far-shop-{n - 1}@west"],
+        }
+        assert send(admin, "POST /syncs/@west/copies", changes)["remarks"] == []
+        send(admin, "PUT /services/team-web/canary", {"version": "v2", "pct": n})
+        send(url, "PUT /services/team-web/expectation", {"instances": n})
+
+    def _begin(self, url: str) -> None:
+        for port in (1, 2):
+            fields = {"service_id": f"web-{port}", "version": f"v{port}"}
+            body = registration("team-web", "10.5.4.1", port, ttl_seconds=0, **fields)
+            send(url, "POST /register", body)
+        for lock, tie in (
+            ("team-held", {}),
+            ("leader:team-web", {"service_id": "web-1"}),
+        ):
+            grant = f"/locks/{lock}/first"
+            taken = send(url, f"PUT {grant}", {"ttl_seconds": TTL_S} | tie)
+            self._fences[lock] = taken["fence"]
+            self._renewals[f"POST {grant}"] = None
+        opened = send(url, "PUT /v1/session/create", {"TTL": f"{TTL_S}s"})
+        self._session = str(opened["ID"])
+        self._renewals[f"PUT /v1/session/renew/{self._session}"] = None
+        send(url, f"PUT /v1/kv/team/primary?acquire={self._session}", 0)
+
+    def verify(self, url: str) -> None:
+        super().verify(url)
+        last = self._rounds
+        pairs: Any = send(url, "GET /v1/kv/team/?recurse&consistent").json
+        assert {
+            one["Key"]: (int(b64decode(one["Value"])), one["Flags"], one.get("Session"))
+            for one in pairs
+        } == {
+            "team/primary": (0, 0, self._session),
+            f"team/moved/{last}": (last, 0, None),
+            **{f"team/rounds/{n}": (n, n, None) for n in range(1, last + 1)},
+        }
+        locks: Any = send(url, "GET /locks")["locks"]
+        assert {one["name"]: (one["state"], one["fence"]) for one in locks} == {
+            name: ("held", fence) for name, fence in self._fences.items()
+        }
+        leaders = instances(url, "team-web", query="?tag=leader")
+        assert [one["service_id"] for one in leaders] == ["web-1"]
+        assert listed(url, "far-shop") == {f"far-shop-{last}@west"}
+        routes: Any = send(url, "GET /services/team-web/policy")["routes"]
+        shares = {
+            one["subset"].get("version"): one["pct"] for one in routes[-1]["split"]
+        }
+        assert shares["v2"] == last
+        assert send(url, "GET /services/team-web/state")["expected"] == last
 
 
 class Crowds:
@@ -504,18 +609,30 @@ def sharing(url: str, service_id: str) -> object:
     return send(url, f"GET /instances/{service_id}")["registrations"]
 
 
+def may_be_repeated(reply: Reply) -> bool:
+    """True without a leader. Consul's keys then answer 500 instead of 503 or 504."""
+    return reply.status in TRY_AGAIN or (
+        reply.status == 500 and reply.headers.get("X-Registry-Code") in NO_LEADER
+    )
+
+
 def send(url: str, request: str, body: object = None) -> Reply:
-    """Send a request that must succeed; repeat it while the cluster has no leader."""
+    """Like ``answer``, for a request that must succeed."""
+    reply = answer(url, request, body)
+    assert reply.status < 300, (request, reply.body)
+    return reply
+
+
+def answer(url: str, request: str, body: object = None) -> Reply:
+    """Send a request; repeat it while the cluster has no leader."""
     method, path = request.split()
     headers = {"Accept": "application/json"}
 
     def answered() -> Reply | None:
         reply = ask(url, path, method=method, body=body, headers=headers)
-        return None if reply.status in TRY_AGAIN else reply
+        return None if may_be_repeated(reply) else reply
 
-    reply = wait_for(answered, f"an answer to {request}")
-    assert reply.status < 300, (request, reply.body)
-    return reply
+    return wait_for(answered, f"an answer to {request}")
 
 
 def send_to_any(urls: Iterator[str], request: str, body: object = None) -> list[Reply]:

@@ -24,21 +24,23 @@ from typing import Any
 import msgspec
 
 from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
-from tests.formats.every_command import EveryCommand
+from registry.keys.limits import KEY_LIMITS, KeyLimits
+from registry.replication.state_machine import ReplicatedCatalog
+from tests.formats.mixed_commands import MixedCommands
 from tests.support import random_commands
 from tests.support.one_by_one import apply_one
 from tests.support.releases import RELEASES, SCHEMAS
 from tests.unit.registry.catalog.histories import LIMITS
+from tests.unit.registry.keys.random_commands import SMALL
 
 SAMPLES = Path(__file__).parent
 HISTORIES = 36
 # Under the release's own schema, and before that under each former one.
-COMMANDS, FORMER_COMMANDS = 150, 30
+COMMANDS, FORMER_COMMANDS = 300, 30
 # Tight limits cause refusals and evictions. Under the usual ones nothing is evicted, so
 # the last snapshot still shows what the first commands did.
 TIGHT = dataclasses.replace(
-    random_commands.LIMITS, services=6, policies=1, syncs=2, copies_ended=2, events=20
+    random_commands.LIMITS, services=6, policies=1, syncs=4, copies_ended=2, events=20
 )
 
 
@@ -58,6 +60,7 @@ class History(msgspec.Struct, array_like=True, frozen=True):
     steps: list[Step]
     snapshot: list[bytes]
     limits: Limits = LIMITS
+    key_limits: KeyLimits = KEY_LIMITS
 
 
 _OF_NO_LINK = (("order", 0), ("source_name", ""))
@@ -91,21 +94,24 @@ def _without_empty(value: Any) -> Any:
 
 def record(release: str) -> list[History]:
     """Return histories of new clusters, and of clusters from each earlier release."""
-    schemas = [schema for schema in SCHEMAS.values() if schema <= SCHEMAS[release]]
+    schemas = sorted({one for one in SCHEMAS.values() if one <= SCHEMAS[release]})
     chance = Random(1)
     return [
         _history(
             chance,
             schemas[chance.randrange(len(schemas)) :],
             TIGHT if number % 2 else Limits(),
+            SMALL if number % 2 else KEY_LIMITS,
         )
         for number in range(HISTORIES)
     ]
 
 
-def _history(chance: Random, schemas: list[int], limits: Limits) -> History:
-    machine, position = CatalogMachine(limits), 256
-    commands = EveryCommand(machine, chance)
+def _history(
+    chance: Random, schemas: list[int], limits: Limits, key_limits: KeyLimits
+) -> History:
+    machine, position = ReplicatedCatalog(limits, key_limits), 256
+    commands = MixedCommands(machine, chance)
     steps = []
     for schema in schemas:
         machine.agreed(schema)
@@ -116,7 +122,7 @@ def _history(chance: Random, schemas: list[int], limits: Limits) -> History:
             outcome = apply_one(machine, position, command)
             machine.applied(position >> 8)
             steps.append(Step(position, command, outcome, 0 if number else schema))
-    return History(steps, list(machine.snapshot()), limits)
+    return History(steps, list(machine.snapshot()), limits, key_limits)
 
 
 def main(release: str) -> int:

@@ -26,7 +26,7 @@ import msgspec
 
 from cluster.raft import high_water
 from cluster.storage.files import DirectoryFiles
-from tests.formats import later_features
+from tests.formats import features_of_0_4, later_features
 from tests.formats.asking import FIRST, call, register, send
 from tests.formats.consul_and_eureka import BUSY, fill_consul, fill_eureka, reads
 from tests.formats.logins import ADMIN, guarded_cluster, new_login, without_token
@@ -82,12 +82,17 @@ PATHS = (
     "/syncs",
     "/outages",
     "/dependencies",
+    *features_of_0_4.reads("saved"),
+    *features_of_0_4.reads("logged"),
+    "/v1/session/list",
+    "/expectations",
 )
 # Nothing is written after the snapshot to a service with one of these in its name.
 ONLY_IN_SNAPSHOT = ("shop", "saved")
 # In Consul's answers: a restart may raise the index, and a new field changes the hash.
 # A caller's ``last_seen`` is never later than the clock of the reading replica.
-VOLATILE = ("ModifyIndex", "ContentHash", "last_seen")
+# A ``summary`` is wording for people.
+VOLATILE = ("ModifyIndex", "ContentHash", "last_seen", "summary")
 # What the checked server answers, if not 200.
 CHECKED = {BUSY: (429, ""), later_features.BROKEN: (503, later_features.BODY)}
 
@@ -202,6 +207,8 @@ def lasting(path: str, answer: Any) -> Any:
         return {key: answer[key] for key in ("matched", "counts")} | {"codes": codes}
     if path == "/outages":
         return {key: value for key, value in answer.items() if "unknown" not in key}
+    if path == "/v1/catalog/services":  # The tag of an election lasts only a minute.
+        answer.pop("team-elected-logged", None)
     if path == "/syncs":
         for sync in answer["syncs"]:
             del sync["state"], sync["age_seconds"], sync["findings"]
@@ -237,6 +244,7 @@ def write_sample(folder: Path) -> None:
         with guarded_cluster(before, login, ONLY_LOOPBACK) as three:
             fill(three.urls, port)
             later_features.fill(three, "saved", port, login.token)
+            features_of_0_4.fill(three.urls, "saved", login.token)
             three.wait_caught_up()
             url = without_token(three.urls[0])
             registry("snapshot", "save", folder / SNAPSHOT, "--url", url)
@@ -251,8 +259,10 @@ def write_sample(folder: Path) -> None:
                 "a new snapshot on each disk",
             )
             before_the_log = snapshots(folder)
+            features_of_0_4.wait_for_locks(three.urls[0])
             fill_again(three.urls, port)
             later_features.fill(three, "logged", port, login.token)
+            features_of_0_4.fill(three.urls, "logged", login.token)
             cluster_id = str(three["a"].told("cluster_id"))
             wait_until(
                 lambda: all(len(m) >= 2 for m in marks(folder, cluster_id).values()),

@@ -199,7 +199,13 @@ def _fill_outages(urls: list[str], team: str, place: str) -> None:
         lambda: [len(_callers(c, name)["callers"]) for name in asked] == [1, 2, 1, 1],
         "the callers",
     )
-    wait_until(lambda: _state(c, f"missed-{place}") == "down", "a missed service")
+
+    def is_missed() -> bool:
+        """Since schema 12, a single look-up begins no outage."""
+        ask(a, f"/services/missed-{place}", headers=named)
+        return _state(c, f"missed-{place}") == "down"
+
+    wait_until(is_missed, "a missed service")
     send(b, f"POST /services/retired-{place}/dismiss")
 
 

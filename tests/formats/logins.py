@@ -12,6 +12,16 @@ from tests.support.processes.cluster import ProcessCluster, process_cluster
 
 ADMIN = "the-administrator-of-the-samples"
 YEAR_2100_S = 4_102_444_800
+# Version 0.3.0 refuses these rights of the team. Keys need some token for backups.
+KEYS_AND_LOCKS = f"""
+lock = ["team-*"]
+write_keys = ["team/*"]
+
+[[token]]
+name = "backup"
+sha256 = "{hashlib.sha256(b"the-backup-of-the-samples").hexdigest()}"
+backup = true
+"""
 
 
 class Login(NamedTuple):
@@ -42,7 +52,9 @@ def with_token(url: str, token: str) -> str:
     return without_token(url).replace("//", f"//{token}:{token}@")
 
 
-def demand_tokens(cluster: ProcessCluster, folder: Path, login: Login) -> None:
+def demand_tokens(
+    cluster: ProcessCluster, folder: Path, login: Login, *, with_keys: bool = True
+) -> None:
     """Call it before the start. The replicas' URLs get the administrator's token."""
     tokens_file = folder / "tokens.toml"
     tokens_file.write_text(f"""
@@ -60,6 +72,7 @@ name = "pods"
 service_account = "team/*"
 register = ["team-*", "Case-*"]
 discover = ["*"]
+{KEYS_AND_LOCKS if with_keys else ""}
 """)
     for replica in cluster:
         replica.settings["SERVICE_REGISTRY_TOKENS_FILE"] = str(tokens_file)

@@ -7,14 +7,14 @@ from cluster.storage.files import DirectoryFiles
 from cluster.storage.recovery import replay
 from cluster.storage.snapshots import SnapshotStore
 from registry.catalog.commands import SCHEMA
-from registry.catalog.machine import CatalogMachine
+from registry.replication.state_machine import ReplicatedCatalog
 
 
 def read_directory(
     folder: Path, *, with_log: bool = True
-) -> tuple[CatalogMachine, int]:
+) -> tuple[ReplicatedCatalog, int]:
     """Return the catalog, and the CRC of all outcomes that replicas compare."""
-    machine, files = CatalogMachine(), DirectoryFiles(folder)
+    machine, files = ReplicatedCatalog(), DirectoryFiles(folder)
     ledger, store = Ledger(machine, SCHEMA), SnapshotStore(files)
     newest = store.newest()
     assert newest is not None

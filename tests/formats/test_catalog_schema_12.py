@@ -309,10 +309,7 @@ def test_the_commands_of_schema_12_keep_their_meaning():
         *map(commands.decode, log[first + LINKS_AT :]),
     ]
 
-    assert decoded == list(EVERY), (
-        "until schema 12 is released, record its sample again: see"
-        " docs/internals/development.md"
-    )
+    assert decoded == list(EVERY)
 
 
 def test_the_sample_has_every_command_and_verb_of_keys():

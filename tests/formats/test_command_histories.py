@@ -7,9 +7,10 @@ import msgspec
 import pytest
 
 from registry.catalog import commands, outcomes
-from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.keys.commands import AnyKeyCommand
+from registry.locks.commands import AnyLockCommand
+from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats.command_histories import SAMPLES, History, Step, content, read
 from tests.support.one_by_one import apply_one
 from tests.support.releases import LAST_RELEASE, RELEASES, SCHEMAS
@@ -18,8 +19,13 @@ from tests.support.releases import LAST_RELEASE, RELEASES, SCHEMAS
 SECTIONS = {
     *("services", "leases", "slots", "gone", "ended", "drains", "history", "breakers"),
     *("policies", "notices", "results", "bodies", "maintenances", "syncs", "outages"),
-    *("pulses", "dependencies"),
+    *("pulses", "dependencies", "elections", "left_claims", "later_claims", "losses"),
+    *("failures", "crashes", "relapses", "looks", "left_expectations", "expectations"),
+    *("contacts", "reservations", "waiting_copies", "policy_history", "remote_history"),
+    *("failovers", "locks", "keys", "pairs", "stamps", "sessions", "lock_delays"),
 }
+KINDS = get_args(commands.AnyCommand | AnyKeyCommand | AnyLockCommand)
+decode = commands.decoder_of(KINDS)
 
 
 @pytest.fixture(params=[*RELEASES, "0.1.0-spellings"])
@@ -32,7 +38,7 @@ def newest() -> list[History]:
     return read(SAMPLES / f"histories-{LAST_RELEASE}.msgpack.xz")
 
 
-def replay(history: History, machine: CatalogMachine) -> Iterator[Step]:
+def replay(history: History, machine: ReplicatedCatalog) -> Iterator[Step]:
     """Yield each step just before it is applied, and compare its outcome."""
     for step in history.steps:
         if step.agreed:
@@ -47,7 +53,7 @@ def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
     recorded: list[History],
 ) -> None:
     for history in recorded:
-        machine = CatalogMachine(history.limits)
+        machine = ReplicatedCatalog(history.limits, history.key_limits)
         list(replay(history, machine))
 
         assert content(list(machine.snapshot())) == content(history.snapshot)
@@ -55,7 +61,7 @@ def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
 
 def test_snapshots_are_restored_completely(recorded: list[History]) -> None:
     for history in recorded:
-        machine = CatalogMachine(history.limits)
+        machine = ReplicatedCatalog(history.limits, history.key_limits)
         for _ in machine.restore(iter(history.snapshot)):
             pass
 
@@ -63,7 +69,7 @@ def test_snapshots_are_restored_completely(recorded: list[History]) -> None:
 
 
 # The tests below judge the sample. If one fails after a release, teach
-# ``every_command.py`` what is missing, and record that release's sample again.
+# ``mixed_commands.py`` what is missing, and record that release's sample again.
 
 
 def succeeds(step: Step) -> bool:
@@ -76,13 +82,9 @@ def test_every_command_of_the_last_release_succeeds(newest: list[History]) -> No
         fields = {field.name: field for field in msgspec.structs.fields(kind)}
         return int(fields["schema"].default)
 
-    released = {
-        kind
-        for kind in get_args(commands.AnyCommand | AnyKeyCommand)
-        if first_schema(kind) <= SCHEMAS[LAST_RELEASE]
-    }
+    released = {kind for kind in KINDS if first_schema(kind) <= SCHEMAS[LAST_RELEASE]}
     steps = [step for history in newest for step in history.steps if succeeds(step)]
-    decoded = [commands.decode(step.command) for step in steps]
+    decoded = [decode(step.command) for step in steps]
 
     assert set(map(type, decoded)) == released, (
         "the default schema of a new command must be the unreleased one"
@@ -99,9 +101,9 @@ def test_the_snapshots_have_every_section(newest: list[History]) -> None:
 def test_ids_of_other_services_tombstones_are_registered(newest: list[History]) -> None:
     seen = set()
     for history in newest:
-        machine = CatalogMachine(history.limits)
+        machine = ReplicatedCatalog(history.limits, history.key_limits)
         for step in replay(history, machine):
-            command, state = commands.decode(step.command), machine.state
+            command, state = decode(step.command), machine.state
             if isinstance(command, commands.Register) and state.rules.outages:
                 for kind, tombstones in (
                     ("expired", state.gone),

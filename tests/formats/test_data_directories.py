@@ -15,8 +15,10 @@ from cluster.storage.recovery import EndMarker
 from registry.catalog.cause_texts import CRASHED, REPLACED
 from registry.catalog.indexes import stands_for
 from registry.catalog.outages import ServiceState
+from registry.catalog.sections import SECTIONS
 from registry.catalog.state import State
-from tests.formats import later_features
+from registry.replication.state_machine import ReplicatedCatalog
+from tests.formats import features_of_0_4, later_features
 from tests.formats.asking import FIRST, SECOND, call, register, send
 from tests.formats.command_histories import content
 from tests.formats.data_directories import (
@@ -45,6 +47,7 @@ from tests.support.releases import RELEASES
 FIRST_RELEASE, *LATER_RELEASES = RELEASES
 # These samples were written with tokens, and hold what ``later_features`` writes.
 SINCE_0_3 = LATER_RELEASES[1:]
+SINCE_0_4 = LATER_RELEASES[2:]
 # The keys of these objects are a user's data, so another key is no new field.
 MAPS = ("metadata", "Meta", "TaggedAddresses", "Services", "/v1/catalog/services")
 
@@ -177,6 +180,56 @@ def test_each_feature_is_in_the_snapshot_and_in_the_log(
     assert [name for name in saved if not 0 < saved[name] < both[name]] == []
 
 
+def features_of_schema_12(machine: ReplicatedCatalog) -> dict[str, int]:
+    catalog, keys = machine.catalog, machine.keys.store
+    items = {section.tag: len(section.items(machine.state)) for section in SECTIONS}
+    tags = (
+        *("reservations", "waiting_copies", "policy_history", "remote_history"),
+        *("failovers", "expectations", "left_expectations", "contacts", "relapses"),
+    )
+    return {tag: items[tag] for tag in tags} | {
+        "keys": len(keys.pairs),
+        "sessions": len(keys.sessions),
+        "links": len(catalog.datacenters()),
+    }
+
+
+@pytest.mark.parametrize("release", SINCE_0_4)
+def test_each_feature_of_schema_12_is_in_the_snapshot_and_in_the_log(
+    release: str, tmp_path: Path
+) -> None:
+    folder = unpack(release, tmp_path) / "a"
+    saved = features_of_schema_12(read_directory(folder, with_log=False)[0])
+    both = features_of_schema_12(read_directory(folder)[0])
+
+    assert [name for name in saved if not 0 < saved[name] < both[name]] == []
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("release", SINCE_0_4)
+def test_stored_locks_keep_their_holders_and_delays(
+    release: str, tmp_path: Path
+) -> None:
+    """Locks last only a minute, so this test has a cluster of its own.
+
+    Restoring the snapshot has ended the ``saved`` locks.
+    """
+    disks, login = unpack(release, tmp_path), Login(**recorded(release, LOGIN))
+    stored = read_directory(disks / "a")[0].locks.store.sessions
+    with guarded_cluster(disks, login, NO_CHECKS) as three:
+        url, team = three.urls[0], with_token(three.urls[1], login.token)
+        for name in ("team-held-logged", "leader:team-elected-logged"):
+            renewed = send(team, f"POST /locks/{name}/grant-1")
+            assert renewed["fence"] == stored[name].created_at
+        for kind, status in (("held", 409), ("broken", 409), ("released", 200)):
+            assert call(team, f"PUT /locks/team-{kind}-logged/grant-2").status == status
+        assert len(instances(url, "team-elected-logged", query="?tag=leader")) == 1
+
+        session = send(team, "PUT /v1/session/create")["ID"]
+        taken = send(team, f"PUT /v1/kv/team/logged/delayed?acquire={session}")
+        assert taken.body == b"false"
+
+
 # A replica starts even if it cannot read these two files, so the tests ask the readers.
 
 
@@ -256,6 +309,7 @@ def team(opened: str, url: str) -> str:
 
 
 since_0_3 = pytest.mark.parametrize("opened", SINCE_0_3, indirect=True)
+since_0_4 = pytest.mark.parametrize("opened", SINCE_0_4, indirect=True)
 
 
 def check_of(url: str, service: str, check_id: str) -> tuple[str, str]:
@@ -441,3 +495,71 @@ def test_stored_outages_follow_the_new_rules(url: str, place: str) -> None:
 
     send(url, f"POST /instances/{name}-2/drain", reason="new disk")
     assert said("expired") == ["idle"]
+
+
+@pytest.mark.e2e
+@since_0_4
+@in_snapshot_and_log
+def test_a_stored_session_keeps_its_key_until_it_releases_it(
+    team: str, place: str
+) -> None:
+    key = f"/v1/kv/team/{place}/held"
+    (pair,) = json.loads(send(team, f"GET {key}").body)
+    rival = send(team, "PUT /v1/session/create")["ID"]
+    send(team, f"PUT /v1/session/renew/{pair['Session']}")
+
+    assert send(team, f"PUT {key}?acquire={rival}").body == b"false"
+    assert send(team, f"PUT {key}?release={pair['Session']}").body == b"true"
+    assert send(team, f"PUT {key}?acquire={rival}").body == b"true"
+
+
+@pytest.mark.e2e
+@since_0_4
+@in_snapshot_and_log
+def test_a_stored_session_ends_with_its_check(team: str, place: str) -> None:
+    read = f"GET /v1/kv/team/{place}/tied"
+    assert call(team, read).status == 200
+
+    send(team, f"PUT /v1/agent/check/fail/team-tied-{place}")
+    wait_until(lambda: call(team, read).status == 404, "the end of the session's key")
+
+
+@pytest.mark.e2e
+@since_0_4
+@in_snapshot_and_log
+def test_a_link_goes_on_in_its_stored_term(url: str, place: str) -> None:
+    link, name = f"/syncs/@{place}", f"far-{place}"
+    term = send(url, f"PUT {link}", **features_of_0_4.LINK)["term"]
+    send(
+        url,
+        f"POST {link}/copies",
+        term=term,
+        step=2,
+        put=[features_of_0_4.remote_copy(name, 2, place)],
+    )
+
+    assert len(instances(url, name)) == 2
+
+
+@pytest.mark.e2e
+@since_0_4
+@in_snapshot_and_log
+def test_a_stored_copy_returns_when_its_instance_deregisters(
+    team: str, place: str
+) -> None:
+    name = f"team-reserved-{place}"
+    send(team, f"PUT /syncs/spaces-{place}", **later_features.REPORT)
+    send(team, f"DELETE /deregister/{name}-own")
+
+    assert [one["service_id"] for one in instances(team, name)] == [f"{name}-6"]
+
+
+@pytest.mark.e2e
+@since_0_4
+@in_snapshot_and_log
+def test_a_stored_canary_is_promoted(url: str, place: str) -> None:
+    name = f"canary-running-{place}"
+    send(url, f"POST /services/{name}/canary/promote")
+
+    promoted = send(url, f"GET /services/canary-promote-{place}/policy")["routes"]
+    assert send(url, f"GET /services/{name}/policy")["routes"] == promoted

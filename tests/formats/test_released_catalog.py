@@ -11,8 +11,8 @@ from random import Random
 import msgspec
 import pytest
 
-from registry.catalog.machine import CatalogMachine
-from tests.formats.every_command import EveryCommand
+from registry.replication.state_machine import ReplicatedCatalog
+from tests.formats.mixed_commands import MixedCommands
 from tests.support.one_by_one import apply_one
 from tests.support.processes.other_version import unpack
 from tests.support.releases import RELEASES, SCHEMAS
@@ -27,11 +27,14 @@ NEW_KEYS = (b"registry-expect", b"owner", b"runbook")
 REPLAY = """
 import sys, msgspec
 import registry
-from registry.catalog.machine import CatalogMachine
+if int(sys.argv[2]) > 5:
+    from registry.replication.state_machine import ReplicatedCatalog
+else:
+    from registry.replicated import ReplicatedCatalog
 assert registry.__file__.startswith(sys.argv[1]), registry.__file__
 answers = []
 for log, chunks in msgspec.msgpack.decode(sys.stdin.buffer.read()):
-    machine, restored, outcomes = CatalogMachine(), CatalogMachine(), []
+    machine, restored, outcomes = ReplicatedCatalog(), ReplicatedCatalog(), []
     if hasattr(machine, "agreed"):
         machine.agreed(int(sys.argv[2]))
     for index, command in enumerate(log, 1):
@@ -45,9 +48,9 @@ sys.stdout.buffer.write(msgspec.msgpack.encode(answers))
 
 def history(seed, schema):
     """Return a log, its outcomes here, and the snapshot after it."""
-    machine, log, outcomes = CatalogMachine(), [], []
+    machine, log, outcomes = ReplicatedCatalog(), [], []
     machine.agreed(schema)
-    commands = EveryCommand(machine, Random(seed))
+    commands = MixedCommands(machine, Random(seed))
     for index in range(1, COMMANDS):
         log.append(msgspec.msgpack.encode(commands.draw(schema)))
         outcomes.append(apply_one(machine, index << 8, log[-1]))
@@ -57,7 +60,7 @@ def history(seed, schema):
 
 def rewritten(chunks):
     """Return a release's snapshot in our spelling, which leaves out defaults."""
-    machine = CatalogMachine()
+    machine = ReplicatedCatalog()
     list(machine.restore(iter(chunks)))
     return list(machine.snapshot())
 

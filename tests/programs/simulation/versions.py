@@ -6,18 +6,16 @@ it, so that any workload can be run in a cluster that is being upgraded.
 
 from cluster.state_machine import UnknownCommand
 from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
-from tests.support.releases import LAST_RELEASE, SCHEMAS
+from tests.support.releases import SCHEMAS
 
 # The schema of a cluster that has none yet, and of all where there are no upgrades.
 FIRST = 1
 # The schemas that the two versions understand: those of 0.1.0, and of today.
 OLD, NEW = 5, SCHEMA
-# Some workloads begin in the last release instead, or in the last schema without
-# separate instances, whose upgrade splits what is stored.
-LAST_RELEASED = SCHEMAS[LAST_RELEASE]
+# Some workloads begin in the newest release with an older schema instead, or in the
+# last schema without separate instances, whose upgrade splits what is stored.
+NEWEST_OLD = max(schema for schema in SCHEMAS.values() if schema < NEW)
 BEFORE_SEPARATION = SEPARATE_INSTANCES - 1
-# Until today's version has a newer schema, there is no upgrade from the last release.
-NEWEST_OLD = LAST_RELEASED if LAST_RELEASED < NEW else BEFORE_SEPARATION
 
 # What an old version says when it stops for a newer schema.
 UPGRADE_FIRST = "upgrade this replica"
