@@ -6,7 +6,7 @@
 .venv/bin/python -m bench compare A.json B.json    what changed beyond noise
 .venv/bin/python -m bench report A.json  the HTML report of a run
 .venv/bin/python -m bench page A.json    write its figures into the manual
-.venv/bin/python -m bench gate           CPU beside the last release; 1 if 10 % more
+.venv/bin/python -m bench gate           CPU beside the last release; 1 if too slow
 
 `make bench ARGS="…"` is the same, but makes the venv first, and prefers a
 profile-optimised interpreter.
@@ -25,9 +25,11 @@ import msgspec
 
 from bench import running, stopping
 from bench.peers.peer import NotHere
+from bench.peers.versions import BASELINE
 from bench.runs import compare, page, report, results
 from bench.runs.plots import PlotsMissing
 from bench.scenarios import ALIASES, SCENARIOS, USUAL
+from tests.support.releases import RELEASES
 
 COMMANDS = ("compare", "report", "page", "gate")
 STOPPING = "stopping: what was started is ended, what was finished is kept …"
@@ -71,9 +73,14 @@ def _command(given: list[str]) -> int:
     )
     writing = commands.add_parser("page", description=page.__doc__)
     writing.add_argument("runs", nargs="+", type=Path, metavar="RUN.json")
-    commands.add_parser(
+    gating = commands.add_parser(
         "gate",
-        description="Compare CPU per request with the last release; 1 if 10 % more.",
+        description="Compare CPU per request with the last release; 1 if too slow.",
+    )
+    gating.add_argument(
+        "--release",
+        choices=list(RELEASES)[list(RELEASES).index(BASELINE) + 1 :],
+        help="measure this release's row for bench/gate_limits.py instead",
     )
     chosen = parser.parse_args(given)
     if chosen.command == "compare":
@@ -84,7 +91,7 @@ def _command(given: list[str]) -> int:
         return page.main(chosen.runs)
     from bench import gate  # starts servers, which nothing else here needs
 
-    return gate.main()
+    return gate.main(chosen.release)
 
 
 def _report(path: Path, html: Path) -> int:

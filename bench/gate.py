@@ -1,35 +1,50 @@
-"""`make bench-gate`: no request may need 10 % more CPU than in the last release.
+"""`make bench-gate`: compares the CPU per request with that of the last release.
 
 Both versions run on this machine at the same time, so the verdict does not depend on
 the processor. Two processes of the same code differ by some per cent for as long as
-they live (memory layout, hash seed). So each turn starts new replicas, and the median
-of the turns counts.
+they live (memory layout, hash seed). So each turn starts new replicas. ``gate_limits``
+judges the turns.
 """
 
 import json
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
+from itertools import pairwise
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 
 from bench import slices
+from bench.gate_limits import (
+    MAX_TURNS,
+    RATIOS,
+    STEP_LIMIT,
+    TOTAL_LIMIT,
+    Rows,
+    Verdict,
+    limit,
+    recorded,
+    verdict,
+)
 from bench.gate_platform import COLD_READ, STEADY_HEARTBEAT, Platforms
-from bench.load.sockets import ask_all
+from bench.load.answers import body_of
+from bench.load.sockets import NoLeader, RequestFailed, ask_all
 from bench.load.stream import NUMBER, TRACEPARENT
 from bench.peers.clients import EurekaClient
 from bench.peers.consul import ConsulWords
 from bench.peers.ours import as_peer, starting, with_token
 from bench.peers.peer import SERVICE, Peer
+from bench.peers.versions import BASELINE
 from bench.peers.words import TokenWords
 from bench.runs.origin import machine
-from bench.runs.results import Figure, Outcome, ratio
-from bench.runs.screen import Screen
 from bench.scenarios.filling import host
-from bench.scenarios.sides import ONE_CORE, Side, fill, writing
+from bench.scenarios.sides import ONE_CORE, Side, writing
 from tests.support.api import issuer
+from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.other_version import (
     PACKAGES,
     NoSuchVersion,
@@ -39,17 +54,9 @@ from tests.support.processes.other_version import (
 from tests.support.processes.replica import TOP
 from tests.support.releases import LAST_RELEASE, RELEASES
 
-LIMIT = 1.10
-# Lower limits that keep a gain over a release. They lie between the gain and 1, far
-# from both. The next release has the gain, so beside it LIMIT keeps it.
-GAINS = {"0.3.0": {COLD_READ: 0.8, STEADY_HEARTBEAT: 0.8}}
-# The gate ends after the least turns if each figure is this far below its limit.
-# Otherwise it takes more turns, so only a steadier median can turn it red.
-CLEAR = 0.05
-# That median still varies. A figure this near its limit, on either side, gets the most.
-NEAR = 0.02
-LEAST_TURNS, MORE_TURNS, MAX_TURNS = 5, 9, 21
-# A machine that stands still causes an election, which can fail a request.
+# A machine that stands still causes a time-out or an election. No other failure of a
+# turn is tried again.
+STALLS = (NoLeader, TimeoutError)
 REPEATED_TURNS = 2
 INSTANCES = 5
 # That heartbeats and registrations are spread over.
@@ -66,99 +73,112 @@ WAVES = {
     "registration": 2,
     "registration by a ServiceAccount": 4,
 }
+# All requests, in the order in which a turn finishes them.
+KINDS = (*WAVES, COLD_READ, STEADY_HEARTBEAT)
 
-# CPU time per request of the work tree and of the release, by the kind of request.
-Turn = Mapping[str, tuple[float, float]]
+# Takes the turn with this number, and measures at least these requests. Returns the
+# newer version's CPU for each, divided by the older one's.
+TakeTurn = Callable[[int, Collection[str]], Mapping[str, float]]
 
 
-def main(commit: str = RELEASES[LAST_RELEASE]) -> int:
-    """Return 0 if the gate is green, 1 if it is red, 2 if it cannot measure."""
+def main(release: str | None = None) -> int:
+    """Judge the work tree, or print the row of ``RATIOS`` for a release.
+
+    Return 0 if the gate is green, 1 if it is red, 2 if it cannot measure.
+    """
     if sys.platform != "linux":
         print("cannot compare: only Linux tells the CPU time of other processes")
         return 2
+    if release is None and LAST_RELEASE not in RATIOS:
+        print(
+            f"cannot compare: RATIOS needs the row of `gate --release {LAST_RELEASE}`"
+        )
+        return 2
     print(machine(), flush=True)
     began_s = time.monotonic()
+    former = {new: old for old, new in pairwise(RELEASES)}
+    partner = former[release] if release else LAST_RELEASE
     with TemporaryDirectory(prefix="bench-") as name:
         folder = Path(name)
         try:
-            trees = trees_of(commit, folder)
-            figures = measure(lambda number: _turn(trees, folder, number))
-        except (NoSuchVersion, slices.RequestFailed) as error:
-            print(f"cannot compare with release {LAST_RELEASE}: {error}")
+            trees = trees_of(RELEASES[partner], folder, release and RELEASES[release])
+            take_turn = partial(_turn, trees, folder)
+            if release:
+                print(f'"{release}": {json.dumps(measure_row(take_turn), indent=4)},')
+                return 0
+            code = judge(take_turn, RATIOS)
+        except (NoSuchVersion, RequestFailed, OSError) as error:
+            print(f"cannot compare with release {partner}: {error}")
             return 2
-    code = judge(figures)
     print(f"{'red' if code else 'green'} after {time.monotonic() - began_s:.0f} s")
     return code
 
 
-def measure(
-    take_turn: Callable[[int], Turn], release: str = LAST_RELEASE
-) -> list[Figure]:
-    """Take as many turns as a verdict needs. Raises RequestFailed if too many fail."""
-    turns: list[Turn] = []
-    failed = 0
-    while len(turns) < MAX_TURNS:
+def judge(take_turn: TakeTurn, rows: Rows) -> int:
+    """Take turns until each request has a verdict; return 1 if one is too slow."""
+
+    def verdict_of(kind: str, ratios: Sequence[float]) -> Verdict | None:
+        return verdict(ratios, limit(kind, rows))
+
+    found = _measure(take_turn, lambda *request: verdict_of(*request) is not None)
+    verdicts = {kind: verdict_of(kind, ratios) for kind, ratios in found.items()}
+    print(f"{'CPU per':34}{'/ ' + LAST_RELEASE:>9}{'/ ' + BASELINE:>9}")
+    print(f"{'(at most)':34}{STEP_LIMIT:9.3f}{TOTAL_LIMIT:9.3f}")
+    for kind, ratios in found.items():
+        step, turns = median(ratios), " ".join(f"{one:.2f}" for one in ratios)
+        total = step * recorded(kind, rows)
+        print(f"{kind:34}{step:9.3f}{total:9.3f}  {verdicts[kind]}: {turns}")
+    return int(Verdict.TOO_SLOW in verdicts.values())
+
+
+def measure_row(take_turn: TakeTurn) -> dict[str, float]:
+    """Take the most turns, because a row's error stays in all later products."""
+    found = _measure(take_turn, lambda _, ratios: len(ratios) == MAX_TURNS)
+    return {kind: round(median(ratios), 3) for kind, ratios in found.items()}
+
+
+def _measure(
+    take_turn: TakeTurn, is_enough: Callable[[str, Sequence[float]], bool]
+) -> dict[str, list[float]]:
+    found: dict[str, list[float]] = {kind: [] for kind in KINDS}
+    taken = stalled = 0
+    while wanted := [kind for kind in KINDS if not is_enough(kind, found[kind])]:
         try:
-            turns.append(take_turn(len(turns)))
-        except slices.RequestFailed as error:
-            failed += 1
-            if failed > REPEATED_TURNS:
+            turn = take_turn(taken, wanted)
+        except STALLS as error:
+            stalled += 1
+            if stalled > REPEATED_TURNS:
                 raise
             print(f"repeating a turn: {error}", flush=True)
             continue
-        print(f"turn {len(turns)} done", flush=True)
-        figures = _figures(turns, release)
-        if len(turns) == LEAST_TURNS and all(map(_is_clear, figures)):
-            break
-        if len(turns) == MORE_TURNS and not any(map(_is_near, figures)):
-            break
-    return _figures(turns, release)
+        for kind in wanted:
+            found[kind].append(turn[kind])
+        taken += 1
+        print(f"turn {taken} done, for {len(wanted)} of the requests", flush=True)
+    return found
 
 
-def judge(figures: Sequence[Figure]) -> int:
-    """Show the figures; return 1 if one is beyond its limit."""
-    with Screen() as screen:
-        screen.add(Outcome("gate", "", (), tuple(figures), ()))
-    missed = [one for one in figures if one.verdict == "missed"]
-    for one in missed:
-        print(f"too slow: {one.name} is {one.value:.3f}; the limit is {one.floor:.2f}")
-    return 1 if missed else 0
+def trees_of(commit: str, folder: Path, newer: str | None = None) -> tuple[Path, Path]:
+    """Return the work tree's code and the release's, copied and compiled alike.
 
-
-def _is_clear(one: Figure) -> bool:
-    return one.floor is not None and one.value <= one.floor - CLEAR
-
-
-def _is_near(one: Figure) -> bool:
-    return one.floor is not None and abs(one.value - one.floor) < NEAR
-
-
-def _figures(turns: Sequence[Turn], release: str) -> list[Figure]:
-    return [
-        ratio(
-            f"CPU per {kind} / release {release}",
-            [turn[kind][0] for turn in turns],
-            [turn[kind][1] for turn in turns],
-            floor=GAINS.get(release, {}).get(kind, LIMIT),
-            better="lower",
-        )
-        for kind in turns[0]
-    ]
-
-
-def trees_of(commit: str, folder: Path) -> tuple[Path, Path]:
-    """Return the work tree's code and the release's, copied and compiled alike."""
+    The commit ``newer`` takes the place of the work tree.
+    """
     work, release = folder / "current", folder / "release"
     unpack(commit, release)
-    no_bytecode = shutil.ignore_patterns("__pycache__")
-    for name in PACKAGES:
-        shutil.copytree(TOP / name, work / name, ignore=no_bytecode)
+    if newer:
+        unpack(newer, work)
+    else:
+        no_bytecode = shutil.ignore_patterns("__pycache__")
+        for name in PACKAGES:
+            shutil.copytree(TOP / name, work / name, ignore=no_bytecode)
     for tree in (work, release):
         compile_packages(tree)
     return work, release
 
 
-def _turn(trees: tuple[Path, Path], folder: Path, number: int) -> Turn:
+def _turn(
+    trees: tuple[Path, Path], folder: Path, number: int, wanted: Collection[str]
+) -> dict[str, float]:
     # In every other turn the release starts first and is asked first.
     step = -1 if number % 2 else 1
     with ExitStack() as stack:
@@ -175,24 +195,44 @@ def _turn(trees: tuple[Path, Path], folder: Path, number: int) -> Turn:
             )
             for tree in trees[::step]
         ]
+        for name, *clusters in started:
+            stack.callback(_demand_running, name, clusters)
         peers = [
             (as_peer(name, three, ONE_CORE), as_peer(name, alone, ONE_CORE, words))
             for name, three, alone in started
         ]
-        first, second = (dict(_sides(*pair, account)) for pair in peers)
-        turn = {}
-        try:
-            platforms = Platforms([cluster for cluster, _ in peers], stack)
-            for kind, waves in WAVES.items():
-                turn[kind] = slices.cpu_us(first[kind], second[kind], waves=waves)
-                platforms.read_if_cold()
-            turn |= platforms.finish()
-        except OSError as error:
-            raise slices.RequestFailed(f"no answer: {error}") from error
         return {
-            kind: (one, other) if step == 1 else (other, one)
-            for kind, (one, other) in turn.items()
+            kind: (one / other) ** step
+            for kind, (one, other) in _cpu_us(peers, account, wanted, stack).items()
         }
+
+
+def _demand_running(name: str, clusters: Sequence[ProcessCluster]) -> None:
+    """A replica that crashes causes an election, too. That must not pass as a stall."""
+    if not all(replica.is_running for cluster in clusters for replica in cluster):
+        raise RequestFailed(f"{name} lost a replica")
+
+
+def _cpu_us(
+    peers: Sequence[tuple[Peer, Peer]],
+    account: TokenWords,
+    wanted: Collection[str],
+    stack: ExitStack,
+) -> dict[str, tuple[float, float]]:
+    """Stop after the last wanted request.
+
+    No earlier one is left out, because a request's cost depends on the catalog and the
+    caches that those before it leave behind.
+    """
+    first, second = (dict(_sides(*pair, account)) for pair in peers)
+    platforms = Platforms([cluster for cluster, _ in peers], stack)
+    used_us = {}
+    for kind, waves in WAVES.items():
+        used_us[kind] = slices.cpu_us(first[kind], second[kind], waves=waves)
+        if used_us.keys() >= set(wanted):
+            return used_us
+        platforms.read_if_cold()
+    return used_us | platforms.finish()
 
 
 def _add_account(tokens_file: Path) -> TokenWords:
@@ -207,6 +247,11 @@ def _add_account(tokens_file: Path) -> TokenWords:
     return TokenWords(issuer.CLUSTER.token(padding="x" * 400, exp=time.time() + 3_600))
 
 
+def _fill(peer: Peer, services: Sequence[str]) -> list[bytes]:
+    new = [peer.words.register(s, host(n)) for s in services for n in range(INSTANCES)]
+    return list(map(body_of, ask_all(peer.urls[0], list(filter(None, new)))))
+
+
 def _sides(
     cluster: Peer, guarded: Peer, account: TokenWords
 ) -> Iterator[tuple[str, Side]]:
@@ -216,9 +261,9 @@ def _sides(
     """
     words = cluster.words
     for peer in (cluster, guarded):
-        fill(peer, {SERVICE: INSTANCES})
+        _fill(peer, [SERVICE])
     services = [f"{SERVICE}-{number}" for number in range(SERVICES)]
-    beats = map(words.heartbeat, fill(cluster, dict.fromkeys(services, INSTANCES)))
+    beats = map(words.heartbeat, _fill(cluster, services))
     node = f"node-{NUMBER.decode()}"
     new = [words.register(name, node) for name in services]
     signed = [account.register(name, node) for name in services]

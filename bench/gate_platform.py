@@ -13,6 +13,7 @@ from bench import slices
 from bench.load.cores import LOAD, on_one_core
 from bench.load.fleet import fleet
 from bench.load.meter import cpu_s
+from bench.load.sockets import RequestFailed
 from bench.peers.clients import NativeClient
 from bench.peers.peer import Peer
 from bench.scenarios import population
@@ -31,7 +32,7 @@ FIRST_ROUND_S = 0.25
 
 
 class Platforms:
-    """A small platform on each of two clusters. Raises RequestFailed."""
+    """A small platform on each of two clusters. Raises like ``slices.measure``."""
 
     def __init__(self, clusters: Sequence[Peer], stack: ExitStack) -> None:
         client = NativeClient(ttl_s=600)
@@ -83,8 +84,11 @@ class Platforms:
         before_s = [cpu_s(peer.pids) for peer in self._clusters]
         for clients in self._fleets:
             clients.start(rate_per_s, seconds=INSTANCES / rate_per_s)
-        if failed := sum(clients.results()[0].errors for clients in self._fleets):
-            raise slices.RequestFailed(f"{failed} heartbeats failed")
+        results = [clients.results()[0] for clients in self._fleets]
+        if wrong := sum(one.wrong for one in results):
+            raise RequestFailed(f"{wrong} heartbeats got a wrong answer")
+        if late := sum(one.errors for one in results):
+            raise TimeoutError(f"{late} heartbeats timed out or found no leader")
         first, second = (
             (cpu_s(peer.pids) - used_s) / INSTANCES * 1e6
             for peer, used_s in zip(self._clusters, before_s, strict=True)

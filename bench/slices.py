@@ -16,8 +16,7 @@ from typing import NamedTuple
 from bench.load.cores import on_one_core
 from bench.load.meter import cpu_s
 from bench.load.run import numbers
-from bench.load.sockets import RequestFailed as RequestFailed
-from bench.load.sockets import connect, connected, receive
+from bench.load.sockets import RequestFailed, connect, connected, receive_all
 from bench.load.stream import Stream
 from bench.scenarios.sides import Side
 
@@ -52,7 +51,8 @@ def cpu_us(first: Side, second: Side, *, waves: int) -> tuple[float, float]:
 def measure(sides: Sequence[Side], plan: Plan) -> list[tuple[float, ...]]:
     """Return the CPU time per request of each side in each slice, in microseconds.
 
-    The caller keeps the servers on the core `cores.SERVER`. Raises RequestFailed.
+    The caller keeps the servers on the core `cores.SERVER`. Raises RequestFailed, or
+    TimeoutError.
     """
     with ExitStack() as stack, on_one_core():
         try:
@@ -61,6 +61,8 @@ def measure(sides: Sequence[Side], plan: Plan) -> list[tuple[float, ...]]:
                 [client.slice_us() for client in clients]
                 for _ in range(WARM_UP + plan.slices)
             ]
+        except TimeoutError:
+            raise
         except OSError as error:
             raise RequestFailed(f"no answer: {error}") from error
     return list(zip(*slices[WARM_UP:], strict=True))
@@ -107,7 +109,6 @@ class Client:
 
     def _receive(self, sockets: Sequence[socket.socket]) -> None:
         try:
-            for sock in sockets:
-                receive(sock)
+            receive_all(sockets)
         except RequestFailed as error:
-            raise RequestFailed(f"{self._side.name} {error}") from None
+            raise type(error)(f"{self._side.name} {error}") from None

@@ -1,12 +1,17 @@
 """Where an answer ends and what it says: as little of HTTP as a load needs."""
 
 import gzip
+import re
 
 HEAD_END = b"\r\n\r\n"
 LAST_CHUNK = b"0\r\n\r\n"
 # Heads whose meaning is known; a second or a change makes new ones.
 REMEMBERED = 256
 CHUNKED = -1
+# Our API has an error's code in the body, and the other protocols in a header.
+_NO_LEADER = re.compile(
+    rb'("code":"|X-Registry-Code: )(no_leader|not_caught_up|outcome_unknown)\b'
+)
 
 _known: dict[bytes, tuple[int, bool]] = {}
 
@@ -30,6 +35,11 @@ def finished(data: bytes) -> bool | None:
     if length == CHUNKED:
         return is_success if data.endswith(LAST_CHUNK) else None
     return is_success if len(data) - end - len(HEAD_END) >= length else None
+
+
+def lacks_leader(answer: bytes) -> bool:
+    """True for an error that an election or a time-out within the cluster causes."""
+    return _NO_LEADER.search(answer) is not None
 
 
 def body_of(answer: bytes) -> bytes:

@@ -48,13 +48,23 @@ class Connection:
     ``sent_at_s`` is from when its request counts; 0.0: none is under way.
     """
 
-    __slots__ = ("address", "again_at_s", "client", "data", "sent_at_s", "sock")
+    __slots__ = (
+        "address",
+        "again_at_s",
+        "client",
+        "data",
+        "refusal",
+        "sent_at_s",
+        "sock",
+    )
 
     def __init__(self, address: int, client: int | None) -> None:
         self.address = address
         self.client = client
         self.sock: socket.socket | None = None
         self.data = b""
+        # The last answer, if it was no success and the connection is still open.
+        self.refusal = b""
         self.sent_at_s = 0.0
         self.again_at_s = 0.0
 
@@ -135,6 +145,7 @@ class Connections:
             if is_success is None:
                 connection.data = data
             else:
+                connection.refusal = b"" if is_success else data
                 yield connection, is_success, True
 
     def sent_at_s(self) -> list[float]:
@@ -153,7 +164,7 @@ class Connections:
         del self._open[number]
         assert connection.sock is not None
         connection.sock.close()
-        connection.sock = None
+        connection.sock, connection.refusal = None, b""
         self._lost.append(connection)
         self._postpone(connection)
 

@@ -22,6 +22,7 @@ from contextlib import contextmanager
 
 import msgspec
 
+from bench.load.answers import lacks_leader
 from bench.load.connections import Connection, Connections
 from bench.load.cores import pin_self
 from bench.load.histogram import percentiles
@@ -148,6 +149,7 @@ class _Sender:
         self.next_s = now_s if self._wanted else math.inf
         self._took_s, self._late_s = array("d"), array("d")
         self._tally = Tally(now_s, seconds)
+        self._wrong = 0
         # What is due while its client still waits for an answer.
         self._queues = defaultdict[Connection, deque[tuple[bytes, float]]](deque)
 
@@ -176,6 +178,7 @@ class _Sender:
         if connection.sent_at_s >= self._began_s:
             self._took_s.append(now_s - connection.sent_at_s)
             self._tally.count(is_success=is_success, now_s=now_s)
+            self._wrong += not (is_success or lacks_leader(connection.refusal))
         connection.sent_at_s = 0.0
 
     def send_queued(self, connection: Connection) -> None:
@@ -195,6 +198,7 @@ class _Sender:
             rate_by_second=self._tally.rate_by_second(seconds)[: math.ceil(seconds)],
             generator="ours",
             late_us=percentiles(self._late_s),
+            wrong=self._wrong,
         )
 
 

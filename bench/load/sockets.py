@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from ipaddress import IPv4Address
 from urllib.parse import urlsplit
 
-from bench.load.answers import finished
+from bench.load.answers import finished, lacks_leader
 from tests.support.processes.ports import LOOPBACK
 
 ANSWER_S = 30.0
@@ -31,6 +31,10 @@ _TLS.set_ecdh_curve(CURVE)
 
 class RequestFailed(Exception):
     """A server refused a request or did not answer it."""
+
+
+class NoLeader(RequestFailed):
+    """A replica did not reach a leader in time."""
 
 
 def connect(
@@ -66,8 +70,25 @@ def receive(sock: socket.socket) -> bytes:
             raise RequestFailed("closed a connection")
         data += more
     if not is_success:
-        raise RequestFailed(f"answered {data[:600]!r}")
+        failure = NoLeader if lacks_leader(data) else RequestFailed
+        raise failure(f"answered {data[:600]!r}")
     return data
+
+
+def receive_all(sockets: Sequence[socket.socket]) -> list[bytes]:
+    """``receive`` from each. An election or a time-out hides no wrong answer."""
+    answers, stalls = [], []
+    for sock in sockets:
+        try:
+            answers.append(receive(sock))
+        except (NoLeader, TimeoutError) as error:
+            stalls.append(error)
+            if isinstance(error, TimeoutError):  # The others have had their time, too.
+                for other in sockets:
+                    other.settimeout(LOOK_EVERY_S)
+    if stalls:
+        raise stalls[0]
+    return answers
 
 
 def wait_readable(sockets: Sequence[socket.socket]) -> None:
@@ -94,7 +115,7 @@ def ask_all(url: str, requests: Sequence[bytes], at_once: int = 32) -> list[byte
             wave = list(zip(sockets, requests[start : start + at_once], strict=False))
             for sock, request in wave:
                 sock.sendall(request)
-            answers += [receive(sock) for sock, _ in wave]
+            answers += receive_all(sockets[: len(wave)])
     return answers
 
 

@@ -16,6 +16,8 @@ from tests.support.processes.replica import TOP
 # most 5 % more than in the last release.
 RELEASED, LAST = "released", "last"
 LAST_LIMITS = (1.0, 1.05)
+# Some targets are gains over this release. Its version is also its name as a peer.
+BASELINE = "0.3.0"
 
 
 def among(named: Mapping[str, str]) -> dict[str, str]:

@@ -53,22 +53,22 @@ MAIN_FIGURES: Rows = {
 TARGETS: Rows = {
     # A platform's load
     "a platform's CPU / Consul's, both secured": ("platform-consul", "CPU / consul*"),
-    "a platform's CPU / the last release's": ("platform", "CPU / last"),
-    "a platform's p99 of reads / the last release's": (
+    "a platform's CPU / that of 0.3.0": ("platform", "CPU / 0.3.0"),
+    "a platform's p99 of reads / that of 0.3.0": (
         "platform",
-        "calm: p99 of reads / last",
+        "calm: p99 of reads / 0.3.0",
     ),
     "rate of reads for 10,000 services / for one": (
         "many",
         "reads of many services / *API, one service",
     ),
-    "CPU per heartbeat at 333 a second / the last release's": (
+    "CPU per heartbeat at 333 a second / that of 0.3.0": (
         "proofs",
-        "CPU per * / last",
+        "CPU per * / 0.3.0",
     ),
-    "time of consecutive heartbeats / the last release's": (
+    "time of consecutive heartbeats / that of 0.3.0": (
         "proofs",
-        "* in a row, * / last",
+        "* in a row, * / 0.3.0",
     ),
     # Beside other registries: open; secured
     "reads / Consul's": (
@@ -202,9 +202,9 @@ TARGETS: Rows = {
         "routing",
         "p99 of calls, * / *",
     ),
-    "CPU per single report / the last release's": (
+    "CPU per single report / that of 0.3.0": (
         "reports",
-        "CPU per single report / last",
+        "CPU per single report / 0.3.0",
     ),
     "share of a core for batched reports": ("reports", "*: of a core"),
     "a change reaches 3,000 streams, p99": ("watch", "change to event, p99"),

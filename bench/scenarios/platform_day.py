@@ -15,7 +15,7 @@ from bench.load.cores import ALL, LOAD, SERVER, pin
 from bench.load.fleet import Fleet, fleet
 from bench.peers.clients import NativeClient
 from bench.peers.peer import Peer
-from bench.peers.versions import LAST
+from bench.peers.versions import BASELINE
 from bench.runs.results import Figure, Outcome, cost, figure, ratio
 from bench.scenarios import population
 from bench.scenarios.filling import PER_SERVICE
@@ -28,7 +28,7 @@ WORKLOAD = (
     "every 30 s, from their own address and connection, to one of three replicas; 19 "
     "reads come to each heartbeat, by 10,000 pairs of caller and service: 333 and "
     "6,333 requests a second in an open loop; all share all cores. Then, beside the "
-    "last release: all replicas on one core, and so few reads that the release needs "
+    "release 0.3.0: all replicas on one core, and so few reads that the release needs "
     "at most 60 % of it"
 )
 INSTANCES, QUICK_INSTANCES = 10_000, 50
@@ -65,7 +65,7 @@ def run(stage: Stage) -> Outcome:
     client = NativeClient(ttl_s=TTL_S)
     with ExitStack() as stack:
         sides = []
-        for peer in stack.enter_context(population.ours_and_last(stage, ALL)):
+        for peer in stack.enter_context(population.ours_and_baseline(stage, ALL)):
             stage.tell(f"{peer.name}: registering {count:,} instances")
             beats = population.beating(population.register(peer, client, range(count)))
             reads = population.polling(peer, client.read, services)
@@ -89,13 +89,13 @@ def run(stage: Stage) -> Outcome:
         for sample in one.samples(side.peer.name + what, number)
     ]
     figures = (*_figures(sides), cost("instances that ended", ended, "", 0))
-    absent = (*population.without_last(stage), *population.sharing(beats))
+    absent = (*population.without_baseline(stage), *population.sharing(beats))
     return Outcome(NAME, WORKLOAD, tuple(samples), figures, absent)
 
 
-def _take_calm_turns(mine: _Side, last: _Side, *, turns: int, warm_up: int) -> None:
-    reads_per_beat = _calmer(READS_PER_BEAT, last.full[-1])
-    for side, waiting in ((last, mine), (mine, last)):
+def _take_calm_turns(mine: _Side, old: _Side, *, turns: int, warm_up: int) -> None:
+    reads_per_beat = _calmer(READS_PER_BEAT, old.full[-1])
+    for side, waiting in ((old, mine), (mine, old)):
         pin(waiting.peer.pids, [LOAD])
         pin(side.peer.pids, [SERVER])
         for number in range(warm_up + turns):
@@ -103,7 +103,7 @@ def _take_calm_turns(mine: _Side, last: _Side, *, turns: int, warm_up: int) -> N
             turn = side.take(what, reads_per_beat)
             if number >= warm_up:
                 side.calm.append(turn)
-            elif side is last and _share(turn) > BUSY_SHARE:
+            elif side is old and _share(turn) > BUSY_SHARE:
                 reads_per_beat = _calmer(reads_per_beat, turn)
 
 
@@ -118,13 +118,13 @@ def _calmer(reads_per_beat: float, turn: Turn) -> float:
 
 
 def _figures(sides: Sequence[_Side]) -> Iterator[Figure]:
-    mine, last = sides[0], sides[-1]
-    if last is not mine and mine.full[0].cores:
+    mine, old = sides[0], sides[-1]
+    if old is not mine and mine.full[0].cores:
         used = [[turn.cpu_us for turn in side.full] for side in sides]
-        found = ratio(f"CPU / {LAST}", *used, floor=CPU_LIMIT, better="lower")
-        yield msgspec.structs.replace(found, note=kept_up(LAST, last.full))
+        found = ratio(f"CPU / {BASELINE}", *used, floor=CPU_LIMIT, better="lower")
+        yield msgspec.structs.replace(found, note=kept_up(BASELINE, old.full))
     if mine.calm:
-        yield _p99_ratio(mine.calm, last.calm)
+        yield _p99_ratio(mine.calm, old.calm)
         rates = [
             turn.results[1].requests / turn.results[1].seconds for turn in mine.calm
         ]
@@ -135,16 +135,16 @@ def _figures(sides: Sequence[_Side]) -> Iterator[Figure]:
             yield from population.figures(f"calm, {side.peer.name}", side.calm)
 
 
-def _p99_ratio(mine: Sequence[Turn], last: Sequence[Turn]) -> Figure:
+def _p99_ratio(mine: Sequence[Turn], old: Sequence[Turn]) -> Figure:
     """Return the ratio, which is judged only if the release had time to spare."""
-    share = statistics.median(sum(turn.cores) for turn in last)
-    is_fair = share <= BUSY_SHARE and not any(turn.fell_behind for turn in last)
+    share = statistics.median(sum(turn.cores) for turn in old)
+    is_fair = share <= BUSY_SHARE and not any(turn.fell_behind for turn in old)
     found = ratio(
-        f"calm: p99 of reads / {LAST}",
+        f"calm: p99 of reads / {BASELINE}",
         [turn.read_ms("p99") for turn in mine],
-        [turn.read_ms("p99") for turn in last],
+        [turn.read_ms("p99") for turn in old],
         floor=P99_LIMIT if is_fair else None,
         better="lower",
     )
-    note = f"{kept_up(LAST, last)}, its core {100 * share:.0f} % busy"
+    note = f"{kept_up(BASELINE, old)}, its core {100 * share:.0f} % busy"
     return msgspec.structs.replace(found, note=note)

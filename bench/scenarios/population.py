@@ -18,12 +18,12 @@ from bench.load.spec import Result
 from bench.peers.clients import Client, ConsulClient
 from bench.peers.peer import TEAM, Peer
 from bench.peers.table import opened
-from bench.peers.versions import LAST
+from bench.peers.versions import BASELINE
 from bench.runs.results import Figure, Sample, cost, figure
 from bench.scenarios.filling import PER_SERVICE, host
 from bench.scenarios.sides import OURS, setting
 from bench.scenarios.stage import Stage
-from tests.support.releases import LAST_RELEASE, RELEASES
+from tests.support.releases import RELEASES
 
 HEARTBEAT_S, QUICK_HEARTBEAT_S = 30.0, 2.0
 # As long as the round in which a replica writes down its callers, so each turn has one.
@@ -199,17 +199,17 @@ def take(peer: Peer, clients: Fleet, *rates_per_s: float, seconds: float) -> Tur
 
 
 @contextmanager
-def ours_and_last(stage: Stage, cores: frozenset[int]) -> Iterator[list[Peer]]:
-    """Open our cluster, and the last release's if `--peer` names it."""
-    names = [OURS, LAST] if LAST in stage.trees else [OURS]
+def ours_and_baseline(stage: Stage, cores: frozenset[int]) -> Iterator[list[Peer]]:
+    """Open our cluster, and that of 0.3.0 if `--peer` names it."""
+    names = [OURS, BASELINE] if BASELINE in stage.trees else [OURS]
     with opened(names, setting(stage, cores)) as (peers, _):
         yield peers
 
 
-def without_last(stage: Stage) -> tuple[str, ...]:
+def without_baseline(stage: Stage) -> tuple[str, ...]:
     """Return a line for the results if there is no release to compare with."""
-    hint = f"{LAST}: to compare, add --peer {LAST}={RELEASES[LAST_RELEASE][:8]}"
-    return () if LAST in stage.trees else (hint,)
+    hint = f"{BASELINE}: to compare, add --peer {BASELINE}={RELEASES[BASELINE][:8]}"
+    return () if BASELINE in stage.trees else (hint,)
 
 
 def count_listed(peer: Peer, read: Callable[[str], bytes], services: int) -> int:

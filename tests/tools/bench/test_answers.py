@@ -2,11 +2,12 @@
 
 import gzip
 import socket
+from contextlib import ExitStack
 
 import pytest
 
 from bench.load.answers import body_of
-from bench.load.sockets import RequestFailed, receive
+from bench.load.sockets import NoLeader, RequestFailed, receive, receive_all
 
 
 def test_body_is_joined_from_chunks_and_decompressed() -> None:
@@ -24,3 +25,32 @@ def test_refusal_fails_the_measurement() -> None:
 
         with pytest.raises(RequestFailed, match="403"):
             receive(client)
+
+
+ELECTION = b'HTTP/1.1 503 \r\nContent-Length: 20\r\n\r\n{"code":"no_leader"}'
+WRONG = b"HTTP/1.1 503 \r\nX-Registry-Code: overloaded\r\n\r\n"
+FINE, SILENCE = b"HTTP/1.1 200 OK\r\n\r\n", b""
+
+
+@pytest.mark.parametrize(
+    ("wave", "failure"),
+    [
+        ((FINE, ELECTION), NoLeader),
+        ((SILENCE, FINE), TimeoutError),
+        ((ELECTION, SILENCE, WRONG), RequestFailed),
+    ],
+)
+def test_a_stall_hides_no_wrong_answer(
+    wave: tuple[bytes, ...], failure: type[Exception]
+) -> None:
+    with ExitStack() as stack:
+        clients = []
+        for answer in wave:
+            server, client = map(stack.enter_context, socket.socketpair())
+            server.sendall(answer)
+            client.settimeout(0.01)
+            clients.append(client)
+
+        with pytest.raises(failure) as raised:
+            receive_all(clients)
+    assert raised.type is failure

@@ -27,7 +27,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         self.server.seen.append((self.path, self.client_address))
-        self.send_response_only(503 if self.path == "/bad" else 200)
+        self.send_response_only(503 if self.path.startswith("/bad") else 200)
+        self.send_header("X-Registry-Code", self.path.rpartition("/")[2])
         self.send_header("Content-Length", "0")
         self.end_headers()
 
@@ -65,6 +66,15 @@ def test_each_group_counts_its_own_answers_and_errors(server: Server) -> None:
         found = [(one.requests, one.errors) for one in clients.results()]
 
     assert found == [(50, 0), (10, 10), (0, 0)]
+
+
+def test_an_election_is_an_error_but_no_wrong_answer(server: Server) -> None:
+    requests = gets("/a", "/bad/no_leader", "/bad/no_leader", "/bad/overloaded")
+    with fleet([server.url], Group(requests, 1)) as clients:
+        clients.start(100.0, seconds=0.04)
+        (result,) = clients.results()
+
+    assert (result.errors, result.wrong) == (3, 1)
 
 
 def test_stopped_fleet_takes_another_turn(server: Server) -> None:

@@ -1,0 +1,74 @@
+"""The speed gate's limits, and the rule that says when the turns have shown enough.
+
+The rule only counts the turns on each side of a limit (a sign test). So it assumes no
+shape of the noise, and a wild turn counts no more than any other.
+"""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from math import comb, prod
+
+# CPU per request, divided by that of the last release, and by that of 0.3.0.
+STEP_LIMIT, TOTAL_LIMIT = 1.10, 1.20
+
+Rows = Mapping[str, Mapping[str, float]]
+
+# Each later release's CPU per request, divided by that of the release before it.
+# `python -m bench gate --release VERSION` measures a row. Older rows lack a request
+# that was added later.
+RATIOS: Rows = {
+    "0.4.0": {
+        "read": 0.955,
+        "read with a new traceparent": 0.948,
+        "read with a token": 0.984,
+        "read by a ServiceAccount": 0.983,
+        "Consul read": 0.961,
+        "heartbeat": 1.08,
+        "Eureka heartbeat": 1.04,
+        "registration": 1.05,
+        "registration by a ServiceAccount": 1.05,
+        "cold read": 0.495,
+        "steady heartbeat": 0.513,
+    },
+}
+
+# A request is within its limit once so many more turns are below it than above.
+LEAD = 3
+# It is too slow once a fair coin would put so many turns above it at most this often.
+CHANCE = 0.02
+MAX_TURNS = 21
+
+
+class Verdict(StrEnum):
+    """What the turns show of one request. Only TOO_SLOW makes the gate red."""
+
+    WITHIN = "within the limit"
+    NEAR = "too near the limit to tell"
+    TOO_SLOW = "too slow"
+
+
+def recorded(kind: str, rows: Rows) -> float:
+    """Return the last release's CPU for a request, divided by that of 0.3.0."""
+    return prod(row.get(kind, 1.0) for row in rows.values())
+
+
+def limit(kind: str, rows: Rows) -> float:
+    """Return the highest ratio to the last release that keeps both limits."""
+    return min(STEP_LIMIT, TOTAL_LIMIT / recorded(kind, rows))
+
+
+def verdict(ratios: Sequence[float], highest: float) -> Verdict | None:
+    """Judge the turns of a request; None if it needs another one."""
+    above = sum(ratio > highest for ratio in ratios)
+    below = len(ratios) - above
+    if below - above >= LEAD:
+        return Verdict.WITHIN
+    if _is_unlikely(below, len(ratios)):
+        return Verdict.TOO_SLOW
+    # Go on only while the remaining turns could still show that it is too slow.
+    return None if _is_unlikely(below, MAX_TURNS) else Verdict.NEAR
+
+
+def _is_unlikely(below: int, turns: int) -> bool:
+    ways = sum(comb(turns, fewer) for fewer in range(below + 1))
+    return ways / (1 << turns) <= CHANCE
