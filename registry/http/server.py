@@ -127,7 +127,7 @@ class ApiServer:
         self._listener: asyncio.Server | None = None
         # Listeners on further descriptors of the same sockets.
         self._more_listeners: list[asyncio.Server] = []
-        self._admin_listener: asyncio.AbstractServer | None = None
+        self._admin_listener: asyncio.Server | None = None
         # When the stop began, in the loop's time; None: no stop has begun.
         self._stopping_since_s: float | None = None
 
@@ -217,8 +217,20 @@ class ApiServer:
             mount.end_watches()
 
     def _close_listeners(self) -> None:
+        """Accept nothing more, and close the listeners by the next turn of the loop.
+
+        asyncio's own loop accepts a socket in one turn, and makes its transport in the
+        next. If the listener is closed in between, nothing closes that socket.
+        """
+        loop = asyncio.get_running_loop()
         for listener in (self._listener, self._admin_listener, *self._more_listeners):
-            if listener is not None:
+            if listener is None:
+                continue
+            if isinstance(loop, asyncio.SelectorEventLoop):
+                for listening in listener.sockets:
+                    loop.remove_reader(listening.fileno())
+                loop.call_soon(listener.close)
+            else:
                 listener.close()
 
     def _with_tls(self, admit: Admit) -> asyncio.BaseProtocol:
@@ -300,6 +312,7 @@ class ApiServer:
         self._close_listeners()
         self._listener = None
         await self.end_connections()
+        await asyncio.sleep(0)  # The port must be free when this returns.
 
     async def end_connections(self) -> None:
         """Answer requests in progress, and close all connections."""
