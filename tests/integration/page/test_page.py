@@ -176,6 +176,7 @@ async def test_the_page_fits_a_phone_and_has_a_dark_mode() -> None:
         colour = "getComputedStyle(document.body).backgroundColor"
         light = await page.tell(colour)
         await page.do(page.tab.emulate_media(color_scheme="dark"))
+        await page.until("matchMedia('(prefers-color-scheme: dark)').matches")
 
         assert await page.tell(colour) != light
         # Each part of a view has its own request, and may widen the page when it comes.
@@ -195,8 +196,12 @@ async def test_ten_thousand_services_can_be_searched_and_scrolled() -> None:
     """Only the visible ones are drawn, and all can be reached."""
     async with running() as harness, browsing() as page:
         for start in range(0, 10_000, 500):
-            names = [f"service-{n:05}" for n in range(start, start + 500)]
-            await asyncio.gather(*(harness.add(name, metadata=OWNER) for name in names))
+            await asyncio.gather(
+                *(
+                    harness.cases.register(name, service_id=f"{name}-1", metadata=OWNER)
+                    for name in (f"service-{n:05}" for n in range(start, start + 500))
+                )
+            )
         await page.open(f"{harness.url}/#/services")
         await page.until_shows("10,000 services")
         await _drawn(page, "service-00000")

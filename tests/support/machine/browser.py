@@ -34,7 +34,7 @@ NAMES = (
     "chrome",
 )
 SEEN_WITHIN_MS = 20_000
-LOOK_EVERY_MS = 20
+LOOK_EVERY_MS = 50
 # Leads to this machine, but is no loopback name.
 ALIAS = "registry.test"
 OPTIONS = (
