@@ -23,7 +23,7 @@ from registry.health.leases.patience import Pace
 from registry.http.answers import NODE_HEADER, UNMATCHED
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
-from registry.http.connections.sockets import LINGER_S, hang_up, has_unread
+from registry.http.connections.sockets import LINGER_S, close, hang_up, has_unread
 from registry.http.problems import from_status, problem_response, unexpected
 from registry.telemetry.counters import Counters
 
@@ -264,7 +264,7 @@ class ApiProtocol(web.RequestHandler):
             return
         # After the last answer aiohttp no longer has the transport.
         if self.transport is None and self._open_transport is not None:
-            self._open_transport.close()
+            close(self._open_transport)
         self.force_close()
 
     def _has_work(self) -> bool:

@@ -29,6 +29,12 @@ def hang_up(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> No
             transport.write_eof()
         loop.call_later(LINGER_S, transport.close)
     else:
+        close(transport)
+
+
+def close(transport: asyncio.BaseTransport) -> None:
+    """Close it only once: after a second time, asyncio's TLS transport is unusable."""
+    if not transport.is_closing():
         transport.close()
 
 

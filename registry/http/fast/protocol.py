@@ -363,7 +363,7 @@ class FastProtocol(Connection):
     def close(self) -> None:
         """End the connection and its request, once the answers so far are sent."""
         self._give_up()
-        self.transport.close()
+        sockets.close(self.transport)
 
     def cut_off(self) -> None:
         self._give_up()

@@ -69,6 +69,7 @@ REQUESTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_plain", [False, True])
 @pytest.mark.parametrize("kind", REQUESTS)
 @on_both_loops
@@ -114,7 +115,12 @@ async def test_answers_with_tokens_and_at_the_admin_socket_announce_the_end(
 
 
 @on_both_loops
-def test_answers_with_tls_announce_the_end(run: Run, tmp_path: Path) -> None:
+@pytest.mark.parametrize("path", ["/services/web", "/services"])
+@pytest.mark.parametrize("turns", range(4))
+def test_answers_with_tls_announce_the_end(
+    run: Run, path: str, turns: int, tmp_path: Path
+) -> None:
+    """The stop must succeed at each step of closing the connection."""
     make, trust = _with_tls(tmp_path)
 
     async def scenario() -> None:
@@ -124,7 +130,9 @@ def test_answers_with_tls_announce_the_end(run: Run, tmp_path: Path) -> None:
             for _ in range(2):
                 assert not (await client.ask(get())).is_last
             server.begin_stop()
-            await _expect_last(client, get(), 200)
+            await _expect_last(client, get(path), 200)
+        for _ in range(turns):
+            await asyncio.sleep(0)
         await server.stop()
 
     run(scenario())
