@@ -65,6 +65,8 @@ class Place(NamedTuple):
     # The address at which a peer is connected to the member. It is our second try: DNS
     # answers are cached, so the URL's name can lead to a former address for a while.
     ip_address: str = ""
+    # True if only that address has answered, so the name is not worth another wait.
+    is_name_outdated: bool = False
 
 
 class MemberStatus(msgspec.Struct, frozen=True):
@@ -175,7 +177,7 @@ class Replica:
     @property
     def place(self) -> Place:
         """Where to ask this replica again."""
-        return Place(self.url, self.ip_address)
+        return Place(self.url, self.ip_address, is_name_outdated=bool(self.ip_address))
 
 
 @dataclass(frozen=True, slots=True)
@@ -543,25 +545,18 @@ def _get(
     Returns the status, the content, and the IP address if that was needed. Both
     attempts share the time. Raises one of FAILURES.
     """
-    url, ip_address = place
+    ip_address = place.ip_address
+    get = partial(request, place.url, "GET", path, token=token)
+    if place.is_name_outdated:
+        return *get(timeout_s=timeout_s, ip_address=ip_address), ip_address
     give_up_at_s = time.monotonic() + timeout_s
+    connect_timeout_s = timeout_s / 3 if ip_address else CONNECT_TIMEOUT_S
     try:
-        status, content = request(
-            url,
-            "GET",
-            path,
-            token=token,
-            timeout_s=timeout_s,
-            connect_timeout_s=timeout_s / 3 if ip_address else CONNECT_TIMEOUT_S,
-        )
-        return status, content, ""
+        return *get(timeout_s=timeout_s, connect_timeout_s=connect_timeout_s), ""
     except OSError as error:
         left_s = give_up_at_s - time.monotonic()
         if not ip_address or isinstance(error, SSLError) or left_s <= 0:
             raise
         with suppress(*FAILURES):
-            status, content = request(
-                url, "GET", path, token=token, timeout_s=left_s, ip_address=ip_address
-            )
-            return status, content, ip_address
+            return *get(timeout_s=left_s, ip_address=ip_address), ip_address
         raise

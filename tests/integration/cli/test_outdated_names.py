@@ -25,19 +25,21 @@ from tests.support.fakes.canned_server import canned_server
 
 
 @pytest.fixture(autouse=True)
-def outdated(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nothing but literal addresses is resolved."""
-    resolve = socket.getaddrinfo
+def outdated(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Nothing but literal addresses is resolved. Returns the names that were tried."""
+    resolve, tried = socket.getaddrinfo, []
 
     def resolve_literal(host: str, *details: int, **options: int) -> object:
         if host != LOOPBACK:
+            tried.append(host)
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
         return resolve(host, *details, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve_literal)
+    return tried
 
 
-def test_members_are_asked_at_their_ip_address() -> None:
+def test_members_are_asked_at_their_ip_address(outdated: list[str]) -> None:
     told = {"role": "leader", "term": 1, "index": 1, "leader": "a", "time_ms": None}
     with canned_server({}) as first, canned_server({}) as second:
         port = second.url.rpartition(":")[2]
@@ -49,6 +51,7 @@ def test_members_are_asked_at_their_ip_address() -> None:
             server.answers["GET /why?q=web&stale=1"] = (200, '{"query": "web"}')
             server.answers["GET /metrics"] = (200, "registry_log_lines_lost_total 0\n")
         found = run(first.url, "doctor").output
+        assert outdated == ["registry-b"]  # Each try of the name can take a second.
         why = run(first.url, "why", "web", "--output", "json")
         logs = run(first.url, "hana", "status", "--output", "json")
 
