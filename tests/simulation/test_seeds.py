@@ -1,4 +1,4 @@
-"""The real cluster code under a bounded number of seeds; `make simulate` runs more."""
+"""The real cluster code under the seeds of this commit; `make simulate` runs more."""
 
 import os
 import subprocess
@@ -6,11 +6,31 @@ import sys
 
 import pytest
 
+from tests.programs.simulation.seeds import WORKLOADS
 from tests.support.examples import examples
+from tests.support.seeds import run_seed
 
 pytestmark = pytest.mark.slow
 
 DEADLINE_S = 900
+# The workloads whose seeds are cheap get more than four.
+SEEDS = {
+    "lists": 20,
+    "catalog": 20,
+    "members": 8,
+    "addresses": 8,
+    "images": 8,
+    "instances": 8,
+    "outages": 8,
+    "keys": 8,
+    "locks": 5,
+}
+# What each seed has taught, and the options of its "again:" line.
+FAILED_ONCE = {
+    "a cluster that shrank to one needs no second opinion": (
+        "--start 4600000 --workload moving --seconds 15"
+    ),
+}
 
 
 def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
@@ -25,51 +45,30 @@ def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
     )
 
 
-@pytest.mark.parametrize(
-    ("workload", "seeds"),
-    [
-        ("lists", 20),
-        ("catalog", 20),
-        ("members", 8),
-        ("addresses", 8),
-        ("images", 8),
-        ("leases", 4),
-        ("checks", 4),
-        ("instances", 8),
-        ("syncs", 3),
-        ("links", 1),
-        ("outages", 8),
-        ("lenient", 4),
-        ("moving", 4),
-        ("calls", 4),
-        ("keys", 8),
-        ("locks", 5),
-    ],
-)
-def test_seeds_without_violations(workload: str, seeds: int) -> None:
-    """I1, I6, I7, I9, I10 under crashes, power cuts, partitions, lost and old disks.
-
-    And I4, with services that live and die, and what is promised of breakers, with
-    calls that fail; their seeds take ten times as long.
-    """
-    done = run("--seeds", str(examples(seeds)), "--workload", workload)
+def expect_no_violation(*arguments: str) -> None:
+    done = run(*arguments)
 
     assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
     assert " 0 violations" in done.stdout
 
 
+def new_seeds(count: int) -> tuple[str, ...]:
+    return "--start", str(run_seed()), "--seeds", str(examples(count))
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_seeds_without_violations(workload: str) -> None:
+    """If a seed fails here, follow it to its cause, and add it to FAILED_ONCE."""
+    expect_no_violation(*new_seeds(SEEDS.get(workload, 4)), "--workload", workload)
+
+
 def test_a_restored_cluster_never_begins_without_its_state() -> None:
-    done = run("--seeds", str(examples(8)), "--profile", "restored")
-
-    assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
+    expect_no_violation(*new_seeds(8), "--profile", "restored")
 
 
-@pytest.mark.tools
-def test_a_cluster_that_shrank_to_one_needs_no_second_opinion() -> None:
-    seed = ("--seeds", "1", "--start", "4600000", "--seconds", "15")
-    done = run(*seed, "--workload", "moving")
-
-    assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
+@pytest.mark.parametrize("name", FAILED_ONCE)
+def test_seed_that_has_failed_once(name: str) -> None:
+    expect_no_violation("--seeds", "1", *FAILED_ONCE[name].split())
 
 
 def test_seed_repeats_exactly() -> None:

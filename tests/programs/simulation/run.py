@@ -26,6 +26,14 @@ def main(arguments: list[str]) -> int:
     """Run the seeds that were asked for; 1 if any of them broke a promise."""
     asked = _parse(arguments)
     garbage.tune()
+    failed = 0
+    for workload in WORKLOADS if asked.workload == "all" else [asked.workload]:
+        asked.workload = workload
+        failed |= _run_workload(asked)
+    return failed
+
+
+def _run_workload(asked: argparse.Namespace) -> int:
     seeds = [
         Seed(number, asked.profile, asked.nodes, asked.seconds, asked.workload)
         for number in range(asked.start, asked.start + asked.seeds)
@@ -41,7 +49,7 @@ def main(arguments: list[str]) -> int:
                 _show_failure(result, asked)
             else:
                 print(f"seed {result.seed}: {result.violation}")
-    _show_totals(totals, wall_s=time.monotonic() - began_s)
+    _show_totals(totals, asked, wall_s=time.monotonic() - began_s)
     return 1 if totals.failures else 0
 
 
@@ -60,7 +68,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     add("--jobs", type=int, default=1, help="processes")
     add("--seconds", type=float, default=SECONDS, help="of faults, in virtual time")
     add("--profile", default="mixed", choices=("mixed", *PROFILES))
-    add("--workload", default="lists", choices=tuple(WORKLOADS))
+    add("--workload", default="lists", choices=(*WORKLOADS, "all"))
     add("--digest", action="store_true", help="print each seed's fingerprint")
     add("--verbose", action="store_true", help="tell the story while it happens")
     return parser.parse_args(arguments)
@@ -79,12 +87,13 @@ def _show_failure(result: Result, asked: argparse.Namespace) -> None:
     )
 
 
-def _show_totals(totals: Totals, *, wall_s: float) -> None:
+def _show_totals(totals: Totals, asked: argparse.Namespace, *, wall_s: float) -> None:
     for name, count in sorted(totals.counts.items()):
         print(f"  {name:32} {count:10,}")
     speed = totals.simulated_s / max(totals.took_s, 1e-9)
     print(
-        f"{totals.seeds} seeds, {totals.simulated_s:,.0f} simulated seconds in "
+        f"{asked.workload}: {totals.seeds} seeds from {asked.start}, "
+        f"{totals.simulated_s:,.0f} simulated seconds in "
         f"{wall_s:.1f} s ({speed:.0f} per second of processor time), "
         f"{totals.counts['acknowledged']:,} acknowledged, "
         f"{len(totals.failures)} violations"
