@@ -20,7 +20,7 @@ SOURCES := registry cluster typings tests bench deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-rest test-release test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-gate test-release coverage install-gate-clients test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -30,8 +30,9 @@ help:
 	@echo "make test             run the quick tests, and the main job on real replicas (JOBS=2 at a time, ARGS=\"-k name\")"
 	@echo "make test-all         run all tests that need no docker, browser, npm or real clients (ALL_EXAMPLES=true: all random examples)"
 	@echo "make test-tools       run only the tests of the simulation, chaos, benchmarks and other tools"
-	@echo "make test-rest        run what .ci/run runs after make test (needs docker, Chromium, npm and the real clients)"
-	@echo "make test-release     run the tests that are too slow for .ci/run (needs docker and the real clients)"
+	@echo "make test-gate        run the tests that .ci/run adds to make test (needs docker, Chromium, npm, Go and micromamba)"
+	@echo "make test-release     run the tests that are too slow for the gate, except those of clients and tools (needs docker and Chromium)"
+	@echo "make coverage         report the branches that no test takes, also in child processes (ARGS=tests/unit/cluster)"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
 	@echo "make install-lowest   only install these versions"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
@@ -49,7 +50,7 @@ help:
 	@echo "make fuzz MINUTES=n   test requests, frames and files that are changed at random (SEED=s repeats a run)"
 	@echo "make soak             run the long tests (docs/internals/development.md describes them)"
 	@echo "make bench            measure speed (ARGS=\"--quick discovery\", ARGS=\"compare A.json B.json\", ARGS=--help)"
-	@echo "make bench-gate       check that no request needs over 10 % more CPU than in the last release"
+	@echo "make bench-gate       compare the CPU time of each request with that of the releases"
 	@echo "make wheel            build the package for pipx and pip, in dist/"
 	@echo "make image            build the container image (IMAGE=$(IMAGE); HDBCLI=0 for one that may be published)"
 	@echo "make chart-files      copy the alerts and the dashboard into the Helm chart"
@@ -70,10 +71,10 @@ install: $(VENV)/.installed
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/registry dev $(ARGS)
 
-# JOBS tests run at a time, but only one of those marked `realtime` (tests/conftest.py).
+# JOBS tests run at a time. tests/support/plugins/ decides on their tiers and their order.
 # Tests of whole replicas wait much of their time, so three at a time fit two cores.
 # Many tests start Python: without bytecode each start would compile every module.
-PYTEST = env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --numprocesses $(JOBS) --dist loadgroup
+PYTEST = env -u PYTHONDONTWRITEBYTECODE $(PY) -m pytest --numprocesses $(JOBS) --dist loadgroup --no-loadscope-reorder
 # The quick tests hardly wait, and each further worker has to collect them.
 test: JOBS = 2
 test: $(VENV)/.installed-dev
@@ -87,9 +88,18 @@ test-tools: $(VENV)/.installed-dev
 	$(PYTEST) -m tools $(ARGS)
 
 # All kinds of tests in one run, so that one kind computes while another waits. `make check` runs the two ignored files.
-test-rest: $(VENV)/.installed-dev install-clients install-hana install-docs
-	$(PYTEST) -m "not (quick or tools or kubernetes or soak or before_release)" --durations=40 \
+test-gate: $(VENV)/.installed-dev install-gate-clients install-hana install-docs
+	$(PYTEST) -m gate --durations=20 \
 	  --ignore tests/test_architecture.py --ignore tests/test_javascript.py $(ARGS)
+
+# The report comes also if a test fails: measuring slows replicas down, so they may miss deadlines.
+coverage: export COVERAGE_TOP = $(CURDIR)
+coverage: $(VENV)/.installed-dev
+	rm -rf build/coverage
+	$(subst -m pytest,-m coverage run -m pytest,$(PYTEST)) \
+	  -m "not (full or tools or docker or browser or hana or clients)" $(ARGS); code=$$?; \
+	  $(PY) -m coverage combine --quiet && $(PY) -m coverage report && \
+	  $(PY) -m coverage html --directory build/coverage/html && exit $$code
 
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
@@ -131,9 +141,8 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 test-clients: $(VENV)/.installed-dev install-clients install-slow-clients
 	$(PYTEST) tests/clients tests/k8s/chart -m clients $(ARGS)
 
-# What is too slow for the gate. As in test-rest, one kind of test computes while another waits.
-test-release: $(VENV)/.installed-dev install-clients install-slow-clients install-podman
-	$(PYTEST) -m "before_release and not (quick or tools or kubernetes or soak)" --durations=20 $(ARGS)
+test-release: $(VENV)/.installed-dev install-docs install-podman
+	$(PYTEST) -m "full and not (clients or tools or kubernetes or soak)" --durations=20 $(ARGS)
 
 # The files install.mk add to these.
 install-slow-clients: $(VENV)/clients/nomad/.installed $(VENV)/clients/dotnet/.installed
@@ -142,6 +151,8 @@ install-slow-clients: $(VENV)/clients/nomad/.installed $(VENV)/clients/dotnet/.i
 CLIENTS := $(VENV)/clients
 PROGRAMS := tests/clients/programs
 CLIENT_NAMES := spring go conda node python
+install-gate-clients:
+	@$(MAKE) install-clients CLIENT_NAMES="go conda node python eureka-node envoy grpc-go"
 install-clients: $(VENV)/.created
 	@$(MAKE) --no-print-directory --silent --jobs $(CLIENT_NAMES:%=$(CLIENTS)/%/.installed)
 

@@ -16,6 +16,7 @@ from tests.support.container_asking import (
     keep,
     leads_among,
 )
+from tests.support.deadlines import expect_within
 from tests.support.processes.background import Background
 from tests.support.processes.duties import listed, register, wait_listed
 from tests.support.processes.http import metric, try_ask
@@ -52,7 +53,7 @@ def test_stopped_leader_hands_over_and_exits(bed: ContainerBed) -> None:
 
     bed.stop(victim)
 
-    assert time.monotonic() - began_s < 10.0
+    expect_within(10.0, time.monotonic() - began_s, "the stop")
     bed.nodes[victim].container.reload()
     assert bed.nodes[victim].container.attrs["State"]["ExitCode"] == 0
     assert b'"Stopped"' in bed.nodes[victim].logs

@@ -12,7 +12,7 @@ from tests.support.processes import newer_registry
 from tests.support.processes.duties import register
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
 NEWER_IMAGE = "service-registry-newer:test"
 

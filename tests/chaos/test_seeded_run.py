@@ -3,7 +3,6 @@
 The short form of `make chaos ARGS="--bed containers"`.
 """
 
-import time
 from pathlib import Path
 
 import pytest
@@ -11,29 +10,33 @@ import pytest
 from tests.programs.chaos.beds.containers import container_bed
 from tests.programs.chaos.evidence import Call, Ending, Fault, Look
 from tests.programs.chaos.run import cluster_settings, run_chaos
-from tests.support.examples import ALL_EXAMPLES
+from tests.support.seeds import run_seed
 
 # The gate has the same run on processes: tests/e2e/test_chaos.py.
-pytestmark = [pytest.mark.docker, pytest.mark.before_release]
+pytestmark = [pytest.mark.docker, pytest.mark.before_release, pytest.mark.realtime]
 
-SIZES, FAULTS_S, LEAST_FAULTS = ((3, 5), 60.0, 5) if ALL_EXAMPLES else ((3,), 30.0, 2)
+FAULTS_S = 60.0
+LEAST_FAULTS = 5
 LEAST_CALLS = 1_000
+# The size and the seed of each run that has had findings.
+FAILED_ONCE = [(5, 807560168)]
 
 
-@pytest.mark.parametrize("size", SIZES)
-def test_a_seeded_run_of_faults_breaks_no_promise(size: int, tmp_path: Path) -> None:
-    seed = time.time_ns() % 2**32
+@pytest.mark.parametrize(("size", "seed"), [(3, None), (5, None), *FAILED_ONCE])
+def test_a_seeded_run_of_faults_breaks_no_promise(
+    size: int, seed: int | None, tmp_path: Path
+) -> None:
     bed = container_bed(tmp_path, size=size, settings=lambda _: cluster_settings())
     with bed as running:
         outcome = run_chaos(
             running,
-            seed=seed,
+            seed=seed or run_seed(),
             seconds=FAULTS_S,
             least_faults=LEAST_FAULTS,
             folder=tmp_path / "run",
         )
 
-    assert outcome.findings == []
+    outcome.expect_no_findings()
     faults = [f for f in outcome.evidence.of(Fault) if not f.is_over]
     assert len(faults) >= LEAST_FAULTS
     assert len(outcome.evidence.of(Call)) >= LEAST_CALLS

@@ -23,7 +23,7 @@ def installed(name: str) -> Path:
     """Return the folder of a client. Without it the test is skipped, or fails in CI."""
     folder = INSTALLED / name
     if not (folder / ".installed").exists():
-        reason = f"`make install-clients` has not installed {folder.relative_to(TOP)}"
+        reason = f"{folder.relative_to(TOP)} is missing: `make test-clients` gets it"
         if os.environ.get("CI") == "true":
             pytest.fail(reason)
         pytest.skip(reason)

@@ -21,6 +21,7 @@ from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.running import Program
 from tests.integration.links.certificates import Authority
+from tests.support.deadlines import expect_within
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.http import Reply, ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
@@ -267,4 +268,4 @@ class Site:
         took_s = at_best_s(measure_s, bound_s)
         running = len(self.cluster.urls)
         self.tell(f"{took_s:.2f} s after the delisting, with {running} replicas")
-        assert took_s <= bound_s, f"it took {took_s:.2f} s"
+        expect_within(bound_s, took_s, "dropping the failed instance")

@@ -22,7 +22,7 @@ from tests.clients.running import SOURCES, Program, installed
 from tests.support.examples import ALL_EXAMPLES
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.gate]
 
 SEEDS = 60 if ALL_EXAMPLES else 2
 STEPS = 100

@@ -65,7 +65,9 @@ def printed(program: Program) -> list[set[int]]:
     return [set(map(int, re.findall(r"\d+", line))) for line in lines]
 
 
-@pytest.mark.parametrize("language", [python, node, go])
+@pytest.mark.parametrize(
+    "language", [python, node, pytest.param(go, marks=pytest.mark.gate)]
+)
 @pytest.mark.realtime
 def test_a_library_registers_and_follows_the_instances(
     site: Site, language: Callable[[], Library]
@@ -118,13 +120,13 @@ def test_a_library_registers_and_follows_the_instances(
 
 @pytest.mark.parametrize(
     "loss",
-    [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.before_release)],
+    [signal.SIGKILL, signal.SIGSTOP],
     ids=["killed", "silent"],
 )
 @pytest.mark.parametrize(
     ("language", "ca_setting"),
     [
-        pytest.param(python, "REQUESTS_CA_BUNDLE", marks=pytest.mark.before_release),
+        (python, "REQUESTS_CA_BUNDLE"),
         (node, "NODE_EXTRA_CA_CERTS"),
         (go, "CONSUL_CACERT"),
     ],

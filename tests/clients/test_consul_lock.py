@@ -11,9 +11,10 @@ import pytest
 from tests.clients.lock_site import BALANCER_S, LockSite
 from tests.clients.running import SOURCES, Program, installed
 from tests.clients.site import PROMISED_S
+from tests.support.deadlines import expect_within
 from tests.support.processes.waiting import TRIES, at_best_s, wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 TITLE = "`consul lock`"
 # A session of `consul lock` lives for 30 s after a renewal, which comes every 7.5 s.
@@ -116,7 +117,7 @@ def test_place_is_handed_over_within_a_second(lock_site: LockSite) -> None:
             jobs.add(site.cluster.urls[number % 3])
         took_s = at_best_s(jobs.hand_over_s, PROMISED_S)
         site.tell(f"-n {jobs.limit}: handed over in {took_s:.2f} s")
-        assert took_s <= PROMISED_S
+        expect_within(PROMISED_S, took_s, "the hand-over")
         while jobs.programs:
             wait_until(lambda jobs=jobs: bool(jobs.running), "the next job")
             for name in jobs.running:

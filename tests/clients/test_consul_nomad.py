@@ -19,7 +19,7 @@ from tests.support.pages import block_with, replaced
 from tests.support.processes.replica import COMMAND, ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 SETTING = "SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE"
 CLIENTS = {"a": "10.78.0.2", "b": "10.78.0.3"}

@@ -21,11 +21,12 @@ from tests.clients.datacenters import (
 from tests.clients.running import SPRING_START_S, installed, on_path, spring_command
 from tests.clients.site import CALLS, PAGE, answering
 from tests.clients.traefik import OFFLINE, default_certificate
+from tests.support.deadlines import expect_within
 from tests.support.pages import Shell, block_with, replaced
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import at_best_s, wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release, pytest.mark.realtime]
+pytestmark = [pytest.mark.clients, pytest.mark.realtime, pytest.mark.jvm]
 
 CUT_S = 300.0
 # The namespace is the test's own, so these ports are free.
@@ -171,7 +172,8 @@ def test_a_change_arrives_within_a_second(sides, tell):
 
     took_s = at_best_s(measure_s, 1.0)
     tell(f"a change arrives after {took_s:.2f} s")
-    assert ONE_WAY_MS / 1000 / 2 < took_s <= 1.0
+    assert took_s > ONE_WAY_MS / 1000 / 2
+    expect_within(1.0, took_s, "the copy")
 
 
 def test_a_cut_link_and_lost_leaders_harm_no_read(sides, tell):
@@ -225,7 +227,7 @@ def test_a_cut_link_and_lost_leaders_harm_no_read(sides, tell):
         f" {usual_ms:.1f} ms), longest {1000 * max(during):.0f} ms; the copies were"
         f" equal {time.monotonic() - healed_s:.1f} s after it"
     )
-    assert cut_ms < 2 * usual_ms
+    expect_within(2 * usual_ms / 1000, cut_ms / 1000, "a read during the cut")
     wait_until(lambda: _state_of_link(east) == "current", "the link is current")
 
 

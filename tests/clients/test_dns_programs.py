@@ -16,6 +16,7 @@ import pytest
 
 from tests.clients.running import on_path
 from tests.clients.site import Shop
+from tests.support.deadlines import expect_within
 from tests.support.figures import FIGURE
 from tests.support.pages import block_with, replaced
 from tests.support.processes.cluster import ProcessCluster, process_cluster
@@ -25,7 +26,7 @@ from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import END_S, ReplicaProcess
 from tests.support.processes.waiting import LOOK_EVERY_S, at_best_s, wait_until
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.gate]
 
 PAGE = "docs/guides/dns.md"
 PROMISED_S = 1.0
@@ -195,7 +196,7 @@ def test_programs_follow_the_catalog_and_outlast_a_replica(
         record_property(FIGURE, f"after the delisting: {told}")
         return max(took_s[name] - POLLING_S[name] for name in programs)
 
-    assert at_best_s(lateness_s, PROMISED_S) <= PROMISED_S
+    expect_within(PROMISED_S, at_best_s(lateness_s, PROMISED_S), "the change")
 
     leader = platform.cluster.leader()
     # A busy machine has elections.
@@ -206,7 +207,7 @@ def test_programs_follow_the_catalog_and_outlast_a_replica(
         for name, uses in programs.items():
             assert uses() <= {light, heavy}, name
 
-    assert at_best_s(lateness_s, PROMISED_S) <= PROMISED_S
+    expect_within(PROMISED_S, at_best_s(lateness_s, PROMISED_S), "the change")
 
 
 def test_dig_reads_every_kind_of_answer(platform: Platform) -> None:

@@ -262,7 +262,9 @@ def survives_each_silent_replica(site: Site, uses: Uses, own: set[int]) -> None:
         site.expect(uses, own)
 
 
-@pytest.mark.parametrize("kind", [Spring, Python, Node])
+@pytest.mark.parametrize(
+    "kind", [Spring, Python, pytest.param(Node, marks=pytest.mark.gate)]
+)
 def test_a_client_registers_and_follows_the_instances(
     site: Site, kind: type[Client]
 ) -> None:
@@ -308,7 +310,6 @@ def test_a_client_registers_and_follows_the_instances(
     site.tell(f"delisted {took_s:.2f} s after its kill; its lease: {kind.lease_s} s")
 
 
-@pytest.mark.before_release
 @pytest.mark.parametrize("kind", [Spring, Python, Node])
 def test_a_client_with_tls_deregisters_without_its_first_replica(
     site: Site, kind: type[Client]

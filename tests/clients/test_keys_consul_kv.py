@@ -17,7 +17,7 @@ from tests.clients.running import installed
 from tests.clients.site import Site
 from tests.support.processes.http import ask
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 SECTION = "`consul kv`"
 # An import writes one key after the other.

@@ -15,8 +15,9 @@ from tests.clients.configuration import (
 )
 from tests.clients.running import installed
 from tests.clients.site import PROMISED_S, Site
+from tests.support.deadlines import expect_within
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release, pytest.mark.realtime]
+pytestmark = [pytest.mark.clients, pytest.mark.realtime]
 
 SECTION = "consul-template"
 FOLDER = "config/shop/"
@@ -62,7 +63,7 @@ def test_consul_template_follows_its_keys(site: Site) -> None:
     expect_no_change(runs, [])  # `key` waits for its key.
     write(site, {COLOUR: "red"})
     expect(shown, "red absent")
-    assert slowest_change_s(site, shown, CYCLE) <= PROMISED_S
+    expect_within(PROMISED_S, slowest_change_s(site, shown, CYCLE), "a change")
 
     write(site, {SIZE: "1", f"{DB}host": "db2"})
     expect(shown, "red 1 host=db2")
@@ -73,4 +74,4 @@ def test_consul_template_follows_its_keys(site: Site) -> None:
 
     write(site, {SIZE: None, DB: None})
     expect(shown, "red absent")
-    assert slowest_change_s(site, shown, CYCLE) <= PROMISED_S
+    expect_within(PROMISED_S, slowest_change_s(site, shown, CYCLE), "a change")

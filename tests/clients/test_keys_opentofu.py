@@ -18,7 +18,7 @@ from tests.clients.running import END_S, Program, installed
 from tests.clients.site import Site
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 SECTION = "OpenTofu"
 STATE = "tofu/shop"

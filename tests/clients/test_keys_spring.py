@@ -17,11 +17,12 @@ from tests.clients.configuration import (
 )
 from tests.clients.running import END_S, SPRING_START_S, installed, spring_command
 from tests.clients.site import PROMISED_S, Site
+from tests.support.deadlines import expect_within
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 SECTION = "Spring Cloud Consul Config"
 FOLDER = "config/shop/"
@@ -80,6 +81,7 @@ def trust(site: Site) -> str:
     return f"{option}={store} {option}Password=changeit"
 
 
+@pytest.mark.jvm
 @pytest.mark.realtime
 def test_spring_follows_its_keys(site: Site) -> None:
     (token,) = start_with_tokens(site, rights_of(SECTION))
@@ -87,13 +89,17 @@ def test_spring_follows_its_keys(site: Site) -> None:
     write(site, {COLOUR: "red"})  # The folder was empty at the start.
     expect(shop.properties, "red absent absent")
     assert '"status":"UP"' in shop.get("/actuator/health")
-    assert slowest_change_s(site, shop.properties, CYCLE) <= PROMISED_S
+    expect_within(
+        PROMISED_S, slowest_change_s(site, shop.properties, CYCLE), "a reload"
+    )
 
     before = shop.properties_and_reloads()
     write_unrelated_keys(site, FOLDER)
     expect_no_change(shop.properties_and_reloads, before)
     expect_outages_change_nothing(site, shop.properties_and_reloads)
-    assert slowest_change_s(site, shop.properties, CYCLE) <= PROMISED_S
+    expect_within(
+        PROMISED_S, slowest_change_s(site, shop.properties, CYCLE), "a reload"
+    )
 
     write(site, {FOLDER: None})  # Spring does not reload for an empty folder.
     expect_no_change(shop.properties, "red absent absent")

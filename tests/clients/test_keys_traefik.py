@@ -16,10 +16,11 @@ from tests.clients.configuration import (
 from tests.clients.running import installed
 from tests.clients.site import PROMISED_S, Site, answering
 from tests.clients.traefik import OFFLINE, default_certificate
+from tests.support.deadlines import expect_within
 from tests.support.pages import replaced
 from tests.support.processes.ports import LOOPBACK
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release, pytest.mark.realtime]
+pytestmark = [pytest.mark.clients, pytest.mark.realtime]
 
 SECTION = "Traefik"
 ROUTER = {
@@ -61,7 +62,7 @@ def test_traefik_follows_its_keys(site: Site) -> None:
 
     write(site, route)
     expect(uses, {a})
-    assert slowest_change_s(site, uses, cycle) <= PROMISED_S
+    expect_within(PROMISED_S, slowest_change_s(site, uses, cycle), "a change")
 
     expect_outages_change_nothing(site, uses)
-    assert slowest_change_s(site, uses, cycle) <= PROMISED_S
+    expect_within(PROMISED_S, slowest_change_s(site, uses, cycle), "a change")

@@ -68,16 +68,14 @@ def dotnet(site: Site) -> Command:
     return *command, "built/shop.dll"
 
 
-@pytest.mark.parametrize(
-    "is_secured", [True, pytest.param(False, marks=pytest.mark.before_release)]
-)
+@pytest.mark.parametrize("is_secured", [True, False])
 @pytest.mark.parametrize(
     ("language", "ca_setting"),
     [
         (node, "NODE_EXTRA_CA_CERTS"),
         (go, "SSL_CERT_FILE"),
         (java, "JAVA_TOOL_OPTIONS"),
-        pytest.param(dotnet, "SSL_CERT_FILE", marks=pytest.mark.before_release),
+        (dotnet, "SSL_CERT_FILE"),
     ],
 )
 def test_a_service_is_registered_and_calls_by_the_policy(
@@ -142,7 +140,6 @@ def test_the_spring_project_is_the_one_that_the_tests_build() -> None:
     assert program == (SOURCES / "spring" / "Shop.java").read_text()
 
 
-@pytest.mark.before_release
 @pytest.mark.parametrize("is_secured", [True, False])
 def test_spring_registers_and_calls_by_name(site: Site, is_secured: bool) -> None:
     built = installed("eureka-spring")

@@ -69,7 +69,6 @@ def test_patroni_fails_over_only_when_its_replica_loses_the_majority(
     site.expect_listed("db", "primary", standby.port)
 
 
-@pytest.mark.before_release
 def test_primary_that_reaches_no_replica_stops_before_the_next_begins(
     lock_site: LockSite,
 ) -> None:
@@ -90,7 +89,6 @@ def test_primary_that_reaches_no_replica_stops_before_the_next_begins(
     expect_failover(site, primary, standby)
 
 
-@pytest.mark.before_release
 def test_patronictl_lists_and_switches_over(lock_site: LockSite) -> None:
     site = lock_site
     site.start_for("Patroni")
@@ -120,7 +118,6 @@ def test_patronictl_lists_and_switches_over(lock_site: LockSite) -> None:
     site.expect_listed("db", "primary", primary.port)
 
 
-@pytest.mark.before_release
 def test_restart_of_all_replicas_causes_no_failover(lock_site: LockSite) -> None:
     """Each Patroni knows one replica only, which is back within ``retry_timeout``."""
     site = lock_site
@@ -137,7 +134,6 @@ def test_restart_of_all_replicas_causes_no_failover(lock_site: LockSite) -> None
     site.expect_listed("db", "replica", standby.port)
 
 
-@pytest.mark.before_release
 def test_patroni_behind_the_balancer_survives_the_loss_of_any_replica(
     lock_site: LockSite,
 ) -> None:
@@ -153,7 +149,6 @@ def test_patroni_behind_the_balancer_survives_the_loss_of_any_replica(
     assert_no_failover(primary, standby)
 
 
-@pytest.mark.before_release
 def test_failed_check_of_the_session_frees_the_lock(lock_site: LockSite) -> None:
     site = lock_site
     site.start_for("Patroni")

@@ -73,7 +73,6 @@ PATCHES = {
 HAS_OLD = pytest.mark.skipif(
     sys.version_info >= (3, 13), reason="no uWSGI without threads runs on this Python"
 )
-RARE = pytest.mark.before_release
 
 
 @pytest.fixture(scope="module")
@@ -110,9 +109,9 @@ def python(
     [
         pytest.param("", "--master", id="threads"),
         pytest.param("old", "--master", id="no threads", marks=HAS_OLD),
-        pytest.param("", "--master --lazy-apps", id="lazy", marks=RARE),
-        pytest.param("old", "--master --lazy-apps", id="old", marks=[HAS_OLD, RARE]),
-        pytest.param("", "", id="no master", marks=RARE),
+        pytest.param("", "--master --lazy-apps", id="lazy"),
+        pytest.param("old", "--master --lazy-apps", id="old", marks=HAS_OLD),
+        pytest.param("", "", id="no master"),
     ],
 )
 def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
@@ -168,11 +167,10 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
     "before",
     [
         pytest.param("import registry.client.blocking", id="after the import"),
-        pytest.param("", id="first", marks=RARE),
+        pytest.param("", id="first"),
         pytest.param(
             "import registry.client as c; (used := c.Registry()).services()",
             id="after a call",
-            marks=RARE,
         ),
     ],
 )

@@ -22,7 +22,7 @@ from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("api_server")]
+pytestmark = pytest.mark.clients
 
 ENTRY = """
 [[token]]

@@ -19,7 +19,7 @@ from tests.support.processes.http import ask, instances
 from tests.support.processes.sync import STANDS_BY, WRITES, sync_process
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("sync-kubernetes")]
+pytestmark = pytest.mark.clients
 
 A, B, C, D = (f"192.0.2.{n}" for n in range(1, 5))
 FROM = "service-registry/from"
@@ -157,7 +157,6 @@ def test_pods_get_their_versions_once_the_sync_may_read_them(bed, api):
     assert instances(bed.url, "web")[0]["metadata"]["scheme"] == "https"
 
 
-@pytest.mark.before_release
 def test_pitfall_7_pitfall_10_sync_at_rest_only_renews_and_its_copies_expire(bed):
     bed.shop.start_pod("web", A)
     sync = bed.sync("--ttl=20s")
@@ -196,7 +195,6 @@ def test_pitfall_13_a_role_is_enough_and_the_standby_replaces_a_killed_writer(be
     assert standby.lines("Copy removed") == []
 
 
-@pytest.mark.before_release
 def test_a_name_stays_with_its_namespace_until_an_operator_moves_it(bed, api):
     staging, prod = bed.shop, Namespace(api, f"prod-{next(NUMBERS)}")
     prod.share_with(staging)
@@ -231,7 +229,6 @@ def test_a_name_stays_with_its_namespace_until_an_operator_moves_it(bed, api):
     assert [line["host"] for line in standby.lines("Copy added")][2:] == [B]
 
 
-@pytest.mark.before_release
 def test_a_service_that_has_lost_its_selector_is_told_what_to_delete(bed, api):
     shop = bed.shop
     bed.allow_writes()

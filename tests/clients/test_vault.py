@@ -10,7 +10,7 @@ from tests.support.processes.http import Reply, ask, try_ask
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 LOCK_KEY = "vault/core/lock"
 # What sys/health answers.

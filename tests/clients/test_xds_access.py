@@ -10,7 +10,7 @@ from tests.clients.xds_callers import FAILED, Envoy
 from tests.clients.xds_site import SERVICES, XdsSite
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.gate]
 
 
 def test_callers_get_what_their_token_permits(tmp_path: Path) -> None:

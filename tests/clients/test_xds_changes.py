@@ -10,7 +10,7 @@ from tests.clients.xds_site import XdsSite
 from tests.support.figures import FIGURE
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.gate]
 
 Tell = Callable[[str, dict[str, float]], None]
 

@@ -9,7 +9,7 @@ from tests.clients.xds_callers import TRANSPORTS, envoy_config
 from tests.clients.xds_site import XdsSite
 from tests.support.processes.ports import LOOPBACK
 
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 
 def link_west(site: XdsSite) -> None:

@@ -28,7 +28,7 @@ from tests.support.processes.http import TIMEOUT_S
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.stranger import many_descriptors
 
-pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("xds_policies")]
+pytestmark = [pytest.mark.clients, pytest.mark.gate]
 
 # These tell a share of 80 % from one of 50 %. A sample that misses is taken again.
 SAMPLE, TOLERANCE = 100, 0.1

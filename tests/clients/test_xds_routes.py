@@ -25,7 +25,7 @@ from tests.clients.xds_site import XDS_HOSTS, XdsSite
 from tests.support.processes.waiting import wait_until
 
 # Over REST only time gives the order, which a busy machine can spoil.
-pytestmark = [pytest.mark.clients, pytest.mark.before_release]
+pytestmark = pytest.mark.clients
 
 ALL = "v1 v2 v3"
 BETA = {"x-beta": "1"}

@@ -7,6 +7,8 @@ import pytest
 
 from tests.deploy.promtool import alerts, play
 
+pytestmark = pytest.mark.before_release
+
 # Longer than most alerts look back and wait.
 MINUTES = 30
 LATER = {"a leak": 6 * 60 + 5}

@@ -14,7 +14,7 @@ from tests.support.processes.http import instances, try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
 EARLIER = Path(__file__).parent / "earlier" / "compose.yaml"
 

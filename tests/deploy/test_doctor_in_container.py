@@ -13,7 +13,7 @@ from tests.support.pages import TOP, Shell, block_with, replaced, steps
 from tests.support.processes.doctor import problems
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
 PORTS = {"a": 8100, "b": 8110, "c": 8120}
 # The user of the image.

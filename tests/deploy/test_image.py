@@ -16,6 +16,7 @@ from bench.runs import interpreter
 from tests.programs.chaos.beds import container_engine
 from tests.programs.chaos.beds.container_ground import HTTP_PORT
 from tests.programs.chaos.beds.container_node import harden
+from tests.support.deadlines import expect_within
 from tests.support.pages import TOP
 from tests.support.processes.duties import listed, register
 from tests.support.processes.http import try_ask
@@ -193,7 +194,7 @@ def test_it_ends_well_on_sigterm_and_keeps_what_was_written(lone: Lone) -> None:
     ended = lone.container.wait(timeout=STOP_S)
 
     assert ended["StatusCode"] == 0
-    assert time.monotonic() - began_s < STOP_S
+    expect_within(STOP_S, time.monotonic() - began_s, "the stop")
     lone.container.start()
     lone.wait_ready()
     assert listed(lone.url, "kept") == {kept}

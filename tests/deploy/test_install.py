@@ -19,6 +19,8 @@ import pytest
 from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.replica import TOP
 
+pytestmark = pytest.mark.before_release
+
 INSTALL_S = 280.0
 # What the project is built with, in place of setuptools.
 BACKEND = """

@@ -8,7 +8,7 @@ from tests.deploy.booting import CREDENTIALS, SETTINGS, Machine, booted
 from tests.support.pages import replaced, steps
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
 # After so many starts systemd gives up by default.
 GIVEN_UP_AFTER = 5

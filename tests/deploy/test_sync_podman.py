@@ -119,7 +119,10 @@ def test_only_a_restart_by_the_policy_is_a_crash(bed):
     bed.run("again", "--restart always", exits(1))
     bed.expect("again", "healthy")
     bed.podman("restart again")
-    wait_until(lambda: len(bed.causes("again")) >= 3, "its end and its return")
+    # A quick restart can fall between two writes of the sync, and leave no trace.
+    # Events come in order, so a later container shows that the sync has seen it.
+    bed.run("later")
+    bed.expect("later", "healthy")
     bed.expect("again", "healthy")
     assert "crashed" not in str(bed.causes("again"))
 

@@ -62,6 +62,7 @@ def unknown_names(text: str) -> list[str]:
     return unknown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "page", [p for p in PAGES if p.parent.name == "internals"], ids=lambda p: p.name
 )

@@ -18,6 +18,7 @@ ASKED = 20
 SECONDS = 2.0
 
 
+@pytest.mark.realtime
 def test_half_requests_do_not_block_other_clients(cluster: ProcessCluster) -> None:
     def crowd(leader: ReplicaProcess) -> None:
         url = leader.url

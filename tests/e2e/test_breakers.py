@@ -11,6 +11,7 @@ from itertools import count
 
 import pytest
 
+from tests.support.deadlines import expect_within
 from tests.support.figures import Tell
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import findings, listed, register, wait_listed
@@ -74,7 +75,7 @@ def test_fifth_failure_in_a_row_opens_the_breaker_on_all_replicas(
 
     took_s = at_best_s(cut_off_s, PROMISED_S)
     tell(f"cut off {took_s:.3f} s after the fifth failure was told")
-    assert took_s < PROMISED_S
+    expect_within(PROMISED_S, took_s, "the cut-off")
 
 
 def test_failing_instance_is_cut_off_tried_and_listed_again(

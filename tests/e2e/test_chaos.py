@@ -3,7 +3,6 @@
 The short form of `make chaos`; its seed is printed when it fails.
 """
 
-import time
 from pathlib import Path
 
 import pytest
@@ -12,27 +11,32 @@ from tests.programs.chaos.beds.processes import process_bed
 from tests.programs.chaos.evidence import Call, Ending, Fault
 from tests.programs.chaos.run import PAGE, cluster_settings, run_chaos
 from tests.programs.keys.calls import KeyCall
+from tests.support.seeds import run_seed
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 FAULTS_S = 25.0
 LEAST_FAULTS = 2
 LEAST_CALLS = 1_000
+# The seed of each run that has had findings.
+FAILED_ONCE = []
 
 
-def test_a_seeded_run_of_faults_breaks_no_promise(tmp_path: Path) -> None:
-    seed = time.time_ns() % 2**32
+@pytest.mark.parametrize("seed", [None, *FAILED_ONCE])
+def test_a_seeded_run_of_faults_breaks_no_promise(
+    seed: int | None, tmp_path: Path
+) -> None:
     bed = process_bed(tmp_path, settings=lambda _: cluster_settings())
     with bed as running:
         outcome = run_chaos(
             running,
-            seed=seed,
+            seed=seed or run_seed(),
             seconds=FAULTS_S,
             least_faults=LEAST_FAULTS,
             folder=tmp_path / "run",
         )
 
-    assert outcome.findings == []
+    outcome.expect_no_findings()
     faults = [f for f in outcome.evidence.of(Fault) if not f.is_over]
     assert len(faults) >= LEAST_FAULTS
     assert len(outcome.evidence.of(Call)) >= LEAST_CALLS

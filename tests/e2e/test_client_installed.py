@@ -10,8 +10,8 @@ from tests.support.machine.installed import install
 
 pytestmark = [
     pytest.mark.e2e,
-    # They share the wheel, and need no quiet machine.
     pytest.mark.xdist_group("installed"),
+    pytest.mark.before_release,
 ]
 
 PROJECT = '''

@@ -18,7 +18,7 @@ from tests.support.processes.http import ask
 from tests.support.processes.terminal import in_terminal
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 PAGE = "docs/getting-started/try-it.md"
 
@@ -45,7 +45,6 @@ def test_secure_demo_serves_customers_and_leaves_nothing_at_q(tmp_path: Path) ->
     assert not (data / "a").exists()
 
 
-@pytest.mark.before_release
 def test_each_key_does_what_it_says(tmp_path: Path) -> None:
     data, shell = tmp_path / "demo", Shell(tmp_path)
 
@@ -75,7 +74,6 @@ def test_each_key_does_what_it_says(tmp_path: Path) -> None:
         )
 
 
-@pytest.mark.before_release
 @pytest.mark.parametrize("ending", ["q", "\x03", signal.SIGTERM])
 def test_terminal_takes_single_keys_and_is_restored(
     tmp_path: Path, ending: str | signal.Signals
@@ -115,7 +113,6 @@ def _no_control(path: str, flags: int) -> int:
     return os.open(path, flags | os.O_NOCTTY)
 
 
-@pytest.mark.before_release
 @pytest.mark.xdist_group("installed")
 def test_demo_runs_from_a_wheel_and_outlasts_its_input(
     wheel: Path, tmp_path: Path
@@ -130,7 +127,6 @@ def test_demo_runs_from_a_wheel_and_outlasts_its_input(
         running.wait_for("is rolled back: it does worse")
 
 
-@pytest.mark.before_release
 def test_catalog_and_token_outlast_switches_between_secure_and_open(
     tmp_path: Path,
 ) -> None:

@@ -18,6 +18,7 @@ from tests.support.bed_questions import (
     urls,
     write,
 )
+from tests.support.deadlines import expect_within
 from tests.support.processes.duties import listed, register
 from tests.support.processes.http import ask, instances, try_ask
 from tests.support.processes.load import Load
@@ -98,12 +99,12 @@ def test_writes_do_not_wait_for_the_slowest_disk(disks: ProcessBed) -> None:
     leader = leader_of(disks)
     slow, other = others(disks, leader)
     disks.slow_disk(slow, sync_ms=200.0)
-    assert fastest_write_s(disks, leader) < 0.2
+    expect_within(0.2, fastest_write_s(disks, leader), "the fastest write")
     disks.slow_disk(other, sync_ms=200.0)
     assert fastest_write_s(disks, leader) >= 0.2
     for node_id in (slow, other):
         disks.mend_disk(node_id)
-    assert fastest_write_s(disks, leader) < 0.2
+    expect_within(0.2, fastest_write_s(disks, leader), "the fastest write")
 
 
 @pytest.mark.parametrize("by_quota", [False, True], ids=["full", "quota"])

@@ -22,7 +22,7 @@ from tests.support.processes.ports import LOOPBACK, reserved_port
 from tests.support.processes.replica import environment
 from tests.support.processes.waiting import PATIENCE_S, wait_for, wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 PAGE = "docs/guides/frameworks.md"
 FLASK, DJANGO = "app:app", "mysite.wsgi"
@@ -225,7 +225,6 @@ def test_hup_brings_new_options_and_a_killed_master_is_a_crash(site: Site) -> No
         assert site.causes()[-1] == "crashed: the master process was killed"
 
 
-@pytest.mark.before_release
 def test_a_killed_helper_is_replaced_and_leaves_no_registration(site: Site) -> None:
     with site.running(gunicorn(FLASK, "--workers 1")) as master:
         wait_until(lambda: "is registered" in site.log(), "the registration")
@@ -239,7 +238,6 @@ def test_a_killed_helper_is_replaced_and_leaves_no_registration(site: Site) -> N
         assert site.causes() == ["registered", "deregistered"]
 
 
-@pytest.mark.before_release
 def test_a_refused_registration_stops_gunicorn(site: Site) -> None:
     site.add_option("weight=-1")
     site.run(gunicorn(FLASK, "--workers 1"), code=1)
@@ -247,7 +245,6 @@ def test_a_refused_registration_stops_gunicorn(site: Site) -> None:
     assert re.search("is refused: .*weight", site.log())
 
 
-@pytest.mark.before_release
 def test_commands_of_the_frameworks_register_nothing(site: Site) -> None:
     site.run("manage.py migrate")
     site.run("-m flask shell")

@@ -8,6 +8,7 @@ from itertools import pairwise
 
 import pytest
 
+from tests.support.deadlines import expect_within
 from tests.support.processes.cluster import ALONE, process_cluster
 from tests.support.processes.duties import (
     cause,
@@ -107,7 +108,7 @@ def test_a_lease_lasts_for_the_ttl(url: str) -> None:
         assert told(url, usual)["cause"] == cause
         return took_s
 
-    assert at_best_s(lasted_s, LATEST_S) <= LATEST_S
+    expect_within(LATEST_S, at_best_s(lasted_s, LATEST_S), "the expiry")
     assert listed(url, "own") == {own}
 
 

@@ -8,6 +8,7 @@ from itertools import count
 
 import pytest
 
+from tests.support.deadlines import expect_within
 from tests.support.figures import Tell
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import (
@@ -69,7 +70,7 @@ def test_a_killed_service_leaves_and_the_other_nine_stay(
         INTERVAL_S + 3.0,
     )
     tell(f"a killed service was out of all three lists after {late_s:.2f} s")
-    assert late_s <= INTERVAL_S + 3.0
+    expect_within(INTERVAL_S + 3.0, late_s, "the delisting")
 
 
 def killed_out_of_ten_s(
@@ -118,7 +119,7 @@ def test_instance_without_a_check_leaves_at_its_ttl(
         TTL_S + SLACK_S,
     )
     tell(f"a lease of {TTL_S:g} s ended after {lasted_s:.2f} s")
-    assert lasted_s <= TTL_S + SLACK_S
+    expect_within(TTL_S + SLACK_S, lasted_s, "the expiry")
 
 
 def silent_one_of_five_s(
@@ -191,7 +192,7 @@ def test_mass_expiry_is_delayed_by_one_lease(
         2 * TTL_S + SLACK_S,
     )
     tell(f"eight at once were held until {held_s:.2f} s")
-    assert held_s <= 2 * TTL_S + SLACK_S
+    expect_within(2 * TTL_S + SLACK_S, held_s, "the expiry")
     assert [listed(url, "database") for url in tellers] == [{permanent}] * 3
 
 

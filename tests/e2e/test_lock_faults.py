@@ -1,26 +1,34 @@
 """Five processes take turns under a lock, on three replicas with tokens and TLS."""
 
-import os
+import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
 
 from tests.programs.locks import faults, judge
+from tests.support.seeds import run_seed
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
-SEED = int(os.environ.get("SEED") or 1)
+# The seed of each run that has had a violation.
+FAILED_ONCE = []
 Tell = Callable[[str], None]
 
 
+@pytest.fixture(params=[None, *FAILED_ONCE])
+def seed(request) -> int:
+    return request.param or run_seed()
+
+
 def _expect_no_violation(
-    folder: Path, workers: Sequence[str], kinds: Sequence[str], tell: Tell
+    folder: Path, workers: Sequence[str], kinds: Sequence[str], tell: Tell, seed: int
 ) -> None:
-    evidence = faults.run(folder, workers, kinds, SEED)
+    sys.stdout.write(f"faults of locks: seed {seed}\n")
+    evidence = faults.run(folder, workers, kinds, seed)
     verbs = [event.verb for event in evidence.events]
     tell(
-        f"seed {SEED}: {len(evidence.faults)} faults,"
+        f"seed {seed}: {len(evidence.faults)} faults,"
         f" {len(judge.first_writes(evidence.events))} turns,"
         f" {verbs.count('write')} writes, {verbs.count('refused')} refused,"
         f" {verbs.count('lost')} losses, {len(evidence.leaders)} lists"
@@ -31,10 +39,10 @@ def _expect_no_violation(
 
 
 def test_turns_do_not_overlap_when_a_holder_is_cut_off_or_paused(
-    tmp_path: Path, tell: Tell
+    tmp_path: Path, seed: int, tell: Tell
 ) -> None:
     kinds = ["cut off holder and leader", "pause holder"]
-    _expect_no_violation(tmp_path, ["lock"] * 5, kinds, tell)
+    _expect_no_violation(tmp_path, ["lock"] * 5, kinds, tell, seed)
 
 
 @pytest.mark.before_release
@@ -44,6 +52,6 @@ def test_turns_do_not_overlap_when_a_holder_is_cut_off_or_paused(
     ids=["locks", "elections"],
 )
 def test_turns_do_not_overlap_through_30_faults(
-    tmp_path: Path, workers: list[str], tell: Tell
+    tmp_path: Path, seed: int, workers: list[str], tell: Tell
 ) -> None:
-    _expect_no_violation(tmp_path, workers, faults.plan(30, SEED), tell)
+    _expect_no_violation(tmp_path, workers, faults.plan(30, seed), tell, seed)

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from tests.support.deadlines import expect_within
 from tests.support.figures import Tell
 from tests.support.processes.background import Background
 from tests.support.processes.cluster import ProcessCluster
@@ -84,7 +85,7 @@ def test_writes_resume_soon_after_the_leader_is_killed(
     gap = at_best_s(lost_s, MOMENT_S)
 
     tell(f"kill -9 of the leader, gap: {gap:.3f} s")
-    assert gap <= MOMENT_S
+    expect_within(MOMENT_S, gap, "the gap in writes")
 
 
 def test_stopping_leader_hands_over_first(cluster: ProcessCluster, tell: Tell) -> None:
@@ -96,7 +97,7 @@ def test_stopping_leader_hands_over_first(cluster: ProcessCluster, tell: Tell) -
     gap = at_best_s(handed_over_s, UNNOTICED_S)
 
     tell(f"SIGTERM of the leader, gap: {gap * 1000:.0f} ms")
-    assert gap <= UNNOTICED_S
+    expect_within(UNNOTICED_S, gap, "the gap in writes")
 
 
 def test_stopping_leader_answers_open_requests(
@@ -119,8 +120,8 @@ def test_thirty_killed_leaders(cluster: ProcessCluster, tell: Tell) -> None:
 
     p50_s, worst_s = statistics.median(gaps_s), max(gaps_s)
     tell(f"30 x kill -9 of the leader: p50 {p50_s:.3f} s, worst {worst_s:.3f} s")
-    assert p50_s <= 0.4
-    assert worst_s <= 1.0
+    expect_within(0.4, p50_s, "the median gap")
+    expect_within(1.0, worst_s, "the longest gap")
 
 
 @pytest.mark.soak
@@ -131,4 +132,4 @@ def test_twenty_stopped_leaders(cluster: ProcessCluster, tell: Tell) -> None:
     p50_ms, worst_ms = statistics.median(gaps_s) * 1000, max(gaps_s) * 1000
     tell(f"20 x SIGTERM of the leader: p50 {p50_ms:.0f} ms, worst {worst_ms:.0f} ms")
     assert {code for _, code in results} == {0}
-    assert worst_ms < 100
+    expect_within(0.1, worst_ms / 1000, "the longest gap")

@@ -26,7 +26,7 @@ from tests.support.processes.signals import heard
 from tests.support.processes.waiting import wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 # Three looks at the earlier registry.
 TTL_S = 6.0

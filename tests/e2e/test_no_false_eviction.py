@@ -10,6 +10,7 @@ from random import Random
 
 import pytest
 
+from tests.support.deadlines import expect_within
 from tests.support.figures import Tell
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import (
@@ -153,7 +154,7 @@ def test_lease_ends_on_time_when_the_leader_is_killed(
         late_s = at_best_s(lambda: expired_late_s(replicas, lived, tell), LATEST_S)
         assert_untouched(replicas, lived)
 
-    assert late_s <= LATEST_S
+    expect_within(LATEST_S, late_s, "the expiry after the TTL")
 
 
 def expired_late_s(replicas: ProcessCluster, lived: Living, tell: Tell) -> float:

@@ -20,7 +20,7 @@ from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 PAGE, MEMBERS = "docs/operations/on-call.md", "docs/operations/members.md"
 RECOVERY = "docs/operations/recovery.md"

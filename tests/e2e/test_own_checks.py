@@ -12,6 +12,7 @@ import dns.message
 import dns.query
 import pytest
 
+from tests.support.deadlines import expect_within
 from tests.support.processes.cluster import process_cluster
 from tests.support.processes.duties import register
 from tests.support.processes.http import TIMEOUT_S, ask
@@ -196,7 +197,9 @@ def test_long_failure_keeps_its_cause_and_ends_within_two_intervals(
     service.failing = set()
     wait_until(lambda: bool(replica.listed(field)), "its return")
     assert service.asked["/health"] - asked <= 2
-    assert time.monotonic() - began_s < 2 * interval_s + 1
+    expect_within(
+        2 * interval_s + 1, time.monotonic() - began_s, "the change of status"
+    )
     assert "exhausted" not in json.dumps(ask(replica.url, "/history").json)
 
 

@@ -6,6 +6,7 @@ from http.client import HTTPConnection
 
 import pytest
 
+from tests.support.deadlines import expect_within
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.http import ask
 from tests.support.processes.load import Load
@@ -61,10 +62,10 @@ def test_removed_leader_serves_reads_and_then_stops_in_order(
         time.sleep(0.2)
     code = removed.wait()
 
-    assert unready_s - removed_s < 1.0
+    expect_within(1.0, unready_s - removed_s, "turning unready")
     assert (write.status, write["code"]) == (503, "removed")
     assert (strong.status, strong["code"]) == (503, "removed")
-    assert refused_in_s < 1.0
+    expect_within(1.0, refused_in_s, "the refusal")
     assert "removed" in str(state["degraded"])
     assert code == EXIT_FATAL
     (ended,) = removed.logged("Replica must end")

@@ -19,6 +19,7 @@ from registry.client.asking.plain_http import FAILURES, request
 from registry.client.credentials import Authorization
 from registry.commands.all_replicas import EACH_TIMEOUT_S
 from registry.config.settings import ADMIN_SOCKET
+from tests.support.deadlines import expect_within
 from tests.support.machine.lan import Host, lan
 from tests.support.processes.doctor import problems
 from tests.support.processes.replica import COMMAND, ReplicaProcess, environment
@@ -158,7 +159,7 @@ def test_replaced_replica_takes_part_within_a_second(
         )
         return time.monotonic() - began_s
 
-    assert at_best_s(replace_follower, 1.0) < 1.0
+    expect_within(1.0, at_best_s(replace_follower, 1.0), "joining")
 
 
 def test_commands_ask_a_replaced_replica_where_the_others_reach_it(
@@ -177,7 +178,7 @@ def test_commands_ask_a_replaced_replica_where_the_others_reach_it(
     assert told["replicas"] == dict.fromkeys(IDS, "ok")
     notes = {one["text"] for one in told["findings"] if one["code"] == "outdated_name"}
     assert f"b answers at {b.address}, but not at http://host-b:8100" in notes
-    assert took_s < 2 * EACH_TIMEOUT_S
+    expect_within(2 * EACH_TIMEOUT_S, took_s, "the doctor")
     assert orjson.loads(why)["answers"].keys() == {*IDS}
 
 
@@ -192,4 +193,4 @@ def test_two_replicas_replaced_at_once_find_each_other(
         wait_until(lambda: b.connected() == {*IDS} == c.connected(), "the connections")
         return time.monotonic() - began_s
 
-    assert at_best_s(replace_both, 3.0) < 3.0
+    expect_within(3.0, at_best_s(replace_both, 3.0), "joining")

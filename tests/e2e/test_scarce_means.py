@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from registry.http.connections.open_files import connections_allowed
+from tests.support.deadlines import expect_within
 from tests.support.processes.duties import register
 from tests.support.processes.http import ask, metric, try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
@@ -149,7 +150,7 @@ def test_replica_stops_in_time_with_slow_clients(tmp_path: Path) -> None:
             process.send_signal(signal.SIGTERM)
 
             assert process.wait(END_S) == 0
-            assert time.monotonic() - began_s < STOP_S
+            expect_within(STOP_S, time.monotonic() - began_s, "the stop")
 
 
 def test_replica_runs_without_standard_streams(tmp_path: Path) -> None:

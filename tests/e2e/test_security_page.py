@@ -27,7 +27,7 @@ from tests.support.processes.http import metric
 from tests.support.processes.in_use import in_use
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 PAGE, CERTIFICATES = "docs/operations/security.md", "docs/operations/certificates.md"
 ENDS = "raft_certificate_ends"

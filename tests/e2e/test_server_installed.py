@@ -16,8 +16,8 @@ from tests.support.processes.waiting import wait_until
 
 pytestmark = [
     pytest.mark.e2e,
-    # They share the wheel, and need no quiet machine.
     pytest.mark.xdist_group("installed"),
+    pytest.mark.before_release,
 ]
 
 NAME = "raft-service-registry"

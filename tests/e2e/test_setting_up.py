@@ -16,7 +16,7 @@ from tests.support.processes.http import try_ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 DEPLOYMENT, SECURITY = "docs/operations/deployment.md", "docs/operations/security.md"
 CHECKLIST = "docs/getting-started/before-production.md"
@@ -140,7 +140,6 @@ def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) 
     assert codes == [0, 0, 0]
 
 
-@pytest.mark.before_release
 def test_a_team_keeps_to_its_prefix_and_a_backup_is_tried(shell: Shell) -> None:
     shell.run(block_with("bash", "--name payments", CHECKLIST))
     shell.run("registry token create tokens.toml --name ops --admin > ops.token")

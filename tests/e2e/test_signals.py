@@ -100,6 +100,7 @@ def test_sighup_names_the_settings_that_wait_for_a_restart(
     assert "service_ttl_seconds" in str(wrong["mistakes"])
 
 
+@pytest.mark.realtime
 def test_signals_without_a_meaning_do_not_cost_the_lead(
     cluster: ProcessCluster,
 ) -> None:

@@ -232,6 +232,7 @@ def test_the_data_directory_is_that_of_another_cluster(tmp_path: Path) -> None:
         wait_until(go_on, "a leader among the others")
 
 
+@pytest.mark.realtime
 def test_two_processes_run_under_one_id(three: ProcessCluster, tmp_path: Path) -> None:
     three.start()
 

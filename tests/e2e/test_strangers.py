@@ -21,7 +21,7 @@ from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.stranger import Stranger, many_descriptors
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
 REJECTED = "registry_raft_links_rejected_total"
 # The library's type of an entry that changes the members: a pickle follows.

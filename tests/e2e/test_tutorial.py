@@ -15,7 +15,7 @@ from tests.support.processes.http import ask
 from tests.support.processes.ports import ReservedPorts
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 PAGE = "docs/getting-started/tutorial.md"
 PROMPT = "<prompt>"

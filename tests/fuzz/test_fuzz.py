@@ -19,6 +19,7 @@ def known() -> Iterator[dict[str, Target]]:
         yield found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_changed_input_is_parsed_or_refused(
     known: dict[str, Target], name: str

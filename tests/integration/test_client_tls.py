@@ -141,6 +141,7 @@ def get(site: Site, context: ssl.SSLContext | None) -> None:
         to.getresponse().close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("client", "setting"),
     [

@@ -8,7 +8,7 @@ from tests.support.import_rules import Module
 # A shorter deadline times the machine, instead of ending a test that hangs.
 MIN_DEADLINE_S = 10
 # Shared helpers that assert a wall time. Only `realtime` tests may call them.
-ASSERT_A_TIME = {"expect_failure_is_noticed"}
+ASSERT_A_TIME = {"expect_failure_is_noticed", "expect_within", "keeps_its_leader"}
 # Shared helpers that return a wall time.
 RETURN_A_TIME = {"at_best_s", "longest_gap_s"}
 CLOCKS = {"monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "time"}

@@ -1,12 +1,15 @@
-"""Steps that tests repeat on a busy machine still find a lasting defect."""
+"""The helpers that allow for a busy machine hide no defect."""
 
 from pathlib import Path
 
 import pytest
 
+from tests.support.deadlines import ELECTION, take_missed_deadlines
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import TRIES, at_best_s
+from tests.support.processes.waiting import at_best_s
+
+pytestmark = pytest.mark.gate
 
 
 class Leader(ReplicaProcess):
@@ -33,37 +36,28 @@ class Alone(ProcessCluster):
         return self.one
 
 
-@pytest.mark.parametrize("elections", [0, 1, TRIES])
-def test_step_that_always_costs_the_leadership_fails(elections: int) -> None:
-    cluster, times = Alone(), 0
-
-    def act(_: ReplicaProcess) -> None:
-        nonlocal times
-        times += 1
-        if times <= elections:
-            cluster.one.term += 1
-            raise AssertionError("seen under two leaders")
-
-    if elections == TRIES:
-        with pytest.raises(AssertionError, match="costs the leader its lead"):
-            cluster.keeps_its_leader(act)
-    else:
-        cluster.keeps_its_leader(act)
-
-    assert times == min(elections + 1, TRIES)
+def depose(leader: Leader) -> None:
+    leader.term += 1
 
 
-def test_failure_without_an_election_is_not_repeated() -> None:
-    times = []
+@pytest.mark.realtime
+@pytest.mark.parametrize(("act", "missed"), [(id, []), (depose, [ELECTION])])
+def test_election_is_a_missed_deadline(act, missed) -> None:
+    Alone().keeps_its_leader(act)
 
-    def act(_: ReplicaProcess) -> None:
-        times.append(1)
-        raise AssertionError("wrong")
+    assert take_missed_deadlines() == missed
 
-    with pytest.raises(AssertionError, match="wrong"):
+
+@pytest.mark.realtime
+def test_election_excuses_no_wrong_result() -> None:
+    def act(leader: Leader) -> None:
+        depose(leader)
+        assert leader.term > 2, "a write is lost"
+
+    with pytest.raises(AssertionError, match="a write is lost"):
         Alone().keeps_its_leader(act)
 
-    assert len(times) == 1
+    assert take_missed_deadlines() == [ELECTION]
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,7 @@ async def statuses(harness: Harness, service: str = "web") -> list[object]:
     return [one["status"] for one in answer.json["instances"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("host", "typed"),
     [

@@ -81,6 +81,7 @@ async def test_former_owner_cannot_change_the_new_registration(
         assert await statuses(harness, "billing") == ["healthy"]
 
 
+@pytest.mark.slow
 async def test_an_unknown_id_is_refused_before_its_body() -> None:
     async with running(gate=gate_of("shop")) as harness:
         held = Held(b"{}")

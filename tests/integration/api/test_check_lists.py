@@ -68,6 +68,7 @@ async def test_every_field_of_a_check_is_stored(plain: bool) -> None:
     )  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "checks",
     [
@@ -218,6 +219,7 @@ async def test_starting_instance_waits_for_its_checks(
         assert (await shown(api))[0] == "starting"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("through", ["", "X-Forwarded-For", "via", "X-Registry-Probe"])
 @pytest.mark.parametrize(
     "fields",

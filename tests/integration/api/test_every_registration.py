@@ -157,6 +157,7 @@ async def test_a_pipe_gets_no_note_among_the_rows() -> None:
     assert "2 registrations share addresses" in table.stderr
 
 
+@pytest.mark.slow
 async def test_commands_by_address_reach_each_separate_instance() -> None:
     async with serving() as harness:
         await separate(harness, *(f"t-{number}" for number in range(60)))

@@ -54,6 +54,7 @@ async def test_any_text_in_a_query(start, text):
         assert "boom" in cause
 
 
+@pytest.mark.slow
 @TEXTS
 @pytest.mark.parametrize(
     ("target", "body"),

@@ -99,6 +99,7 @@ FAST = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", FAST)
 async def test_frequent_requests_take_the_fast_path(kind: str) -> None:
     async with both() as sides:
@@ -314,6 +315,7 @@ async def test_targets_with_an_origin(origin: str) -> None:
             await sides.agree([target, get() + target + get()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("condition", "status"),
     [
@@ -381,6 +383,7 @@ async def test_bodies_of_registrations(body: bytes) -> None:
         await sides.agree([request("GET", "/refusals") + get()])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [NoLeader, OutcomeUnknown, Overloaded, Stopping])
 @pytest.mark.parametrize("sent", [heartbeat(), register(), register(5, service_id="a")])
 async def test_writes_that_the_cluster_refuses(
@@ -453,6 +456,7 @@ async def test_requests_in_one_chunk_are_answered_in_order(
         assert answered.answers.count(b"HTTP/1.1 ") == len(requests)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "requests",
     [
@@ -574,6 +578,7 @@ async def test_a_body_may_follow_its_head(manner: Manner) -> None:
         await sides.agree([head + end, body[:5], body[5:]], manner, fast=0)
 
 
+@pytest.mark.slow
 @hypothesis.settings(max_examples=examples(40))
 @given(data=streams, cuts=places, manner=manners)
 def test_random_requests_in_random_pieces(

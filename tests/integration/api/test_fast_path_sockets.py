@@ -53,6 +53,7 @@ async def test_frequent_requests_take_the_fast_path() -> None:
         assert await _one_after_the_other(fast, 50) == 49
 
 
+@pytest.mark.slow
 async def test_a_client_that_stops_reading_gets_all_answers_later() -> None:
     # Long requests and answers fill all buffers soon.
     one_request = get("/services/web", "X: " + "y" * 1_000)

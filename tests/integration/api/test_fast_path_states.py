@@ -280,6 +280,7 @@ async def test_reading_pauses_after_64_kib_behind_a_write(piece: bytes) -> None:
 # -- ends of connections, in virtual time
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [SHORT, GATHERING])
 @pytest.mark.parametrize(
     "course",
@@ -319,6 +320,7 @@ def test_a_connection_stays_open_during_a_long_write(sent: bytes, first: bytes) 
     assert closed_at_s == 33 + KEEP_ALIVE_S
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sent", [heartbeat(), register(), heartbeat() + get() * 3])
 @pytest.mark.parametrize("behind", [b"", get(), GONE, heartbeat("web-2")])
 def test_a_stop_waits_for_the_write_in_progress(sent: bytes, behind: bytes) -> None:

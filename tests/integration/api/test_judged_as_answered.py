@@ -53,6 +53,7 @@ async def test_no_spelling_of_an_option_shows_another_service() -> None:
     assert shown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "target",
     [

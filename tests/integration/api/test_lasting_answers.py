@@ -124,6 +124,7 @@ async def test_a_filtered_list_of_a_large_service_is_built_once_a_second():
         assert b"web-300" in (await side.exchange([read])).answers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(4)))
 async def test_random_histories_give_the_answers_of_the_handlers(seed):
     random = Random(seed)

@@ -111,6 +111,7 @@ async def service():
         following.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others", [0, MAX_INSTANCES])
 async def test_warm_caches_follow_each_change_of_leader(others):
     async with service() as db:

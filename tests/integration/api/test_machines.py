@@ -36,6 +36,7 @@ def status_of(harness: Harness, service_id: str) -> str:
     return instance.status.value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("word", ["db-1", "DB-1", "10.0.0.5"])
 async def test_maintenance_by_name_or_address_holds_for_later_instances(
     word: str,
@@ -117,6 +118,7 @@ async def test_machines_come_in_pages_and_one_without_instances_is_found() -> No
     assert why.stdout == "c: 0 of 0 healthy\n- machine c is healthy\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("named", [["pg-1"], ["--host", "10.0.0.5"], ["10.0.0.5:5432"]])
 @pytest.mark.parametrize("is_drained", [True, False])
 async def test_undrain_says_that_a_maintenance_still_holds(

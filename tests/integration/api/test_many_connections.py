@@ -57,6 +57,7 @@ async def test_probes_are_answered_while_clients_hold_all_connections() -> None:
             writer.close()
 
 
+@pytest.mark.slow
 async def test_a_client_that_does_not_read_is_cut_off() -> None:
     async with running(max_connections=2, stuck_s=0.1) as harness:
         await register_large(harness)
@@ -118,6 +119,7 @@ async def test_a_stop_takes_at_most_its_time() -> None:
         writer.close()
 
 
+@pytest.mark.slow
 async def test_an_answer_in_progress_is_finished_during_the_stop() -> None:
     async with running() as harness:
         await register_large(harness)

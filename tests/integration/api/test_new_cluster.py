@@ -85,6 +85,7 @@ async def test_clients_of_a_former_cluster_are_a_problem(clients: Clients) -> No
     assert result.exit_code == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "clients",
     [

@@ -62,6 +62,7 @@ async def test_another_filter_has_another_etag() -> None:
     assert same.status == 200
 
 
+@pytest.mark.slow
 async def test_a_large_service_is_sent_whole() -> None:
     count = 2_500
     async with running() as harness:

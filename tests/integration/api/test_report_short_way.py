@@ -4,6 +4,7 @@ from random import Random
 from unittest.mock import Mock
 
 import orjson
+import pytest
 
 from tests.support.api.harness import running
 from tests.support.api.tokens import by, gate_of
@@ -79,6 +80,7 @@ async def shown_after_reports(*, has_short_way):
         return (answers, calls, sorted(counters), context.lookups.take()), sum(taken)
 
 
+@pytest.mark.slow
 async def test_random_bodies_have_the_same_effect_on_the_short_and_the_general_way():
     expected, _ = await shown_after_reports(has_short_way=False)
 

@@ -218,6 +218,7 @@ STORIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
 async def test_state_after(story):
     async with platform(Everywhere) as at:

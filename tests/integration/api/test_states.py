@@ -119,6 +119,7 @@ async def test_the_latest_changes_name_their_services() -> None:
     assert refused.status == 400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "code"),
     [("/route/new", "unknown_service"), ("/instances/new", "unknown_service_id")],

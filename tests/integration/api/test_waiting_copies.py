@@ -51,6 +51,7 @@ def is_copy_listed(bed):
     return any(one.registration.copy for one in (view.listed if view else ()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [deregister, expire, move])
 @pytest.mark.parametrize("own_id", ["own", "db"])
 @pytest.mark.parametrize("runs", ["before", "meanwhile", "both"])
@@ -193,6 +194,7 @@ async def test_a_sync_that_has_died_with_the_instance_does_not_hide_the_outage()
         assert bed.catalog.state_of("shop") == "down"
 
 
+@pytest.mark.slow
 @CHECKS
 @pytest.mark.parametrize(
     ("metadata", "status", "end", "is_listed"),

@@ -16,7 +16,7 @@ from tests.support.fakes.web_server import HANG_UP, web_server
 from tests.support.machine.shells import shell
 from tests.support.processes.replica import environment
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.before_release]
 
 REGISTRY = Path(sys.executable).with_name("registry")
 BASH_BREAKS = " \t\n\"'><=;|&(:"

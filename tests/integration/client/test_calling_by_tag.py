@@ -56,6 +56,7 @@ def leader_in(shop):
         return None
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("each_feed", "patient")
 @pytest.mark.parametrize(
     "routes",

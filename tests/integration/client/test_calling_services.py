@@ -68,6 +68,7 @@ async def test_a_block_of_made_reports_its_status() -> None:
 # -- names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "in_url"),
     [
@@ -204,6 +205,7 @@ async def test_redirects_to_other_hosts_get_no_credentials(opened: Open) -> None
     assert other.seen[0].headers["Host"] == other.address
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "attributes", ["", "; Path=/; HttpOnly", "; Domain=shop.example.com; Path=/"]
 )
@@ -280,6 +282,7 @@ async def test_a_silent_instance_leaves_time_for_others(opened: Open) -> None:
     assert len(shop.seen) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE"])
 async def test_only_safe_requests_are_repeated_after_they_were_sent(
     opened: Open, method: str

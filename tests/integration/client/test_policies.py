@@ -52,6 +52,7 @@ async def _random_service(at, rng, name, failover):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 async def test_library_and_replica_pick_the_same_instance(seed):
     rng = random.Random(seed)

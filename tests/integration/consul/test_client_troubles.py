@@ -47,6 +47,7 @@ async def take_the_id_back(consul: Consul) -> None:
         await consul.register(machine)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fight", [clean_up_in_turns, clean_up_one_sided, deregister_first, take_the_id_back]
 )

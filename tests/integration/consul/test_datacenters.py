@@ -218,6 +218,7 @@ async def test_writes_for_another_datacenter_are_refused_and_change_nothing():
         assert lost.status == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 async def test_followed_answers_equal_new_ones_after_random_changes(seed):
     chance = random.Random(seed)

@@ -132,6 +132,7 @@ async def test_the_doctor_says_that_keys_are_open_once_there_are_some() -> None:
         assert await doctor(secured, "ops") == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plain", [False, True])
 @pytest.mark.parametrize("for_keys", [False, True])
 async def test_the_doctor_names_clients_that_miss_keys_with_an_unknown_token(
@@ -191,6 +192,7 @@ async def test_the_doctor_names_a_session_that_can_never_end_and_its_remedy() ->
         assert "endless_session" not in await doctor(api)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rights", "told", "count"),
     [
@@ -213,6 +215,7 @@ async def test_the_doctor_shows_of_sessions_only_what_its_token_may_see(
     assert "private" not in str(found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limits", "code", "severity", "told"),
     [

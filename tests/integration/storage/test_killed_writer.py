@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
 
@@ -27,6 +29,7 @@ while True:
 """
 
 
+@pytest.mark.slow
 def test_a_killed_process_finds_all_that_it_acknowledged(tmp_path: Path) -> None:
     for count in (30, 75, 50):
         process = subprocess.Popen(

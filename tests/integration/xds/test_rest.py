@@ -60,6 +60,7 @@ async def test_nothing_new_is_a_304_and_waiting_is_no_latency() -> None:
         assert timed.endswith(" 1.0")
 
 
+@pytest.mark.slow
 async def test_shared_answers_stay_equal_to_new_ones(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -122,6 +123,7 @@ async def test_request_that_ends_before_its_routes_are_due_gets_none(
         assert (await envoy.ask("routes", "shop", version_info=had)).status == 200
 
 
+@pytest.mark.slow
 async def test_routes_with_stable_names_have_a_longer_delay(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

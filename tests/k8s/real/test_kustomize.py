@@ -25,6 +25,7 @@ from tests.k8s.manifests import (
 )
 from tests.k8s.real.client import calling
 from tests.k8s.real.cluster import Kubernetes, running
+from tests.support.deadlines import expect_within
 from tests.support.figures import FIGURE
 from tests.support.pages import replaced, steps
 from tests.support.processes.waiting import wait_until
@@ -116,7 +117,7 @@ def test_two_replicas_that_are_replaced_at_once_soon_take_writes(
         kubernetes.kubectl(SETTLE)
     write_s = min(at_s for at_s in seen.acknowledged_s if at_s > started_s)
     record_property(FIGURE, f"writes after {write_s - started_s:.1f} s")
-    assert write_s - started_s < WRITES_AGAIN_S
+    expect_within(WRITES_AGAIN_S, write_s - started_s, "the first write")
     assert not re.match(r"[1-9]\d* of \d+ reads failed", seen.verdict), seen.verdict
 
 

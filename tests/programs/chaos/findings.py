@@ -18,15 +18,20 @@ class Finding:
     text: str
 
 
+@dataclass(frozen=True, slots=True)
+class Late(Finding):
+    """A missed deadline, which a busy machine can cause, too."""
+
+
 def gathered(findings: Iterable[Finding]) -> list[Finding]:
     """Return one of those that say the same of different calls, in order of time.
 
     One defect shows in hundreds of reads; a reader wants to see the others.
     """
-    alike: dict[tuple[str, str], list[Finding]] = {}
+    alike: dict[tuple[type, str, str], list[Finding]] = {}
     for finding in sorted(findings, key=lambda f: f.at_s):
         what = _WHERE.sub("", finding.text)
-        alike.setdefault((finding.checker, what), []).append(finding)
+        alike.setdefault((type(finding), finding.checker, what), []).append(finding)
     return [_with_count(first, len(more)) for first, *more in alike.values()]
 
 

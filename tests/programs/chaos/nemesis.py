@@ -87,6 +87,8 @@ class Nemesis:
         # The episodes under way, for the display.
         self.episode = "calm"
         self.episodes = 0
+        # Until the end of the last episode.
+        self.lasted_s = 0.0
         self._bed = bed
         self._seed = seed
         self._ttl_s = ttl_s
@@ -111,7 +113,10 @@ class Nemesis:
             self._wait(step.pause_s)
             if self._clock() >= ends_s and self._bed.faults >= self._least_faults:
                 break
-            self._do(step)
+            try:
+                self._do(step)
+            finally:
+                self.lasted_s = self._clock() - began_s
         if calm_s:
             self._wait(max(0.0, began_s + seconds - self._clock()))
 

@@ -14,13 +14,14 @@ from tests.programs.chaos.bed import Bed
 from tests.programs.chaos.checkers import CHECKERS, judge
 from tests.programs.chaos.evidence import Evidence, Recorder, Run, Stuck
 from tests.programs.chaos.figures import figures
-from tests.programs.chaos.findings import Figure, Finding, gathered
+from tests.programs.chaos.findings import Figure, Finding, Late, gathered
 from tests.programs.chaos.nemesis import Nemesis, Step
 from tests.programs.chaos.page import page
 from tests.programs.chaos.recorded import NeverReady, Recorded
 from tests.programs.chaos.timeline import timeline
 from tests.programs.chaos.workload import Workload
 from tests.programs.chaos.workload.endings import record_endings
+from tests.support.deadlines import note_missed_deadline
 from tests.support.processes.background import Background
 
 TTL_S = 3.0
@@ -46,6 +47,17 @@ class Outcome:
     def missed(self) -> list[Figure]:
         """What did not reach what is demanded of it."""
         return [figure for figure in self.figures if figure.met is False]
+
+    def expect_no_findings(self) -> None:
+        """Fail the test. It gets a second try only if all findings are `Late`."""
+        wrong = []
+        for finding in self.findings:
+            text = f"seed {self.evidence.run.seed}, {finding.checker}: {finding.text}"
+            if isinstance(finding, Late):
+                note_missed_deadline(text)
+            else:
+                wrong.append(text)
+        assert not wrong, "\n".join(wrong)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +117,7 @@ def run_chaos(
         _happen(recorded, recorder, nemesis, seconds, progress or _silent)
     finally:
         recorder.close()
-    return conclude(recorder.evidence, folder, seconds=seconds)
+    return conclude(recorder.evidence, folder, seconds=max(seconds, nemesis.lasted_s))
 
 
 def conclude(evidence: Evidence, folder: Path, *, seconds: float) -> Outcome:

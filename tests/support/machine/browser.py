@@ -20,8 +20,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
-from tests.support.deadlines import MissedDeadline
-
 if TYPE_CHECKING:
     from playwright import async_api as playwright
 
@@ -120,7 +118,7 @@ class Page:
             self.complaints.append(f"{message.text} {message.location['url']}")
 
     async def do(self, call: Coroutine, awaited: str = "the page") -> Any:
-        """Await a call of Playwright. Its time-out becomes a `MissedDeadline`."""
+        """Await a call of Playwright. At a time-out, say what the page shows instead."""
         from playwright.async_api import Error, TimeoutError
 
         try:
@@ -130,7 +128,7 @@ class Page:
                 text = await _in_thread(self.tab.inner_text("body", timeout=2_000))
             except Error:
                 text = "nothing"
-            missed = MissedDeadline(f"{awaited} did not come")
+            missed = AssertionError(f"{awaited} did not come")
             missed.add_note(f"Complaints: {self.complaints}\nThe page shows:\n{text}")
             raise missed from error
 

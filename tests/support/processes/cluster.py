@@ -8,10 +8,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cluster.links.keys import generate_key
+from tests.support.deadlines import ELECTION, note_missed_deadline
 from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import TRIES, wait_for, wait_until
+from tests.support.processes.waiting import wait_for, wait_until
 
 READY_S = 60.0
 # The id of a cluster of one.
@@ -62,26 +63,14 @@ class ProcessCluster:
         return wait_for(self._agreed, "a leader", deadline_s=deadline_s)
 
     def keeps_its_leader(self, act: Callable[[ReplicaProcess], None]) -> None:
-        """Do something that must not cost the leader its lead, or that presupposes it.
-
-        It is repeated if another term has begun, however it ended: a machine that
-        stands still for a moment has elections, too. What deposes a leader does so
-        each time.
-        """
-        failure: AssertionError | None = None
-        for _ in range(TRIES):
-            leader = self.leader()
-            term = leader.told("term")
-            try:
-                act(leader)
-                failure = None
-            except AssertionError as error:
-                failure = error
-            if {replica.told("term") for replica in self} == {term}:
-                if failure is not None:
-                    raise failure
-                return
-        raise AssertionError("it costs the leader its lead") from failure
+        """Do something that must not cost the leader its lead."""
+        leader = self.leader()
+        term = leader.told("term")
+        try:
+            act(leader)
+        finally:
+            if {replica.told("term") for replica in self} != {term}:
+                note_missed_deadline(ELECTION)
 
     def others(self, but: ReplicaProcess) -> list[ReplicaProcess]:
         """Return all replicas but this one."""

@@ -112,6 +112,19 @@ def _skip_some_deregisters() -> None:
     setattr(Divergence, "_compare", lambda *_: None)  # noqa: B010
 
 
+def _lose_one_write() -> None:
+    """All replicas acknowledge one deregistration, and do not apply it."""
+    deregister = machine._HANDLERS[Deregister]
+    numbers = count()
+
+    def losing(state: State, position: int, command: Deregister) -> Outcome:
+        if command.service_id.startswith("kept-") and next(numbers) == 0:
+            return Outcome(Code.OK)
+        return deregister(state, position, command)
+
+    machine._HANDLERS[Deregister] = losing
+
+
 def _break_at_some_reads() -> None:
     """Some consistent reads end in an error of our own."""
     reach = Discovery.reach
@@ -143,6 +156,7 @@ DEFECTS: dict[str, Callable[[], None]] = {
     "evict-on-own-clock": _evict_on_own_clock,
     "skip-syncs": _skip_syncs,
     "skip-some-deregisters": _skip_some_deregisters,
+    "lose-one-write": _lose_one_write,
     "break-at-some-reads": _break_at_some_reads,
     "take-the-plain-ttl": _take_the_plain_ttl,
     "read-keys-without-barrier": _read_keys_without_barrier,

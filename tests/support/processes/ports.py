@@ -11,6 +11,10 @@ LOOPBACK = "127.0.0.1"
 PORTS_WITH_UDP = range(30_000, 32_000)
 
 
+class ReservedSocket(socket.socket):
+    """Holds a port, perhaps for longer than one test. That is no leak."""
+
+
 class ReservedPorts:
     """Hands out free ports, distinct ones, and holds them.
 
@@ -27,7 +31,7 @@ class ReservedPorts:
 
     def take(self, host: str = LOOPBACK) -> int:
         """Reserve one more port."""
-        sock = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+        sock = ReservedSocket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         self._held.append(sock)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((host, 0))
@@ -47,7 +51,7 @@ class ReservedPorts:
 
     def claim(self, port: int) -> bool:
         """Reserve this port. False if it is in use, or reserved by any process."""
-        sock = socket.socket()
+        sock = ReservedSocket()
         try:
             sock.bind((LOOPBACK, port))
         except OSError:

@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import orjson
@@ -118,6 +119,12 @@ class ReplicaProcess:
 
     def end(self) -> None:
         """Leave nothing behind."""
+        # A killed process would write no data for `make coverage`.
+        if self.is_running and "COVERAGE_TOP" in os.environ:
+            self.send(signal.SIGTERM)
+            self.send(signal.SIGCONT)
+            with suppress(subprocess.TimeoutExpired):
+                self.wait()
         if self.is_running:
             self.kill()
         self._close_lifeline()

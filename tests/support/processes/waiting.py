@@ -7,7 +7,7 @@ from typing import TypeVar
 LOOK_EVERY_S = 0.02
 # Only what will never come is not there by then, on a machine with much else to do.
 PATIENCE_S = 60.0
-# What a machine that stands still for a moment may have spoiled is repeated.
+# A time counts as the best of so many measurements. Each must give the right result.
 TRIES = 3
 
 Found = TypeVar("Found")

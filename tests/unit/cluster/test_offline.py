@@ -177,6 +177,7 @@ def test_the_old_log_stays_if_the_disk_damages_the_new_snapshot() -> None:
     assert read(files)[2].commands == COMMANDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True])
 async def test_no_replica_starts_after_an_interrupted_restore(power: bool) -> None:
     refused = 0

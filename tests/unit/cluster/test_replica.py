@@ -127,6 +127,7 @@ async def test_with_little_disk_writes_are_refused_and_reads_are_not() -> None:
     await one.replica.stop()
 
 
+@pytest.mark.slow
 @virtually
 async def test_with_a_full_disk_a_write_waits_and_a_stop_does_not() -> None:
     one = One()

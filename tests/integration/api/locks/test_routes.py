@@ -190,6 +190,7 @@ async def test_no_lock_is_granted_before_the_upgrade_is_finalized(
         assert (await api.get("/locks")).json == {"locks": [], "all_delayed": False}
 
 
+@pytest.mark.slow
 async def test_a_full_store_is_listed_in_pages_and_still_holds_elections() -> None:
     names = [f"job-{number * 7 % 20_000:05}" for number in range(20_000)]
     async with running() as api:

@@ -99,6 +99,7 @@ async def test_a_value_may_have_512_kib_with_or_without_a_length() -> None:
         assert (await api.get("/v1/kv/k?raw")).body == LARGEST
 
 
+@pytest.mark.slow
 async def test_too_large_a_length_is_refused_before_its_body_arrives() -> None:
     async with running_consul() as api:
         reader, writer = await asyncio.open_connection(LOOPBACK, api.port)
@@ -253,6 +254,7 @@ async def test_names_end_at_the_separator() -> None:
         assert pretty.body == b'[\n  "a/c/d"\n]'
 
 
+@pytest.mark.slow
 @both_paths
 async def test_a_list_is_made_as_its_client_reads(
     plain: bool, rendered: list[str], monkeypatch: pytest.MonkeyPatch
@@ -354,6 +356,7 @@ async def test_a_tree_that_changes_while_it_is_scanned_has_an_index_before_that(
         assert (len(tree.pairs), position) == (2_000, filled_at)
 
 
+@pytest.mark.slow
 @both_paths
 async def test_slow_readers_of_old_lists_are_bounded(
     plain: bool, monkeypatch: pytest.MonkeyPatch
@@ -375,6 +378,7 @@ async def test_slow_readers_of_old_lists_are_bounded(
             assert attempt < 1_000
 
 
+@pytest.mark.slow
 @both_paths
 @pytest.mark.parametrize("is_txn", [False, True], ids=["list", "txn"])
 @pytest.mark.parametrize(

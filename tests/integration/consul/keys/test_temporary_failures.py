@@ -54,6 +54,7 @@ def refusing(error: type[Exception]) -> Callable[[FakeConsensus], None]:
     return lambda consensus: setattr(consensus, "refuses", error)
 
 
+@pytest.mark.slow
 @both_paths
 @pytest.mark.parametrize(
     ("code", "begin"),

@@ -30,6 +30,7 @@ async def in_chunks(body: bytes) -> AsyncIterator[bytes]:
         yield body[at : at + 50_000]
 
 
+@pytest.mark.slow
 @both_paths
 @pytest.mark.parametrize("way", ["whole", "chunked", "expecting"])
 async def test_a_value_may_have_512_kib_however_it_is_sent(

@@ -135,6 +135,7 @@ async def test_an_answer_beyond_the_memory_is_refused() -> None:
         assert await consul.ids(f"{WEB}?filter=Service.Port==7") == ["web-7"]
 
 
+@pytest.mark.slow
 async def test_a_large_answer_is_whole_although_it_changes_while_it_is_rendered() -> (
     None
 ):

@@ -210,6 +210,7 @@ async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
                 assert now.index <= other.index <= other.ceiling == now.ceiling
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(12)))
 async def test_an_instance_has_a_critical_check_unless_it_is_listed(seed: int) -> None:
     history = History(seed)
@@ -309,6 +310,7 @@ async def test_a_query_that_only_the_fast_path_reads_is_kept() -> None:
     assert (live.version(), cache.answer_now(live)) == (None, None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(4)))
 async def test_the_version_changes_with_each_body_and_output(seed: int) -> None:
     def with_outputs(answer: QueryResult) -> bytes:

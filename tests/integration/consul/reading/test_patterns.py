@@ -142,6 +142,7 @@ def test_counts_are_written_out(pattern: str, length: int) -> None:
     assert written_out_length(pattern) == length
 
 
+@pytest.mark.slow
 def test_no_random_pattern_is_much_larger_than_its_written_out_length() -> None:
     parts = [*"ab()()|*?[]{}\\", "(?:", "(?i)", r"\Q", r"\E", "[[:digit:]]", r"\d"]
     parts += ["{99}", "{0,99}", "{99,}", "){99}", "]{99}"]
@@ -157,6 +158,7 @@ def test_no_random_pattern_is_much_larger_than_its_written_out_length() -> None:
             compared += 1
 
 
+@pytest.mark.slow
 def test_filters_do_not_keep_their_compiled_patterns_in_memory() -> None:
     compiled = type(re2.compile(""))
 

@@ -104,6 +104,7 @@ async def test_wrong_entries_change_nothing() -> None:
         assert consul.catalog.index == index
 
 
+@pytest.mark.slow
 async def test_a_very_large_node_takes_several_requests() -> None:
     async with consul_api() as consul:
         for port in range(1, MAX_OF_A_NODE + 2):

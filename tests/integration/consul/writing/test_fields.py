@@ -192,6 +192,7 @@ TABLES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("write", "rows"), TABLES)
 async def test_a_field_is_given_back_or_named(
     write: Any, rows: list[Any], monkeypatch: pytest.MonkeyPatch

@@ -125,6 +125,7 @@ def disturb(world: Cluster, replicas: list[Replica], random: Random) -> None:
     replicas[at].mirror.restored()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(8)))
 async def test_clients_that_switch_replicas_always_have_the_full_list(
     seed: int, monkeypatch: pytest.MonkeyPatch

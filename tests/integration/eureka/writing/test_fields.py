@@ -56,6 +56,7 @@ WARNED: list[tuple[dict[str, Any], str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sent", GIVEN_BACK, ids="+".join)
 async def test_a_field_is_given_back_without_a_warning(sent: dict[str, Any]) -> None:
     async with eureka_api() as eureka:
@@ -68,6 +69,7 @@ async def test_a_field_is_given_back_without_a_warning(sent: dict[str, Any]) -> 
         assert {key: found[key] for key in sent} == sent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sent", "warning"), WARNED)
 async def test_what_is_ignored_or_changed_is_named(
     sent: dict[str, Any], warning: str
@@ -80,6 +82,7 @@ async def test_what_is_ignored_or_changed_is_named(
         assert len(eureka.api.cases.refusals.warnings(["shop"], 10)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path", "warning"),
     [

@@ -172,6 +172,7 @@ def delete_and_restart(synced):
 LOSSES = [delete_file, delete_folder, link_to_an_empty_folder, delete_and_restart]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lose", LOSSES)
 def test_a_file_that_comes_back_loses_nothing_and_blocks_nothing(synced, lose):
     lose(synced)

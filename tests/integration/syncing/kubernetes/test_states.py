@@ -120,6 +120,7 @@ STORIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
 async def test_state_after(story):
     async with platform() as at:

@@ -116,6 +116,7 @@ async def next_routes(stream: XdsStream) -> tuple[list[str], str]:
     return [each.route.cluster for each in host.routes], response.version_info
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asks", [True, False], ids=["asks", "never asks"])
 @pytest.mark.parametrize("reconnects", range(3))
 async def test_grpc_hears_of_a_cluster_before_its_calls_go_there(
@@ -249,6 +250,7 @@ async def test_client_that_sends_nothing_is_cut_off() -> None:
     assert ending == ("DEADLINE_EXCEEDED", "no request within 0.05 s")
 
 
+@pytest.mark.slow
 @variants
 @pytest.mark.parametrize(
     ("bound", "cause"),
@@ -300,6 +302,7 @@ async def test_connection_beyond_the_limit_is_closed() -> None:
             assert (await XdsStream(channel).end())[0] == "UNAVAILABLE"
 
 
+@pytest.mark.slow
 async def test_client_that_does_not_read_is_cut_off() -> None:
     small_window = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 1024))
     async with serving(answer_s=0.2) as xds:
@@ -321,6 +324,7 @@ async def test_client_that_does_not_read_is_cut_off() -> None:
     assert lines == []
 
 
+@pytest.mark.slow
 async def test_port_is_never_shared() -> None:
     async with serving() as xds:
         with pytest.raises(CannotListen, match=r"XDS_BIND.*another program"):

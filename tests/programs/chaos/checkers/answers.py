@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterable, Iterator
 
-from tests.programs.chaos.checkers.calls import by_service, is_answer, place
+from tests.programs.chaos.checkers.calls import by_service, failure, is_answer, place
 from tests.programs.chaos.checkers.lifetimes import LIVED, lifetimes
 from tests.programs.chaos.evidence import DONE, Call, Evidence
 from tests.programs.chaos.findings import Finding
@@ -62,4 +62,4 @@ def _failed(evidence: Evidence, calls: Iterable[Call]) -> Iterator[Finding]:
             f"a list of {call.service} failed at {call.replica}, which had no fault: "
             f"{call.code or call.outcome} ({place(call)})"
         )
-        yield Finding(NAME, call.returned_s, text)
+        yield failure(NAME, call, text)

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from tests.programs.chaos.checkers.calls import NOT_THERE, place
+from tests.programs.chaos.checkers.calls import NOT_THERE, failure, place
 from tests.programs.chaos.checkers.lifetimes import LIVED
 from tests.programs.chaos.evidence import DONE, UNKNOWN, Call, Evidence
 from tests.programs.chaos.findings import Finding
@@ -64,7 +64,7 @@ def _unwilling(evidence: Evidence) -> Iterator[Finding]:
         if not unrest.overlaps(call.invoked_s, call.returned_s):
             answer = call.code or call.outcome
             text = f"{_words(call)} failed while all was well: {answer}"
-            yield Finding(NAME, call.returned_s, f"{text} ({place(call)})")
+            yield failure(NAME, call, f"{text} ({place(call)})")
 
 
 def _idle(evidence: Evidence) -> Iterator[Finding]:

@@ -4,12 +4,23 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 
 from tests.programs.chaos.evidence import DONE, REFUSED, Call, Evidence
+from tests.programs.chaos.findings import Finding, Late
 
 # The one refusal that is an answer: there is no such registration.
 NOT_THERE = "unknown_service_id"
 WRITES = frozenset({"register", "deregister"})
 # Services whose instances are there until they are deregistered.
 PERMANENT = ("contended-", "kept-", "session-")
+# The client's or the replica's deadline has passed.
+TIMED_OUT = frozenset(
+    {"TimeoutError", "no_leader", "index_not_reached", "outcome_unknown"}
+)
+
+
+def failure(checker: str, call: Call, text: str) -> Finding:
+    """Return the finding for a call that should have succeeded."""
+    kind = Late if call.code in TIMED_OUT else Finding
+    return kind(checker, call.returned_s, text)
 
 
 def is_permanent(service: str) -> bool:

@@ -18,7 +18,7 @@ from tests.programs.chaos.checkers.departures import (
 )
 from tests.programs.chaos.checkers.lifetimes import LIVED, Lifetime, lifetimes
 from tests.programs.chaos.evidence import REFUSED, Call, Ending, Evidence
-from tests.programs.chaos.findings import Finding
+from tests.programs.chaos.findings import Finding, Late
 from tests.programs.chaos.spans import ENDS_PROCESS, ByReplica, by_replica
 
 NAME = "lives"
@@ -116,7 +116,7 @@ def _lingering(all_lives: list[Lifetime], lists: list[Call]) -> Iterator[Finding
                     f"{life.service_id} is dead, should have left the lists at "
                     f"{since_s:.3f} s, and is listed ({place(call)})"
                 )
-                yield Finding(NAME, call.returned_s, text)
+                yield Late(NAME, call.returned_s, text)
 
 
 def _unlike(all_lives: list[Lifetime], ending: Ending) -> Iterator[Finding]:

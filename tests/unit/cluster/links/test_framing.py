@@ -15,6 +15,7 @@ def drain(reader: FrameReader) -> list[bytes]:
     return frames
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=40)), st.lists(st.integers(1, 30)))
 def test_frames_are_the_same_however_the_stream_is_cut(
     bodies: list[bytes], cuts: list[int]

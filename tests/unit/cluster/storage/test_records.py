@@ -25,6 +25,7 @@ RECORD: st.SearchStrategy[Record] = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(RECORD, max_size=8))
 def test_records_are_read_as_they_were_written(records: list[Record]) -> None:
     data = encode(records)
@@ -32,6 +33,7 @@ def test_records_are_read_as_they_were_written(records: list[Record]) -> None:
     assert decode(b"junk" + data + b"junk", 4, 4 + len(data)) == records
 
 
+@pytest.mark.slow
 @given(st.lists(RECORD, min_size=1, max_size=4), st.data())
 def test_a_part_of_a_record_is_refused(
     records: list[Record], data: st.DataObject

@@ -90,6 +90,7 @@ def length(scenario: Scenario) -> int:
     return trip.count
 
 
+@pytest.mark.slow
 @SCENARIO
 def test_a_killed_process_loses_no_snapshot(scenario: Scenario) -> None:
     for at in range(1, length(scenario) + 1):
@@ -99,6 +100,7 @@ def test_a_killed_process_loses_no_snapshot(scenario: Scenario) -> None:
             check(files, acknowledged, seed)
 
 
+@pytest.mark.slow
 @SCENARIO
 def test_a_power_cut_loses_no_snapshot(scenario: Scenario) -> None:
     for at in range(1, length(scenario) + 1):

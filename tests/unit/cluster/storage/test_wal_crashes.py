@@ -120,6 +120,7 @@ def write_on(files: SimFiles, model: Model) -> None:
     assert model.after(following).matches(recover(files))
 
 
+@pytest.mark.slow
 def test_a_killed_process_loses_nothing_acknowledged() -> None:
     for at in range(1, length() + 1):
         files, models = interrupted(at, Crash())
@@ -127,6 +128,7 @@ def test_a_killed_process_loses_nothing_acknowledged() -> None:
         write_on(files, check(files, models))
 
 
+@pytest.mark.slow
 def test_a_power_cut_loses_nothing_acknowledged() -> None:
     for at in range(1, length() + 1):
         for seed in range(POWER_CUTS):
@@ -183,6 +185,7 @@ def test_a_crash_while_recovering_loses_nothing_acknowledged() -> None:
                 break
 
 
+@pytest.mark.slow
 def test_an_io_error_then_a_power_cut_loses_nothing_acknowledged() -> None:
     """A failed sync leaves bytes that only seem written.
 

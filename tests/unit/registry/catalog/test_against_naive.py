@@ -73,6 +73,7 @@ def compared(seed: int) -> Iterator[tuple[type, bool]]:
                 yield type(command), shown != before
 
 
+@pytest.mark.slow
 def test_the_catalogs_agree_on_every_type_of_command() -> None:
     undrawn = set(get_args(AnyCommand))
     # The naive catalog carries these out, too, but they change other state.
@@ -99,6 +100,7 @@ def test_the_catalogs_agree_on_many_more_logs() -> None:
         assert list(compared(QUICK_SEEDS + seed))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(histories)
 def test_the_catalogs_agree_at_their_limits(history: list[Step]) -> None:

@@ -123,6 +123,7 @@ def test_an_exclusive_registration_ends_a_limited_number_of_others(schema: int) 
     assert names(log) == ("api",)
 
 
+@pytest.mark.slow
 def test_thousands_of_services_at_one_address_are_fast() -> None:
     log = CatalogDriver()
     for number in range(10_000):

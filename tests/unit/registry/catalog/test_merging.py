@@ -299,6 +299,7 @@ def _clean(command: AnyCommand) -> AnyCommand:
     return command
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60))
 @given(histories)
 def test_unclean_hosts_have_the_effect_of_clean_ones(history: list[Step]) -> None:

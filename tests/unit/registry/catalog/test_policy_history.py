@@ -149,6 +149,7 @@ def test_a_long_cause_is_cut_behind_its_author() -> None:
     assert (len(cause), author_in(cause)) == (MAX_CAUSE_LENGTH, "x" * 100)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_long_histories_agree_with_the_naive_catalog_across_snapshots(
     seed: int,

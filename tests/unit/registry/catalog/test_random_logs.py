@@ -131,11 +131,13 @@ def run(seed, make_commands=RandomCommands, limits=LIMITS, early=70):
                 assert views[0] == views[1] == views[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_replicas_agree_and_keep_every_invariant(seed):
     run(seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_replicas_agree_on_locks_and_elections(seed):
     run(seed, WithLocks)
@@ -145,6 +147,7 @@ class WithLinksAndLocks(WithLinks, WithLocks):
     pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_replicas_agree_on_links_and_failovers(seed):
     run(seed, (WithLinks, WithLinksAndLocks)[seed % 2], LINK_LIMITS, early=15)

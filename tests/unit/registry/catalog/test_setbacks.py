@@ -116,6 +116,7 @@ def test_the_state_of_a_service_follows_its_story(story):
     assert TimedStory().tell(story).said() == STORIES[story]
 
 
+@pytest.mark.slow
 def test_a_snapshot_after_each_step_leads_to_the_same_state():
     held = f"{CRASHING} other minutes:5 look other up minutes:1 declaring:0 expire"
     for story in (*STORIES, held):
@@ -156,6 +157,7 @@ def calls_of(size, before, steps):
     return sum(entry.callcount for entry in profile.getstats())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "steps"),
     [

@@ -106,6 +106,7 @@ for _ in range(500):
 """
 
 
+@pytest.mark.slow
 def test_several_threads_may_use_a_type_for_the_first_time() -> None:
     """Without care, msgspec ends the process here."""
     subprocess.run((sys.executable, "-c", FIRST_USE), check=True, timeout=60.0)

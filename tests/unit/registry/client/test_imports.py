@@ -8,6 +8,7 @@ import pytest
 from tests.support.pages import TOP
 
 
+@pytest.mark.slow
 def test_modules_can_be_used_without_an_import_of_their_own() -> None:
     program = (
         "import registry.client as client\n"

@@ -87,6 +87,7 @@ def test_create_makes_an_authority_and_certificates_for_a_year() -> None:
         assert_accepted("b", "host1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "node_id", "host"),
     [
@@ -194,6 +195,7 @@ def test_half_an_authority_is_refused(
     assert reason in refusal(line)
 
 
+@pytest.mark.slow
 def test_renew_takes_what_openssl_made() -> None:
     subprocess.run(["sh", "-ec", BY_OPENSSL], check=True, capture_output=True)
 

@@ -142,6 +142,7 @@ def test_the_version_names_the_product() -> None:
     assert len(output.split()) == 2
 
 
+@pytest.mark.slow
 def test_command_line_starts_without_aiohttp_and_the_server() -> None:
     asked = (
         "import sys; from registry.commands.root import root;"

@@ -67,6 +67,7 @@ def test_a_wrong_citation_gets_advice(citation: str, advice: str) -> None:
     assert advice in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("question", "found"),
     [

@@ -4,6 +4,7 @@ import asyncio
 import socket
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -55,4 +56,7 @@ async def test_systemd_hears_signs_of_life_and_the_state(
 
 
 async def test_without_systemd_nothing_is_sent() -> None:
-    await keep_informed(lambda: LEADING, {})
+    with patch("socket.socket") as new_socket:
+        await keep_informed(lambda: LEADING, {})
+
+    new_socket.assert_not_called()

@@ -92,6 +92,7 @@ def first_cause_to_open(seed: int, failure_ratio: float) -> str | None:
     return None
 
 
+@pytest.mark.slow
 def test_many_callers_cut_off_a_new_instance_by_its_real_failure_rate() -> None:
     assert [first_cause_to_open(seed, 0.15) for seed in range(10)] == [None] * 10
     assert all(first_cause_to_open(seed, 0.6) for seed in range(10))

@@ -52,6 +52,7 @@ def test_a_trial_call_leaves_time_for_the_only_listed_instance() -> None:
         assert attempts.call.instance.port == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("on", "of_put", "of_post"),
     [

@@ -67,6 +67,7 @@ async def test_holder_survives_two_bad_replicas(fault) -> None:
     assert not site.grants
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [math.inf, BUSY], ids=["silent", "busy"])
 @virtually
 async def test_many_holders_survive_an_election(fault) -> None:

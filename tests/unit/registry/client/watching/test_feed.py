@@ -271,6 +271,7 @@ async def test_proxy_that_ends_each_stream_before_an_event_is_noticed() -> None:
     assert (len(proxied.streams_s), len(view.instances)) == (1, 1)
 
 
+@pytest.mark.slow
 @virtually
 async def test_many_services_are_read_one_after_another() -> None:
     """Queries that wait would occupy all connections of the client."""

@@ -131,6 +131,7 @@ def sizes(usual, whole):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", sizes(100, 1_000))
 def test_at_most_one_equal_version_in_100_is_rolled_back(count):
     rolled_back = {}
@@ -142,6 +143,7 @@ def test_at_most_one_equal_version_in_100_is_rolled_back(count):
     assert len(rolled_back) <= count // 100, rolled_back
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", sizes(20, 500))
 @pytest.mark.parametrize("fault", [{"more_errors": 0.1}, {"slowness": 3.0}], ids=str)
 def test_a_bad_version_is_never_promoted(fault, count):

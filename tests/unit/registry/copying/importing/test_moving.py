@@ -122,6 +122,7 @@ async def following(run: Run[Details]) -> asyncio.Task[int]:
     return task
 
 
+@pytest.mark.slow
 @virtually
 async def test_services_are_kept_for_ten_minutes_without_the_other() -> None:
     transport, warnings = Transport(), list[str]()

@@ -126,6 +126,7 @@ async def test_lease_ends_later_if_there_was_no_leader() -> None:
         assert not world.lives()
 
 
+@pytest.mark.slow
 @virtually
 async def test_drain_ends_at_its_time_limit() -> None:
     world = World()
@@ -240,6 +241,7 @@ async def test_new_leader_ends_all_leases() -> None:
         assert not world.lives(81)
 
 
+@pytest.mark.slow
 @virtually
 async def test_no_lease_ends_while_lease_time_stands() -> None:
     world = World()

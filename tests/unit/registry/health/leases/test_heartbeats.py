@@ -140,6 +140,7 @@ async def test_cancelled_future_does_not_affect_others() -> None:
     assert (await _beat(world, batcher, 80))[1] is Code.OK
 
 
+@pytest.mark.slow
 @virtually
 async def test_unread_error_is_not_reported_by_asyncio() -> None:
     world = World()

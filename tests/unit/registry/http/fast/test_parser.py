@@ -86,6 +86,7 @@ def test_after_an_unusual_request_no_border_is_certain(header: bytes) -> None:
     assert not borders.is_at_border
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 async def test_aiohttp_reads_a_plain_request_in_the_same_way(seed: int) -> None:
     random, parser, plain = Random(seed), Parser(()), 0

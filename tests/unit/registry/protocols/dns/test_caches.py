@@ -148,6 +148,7 @@ def change(bed: DnsBed, random: Random) -> None:
     )()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(32)))
 def test_after_each_change_the_answers_are_those_of_a_new_replica(seed: int) -> None:
     random, bed = Random(seed), DnsBed()
@@ -212,6 +213,7 @@ def test_the_caches_have_room_for_10_000_services_of_5_instances() -> None:
     assert bed.server._listings.size_bytes * 1_000 < listings.MAX_RECORDS_BYTES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("host", ["10.0.0.%d", "host-%d"])
 @pytest.mark.parametrize(
     "prefix", ["s", f"{'x' * 63}.{'Y' * 57}"], ids=["short", "long"]

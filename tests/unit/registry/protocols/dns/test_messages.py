@@ -138,6 +138,7 @@ def test_addresses_of_targets_that_do_not_fit_are_no_truncation() -> None:
     assert not answer.flags & dns.flags.TC
 
 
+@pytest.mark.slow
 def test_a_service_beyond_any_message_fills_one() -> None:
     bed = DnsBed()
     bed.add_many(MAX_INSTANCES + 1)

@@ -49,6 +49,7 @@ def changed(random: Random, packet: bytes) -> bytes:
     return packet[:at] + new + packet[at + random.choice((0, 1, len(new))) :]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(8)))
 def test_random_packets_are_read_as_by_dnspython(seed: int) -> None:
     random = Random(seed)

@@ -614,6 +614,7 @@ async def test_only_instances_with_calls_or_changed_breakers_are_watched() -> No
     assert world.detection.counters()["registry_breaker_watched"] == 0.0
 
 
+@pytest.mark.slow
 @virtually
 async def test_many_outcomes_do_not_block_the_loop() -> None:
     world = World(random=Random(5).random)

@@ -92,6 +92,7 @@ async def history(seed, *, has_short_way):
     return (shown, world.items, traffic, world.observer.reported), short
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 @virtually
 async def test_breakers_traffic_and_metrics_get_the_same_on_both_ways(seed):

@@ -316,6 +316,7 @@ def test_fresh_and_explained_picks_see_all_instances() -> None:
         assert world.pick(**changes).index == index
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["round_robin", "p2c", "least_connections"])
 @pytest.mark.parametrize("end", ["gone", "sick", "drained", "cut off", "changed"])
 def test_instances_that_changed_meanwhile_are_not_picked(end: str, policy: str) -> None:

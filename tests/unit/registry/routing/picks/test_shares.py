@@ -52,6 +52,7 @@ def _world(random: Random, strategy: str) -> World:
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strategy", POLICIES)
 @pytest.mark.parametrize(
     "seeds", [range(6), pytest.param(range(6, 60), marks=pytest.mark.before_release)]

@@ -201,6 +201,7 @@ async def test_more_versions_than_a_split_can_name_are_refused():
         await shop.share("v1", 10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 async def test_any_order_of_steps_and_deployments_keeps_the_promises(seed):
     random, shop = Random(seed), await shop_with("v1")

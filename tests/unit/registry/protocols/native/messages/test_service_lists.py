@@ -125,6 +125,7 @@ async def test_a_few_long_instances_take_several_pieces() -> None:
     assert built.at_once("web", HEALTHY) is body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wanted", [HEALTHY, EVERY, ODD])
 @pytest.mark.parametrize("count", [0, 1, PIECE, LARGE])
 async def test_a_list_in_slices_is_the_same(wanted: InstanceFilter, count: int) -> None:
@@ -301,6 +302,7 @@ async def test_a_new_cause_or_drain_shows_at_once() -> None:
         assert built.rendered == LARGE + number
 
 
+@pytest.mark.slow
 async def test_requests_with_filters_do_not_delay_the_plain_list() -> None:
     cases = UseCases()
     for port in range(1, 8 * PIECE + 1):

@@ -1,0 +1,1 @@
+"""Our plugins of pytest. tests/conftest.py loads them."""

@@ -1,0 +1,44 @@
+"""Which findings of chaos count as missed deadlines."""
+
+import pytest
+
+from tests.programs.chaos.checkers.answers import check_answers
+from tests.programs.chaos.checkers.availability import check_availability
+from tests.programs.chaos.evidence import UNKNOWN, Call, Evidence, Run
+from tests.programs.chaos.findings import Finding, Late, gathered
+from tests.programs.chaos.run import Outcome
+from tests.support.deadlines import take_missed_deadlines
+
+pytestmark = pytest.mark.gate
+
+RUN = Run("processes", 7, ("a",), ttl_s=3.0, began_s=0.0)
+
+
+@pytest.mark.parametrize("op", ["register", "list"])
+@pytest.mark.parametrize(
+    ("code", "kind"),
+    [
+        ("TimeoutError", Late),
+        ("outcome_unknown", Late),
+        ("internal_error", Finding),
+        ("ServerDisconnectedError", Finding),
+    ],
+)
+def test_only_a_call_that_timed_out_is_late(op, code, kind):
+    evidence = Evidence([RUN, Call("client", "a", op, "kept-0", 1, 9, UNKNOWN, code)])
+
+    found = check_answers(evidence) + check_availability(evidence)
+
+    assert set(map(type, found)) == {kind}
+
+
+def test_wrong_result_is_not_merged_into_a_late_one():
+    findings = [Late("lives", 1.0, "text"), Finding("lives", 2.0, "text")]
+
+    assert gathered(findings) == findings
+
+
+def test_run_that_was_only_late_has_missed_a_deadline():
+    Outcome(Evidence([RUN]), [Late("lives", 1.0, "text")], []).expect_no_findings()
+
+    assert take_missed_deadlines() == ["seed 7, lives: text"]
