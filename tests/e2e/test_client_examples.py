@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.client import AsyncRegistry, Registry, ServiceRegistryClient
+from registry.client import AsyncRegistry, Registry, ServiceRegistryClient, loop_thread
 from tests.support.processes.cluster import ProcessCluster, process_cluster
 
 pytestmark = pytest.mark.e2e
@@ -43,6 +43,7 @@ def test_the_examples_are_true(
             example.source = example.source.replace('"my-service", 8500', service)
             example.want = example.want.replace("8500", str(closed_port))
         runner.run(test)
+    loop_thread.shared().end()  # The seed's client has no `close`.
     failed, tried = runner.summarize()
 
     assert tried > 0

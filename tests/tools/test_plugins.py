@@ -36,7 +36,16 @@ def run_in_ci(module, folder, workers=0):
     (folder / "test_module.py").write_text(HEAD + module)
     options = ("-c", TOP / "pyproject.toml", "-p", "tests.conftest", f"-n{workers}")
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", *options, "--basetemp", folder / "t", folder],
+        [
+            sys.executable,
+            "-m",
+            "pytest",
+            *options,
+            "--tb=short",
+            "--basetemp",
+            folder / "t",
+            folder,
+        ],
         cwd=TOP,
         env={"PYTHONPATH": str(TOP), "CI": "true", "PATH": os.environ["PATH"]},
         capture_output=True,

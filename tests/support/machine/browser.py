@@ -118,7 +118,7 @@ class Page:
             self.complaints.append(f"{message.text} {message.location['url']}")
 
     async def do(self, call: Coroutine, awaited: str = "the page") -> Any:
-        """Await a call of Playwright. At a time-out, say what the page shows instead."""
+        """Await a call of Playwright. At a time-out, say what the page shows."""
         from playwright.async_api import Error, TimeoutError
 
         try:

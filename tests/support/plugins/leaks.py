@@ -26,6 +26,8 @@ MOMENT_S, GRACE_S = 0.05, 5.0
 # Each socket with the test that has opened it: those of this test, and of earlier ones.
 _new = []
 _shared = []
+# Kept, so that no later test gets their warnings. Closing could break their owners.
+_reported = []
 
 
 def pytest_sessionstart(session):
@@ -34,7 +36,8 @@ def pytest_sessionstart(session):
     def create_and_note(self, *arguments, **options):
         create(self, *arguments, **options)
         test = os.environ.get("PYTEST_CURRENT_TEST")
-        if test and not isinstance(self, ReservedSocket) and not _is_grpc_calling():
+        may_stay = isinstance(self, ReservedSocket) or _wakes_a_loop(sys._getframe(1))
+        if test and not may_stay:
             _new.append((weakref.ref(self), test))
 
     patch = pytest.MonkeyPatch()
@@ -42,9 +45,11 @@ def pytest_sessionstart(session):
     session.config.add_cleanup(patch.undo)
 
 
-def _is_grpc_calling():
-    """gRPC keeps one pair of sockets for the whole process."""
-    return sys._getframe(3).f_globals.get("__name__", "").startswith("grpc.")
+def _wakes_a_loop(creator):
+    """The event loops of gRPC and of the blocking client serve the whole process."""
+    if creator.f_code.co_name != "socketpair":
+        return False
+    return creator.f_back.f_globals["__name__"].startswith(("grpc.", "asyncio."))
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -52,12 +57,12 @@ def pytest_runtest_teardown(item, nextitem):
     try:
         yield
     finally:
-        leaks = _close_leaks(item, nextitem)
+        leaks = _leaks_of(item, nextitem)
     if leaks:
         pytest.fail("\n".join(leaks), pytrace=False)
 
 
-def _close_leaks(item, nextitem):
+def _leaks_of(item, nextitem):
     suspects = _still_open(_new)
     _new.clear()
     if nextitem is None or nextitem.path != item.path:
@@ -70,8 +75,9 @@ def _close_leaks(item, nextitem):
         return []
     # urllib3 closes its sockets when their pool is collected. That gives no warning.
     leaks = _collect_garbage()
-    if kept := _still_open(suspects, wait_s=GRACE_S):
-        leaks += [_close(reference(), test) for reference, test in kept]
+    for reference, test in _still_open(suspects, wait_s=GRACE_S):
+        _reported.append(reference())
+        leaks.append(f"{test} has left a socket open: {_reported[-1]!r}")
     return leaks
 
 
@@ -93,13 +99,6 @@ def _shares_a_fixture(item):
         definitions[-1].scope in ("class", "module")
         for definitions in item._fixtureinfo.name2fixturedefs.values()
     )
-
-
-def _close(leaked, test):
-    text = f"{test} has left a socket open: {leaked!r}"
-    if leaked is not None:
-        leaked.close()
-    return text
 
 
 def _collect_garbage():

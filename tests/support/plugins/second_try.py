@@ -44,7 +44,7 @@ def pytest_runtest_makereport(call):
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item, nextitem):
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    with turn(item):
+    with turn(item, nextitem):
         reports = runtestprotocol(item, log=False, nextitem=nextitem)
     failures = [report.missed_deadline for report in reports if report.failed]
     if failures and all(failures) and os.environ.get("CI") == "true":
@@ -52,7 +52,7 @@ def pytest_runtest_protocol(item, nextitem):
             reports[-1] = closing
         else:
             item.user_properties[:] = [(FIRST_TRY, "\n".join(failures))]
-            with turn(item, is_alone=True):
+            with turn(item, nextitem, is_alone=True):
                 os.sync()  # What other tests have written would delay replicas' syncs.
                 reports = runtestprotocol(item, log=False, nextitem=nextitem)
     for report in reports:

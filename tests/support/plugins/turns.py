@@ -15,6 +15,9 @@ HEAVY = ("docker", "browser", "jvm")
 # These take longest, so they begin first.
 LONG = ("e2e", "clients", "hana", *HEAVY)
 
+# During its turn, a worker holds a lock on the file of its kind of test.
+_held = []
+
 
 def pytest_itemcollected(item):
     """Keep a file in one worker, so that its shared fixtures start once."""
@@ -38,29 +41,49 @@ def pytest_collection_modifyitems(config, items):
 
 
 @contextmanager
-def turn(item, *, is_alone=False):
+def turn(item, nextitem, *, is_alone=False):
     """Wait until only tests of the same kind run, or none.
 
-    Each running test holds a shared lock on the file of its kind. A worker that waits
-    holds the lock of the queue, so that no further test begins.
+    A worker keeps its turn while its tests are of one kind. Otherwise each of its last
+    short tests would wait for a long one of the other kind.
     """
-    if not hasattr(item.config, "workerinput"):
+    is_alone = is_alone or _runs_alone(item)
+    if is_alone:
+        _end_turn()
+    if not _held and hasattr(item.config, "workerinput"):
+        _begin_turn(item, is_alone)
+    try:
         yield
-        return
+    finally:
+        if is_alone or nextitem is None or _kind(nextitem) != _kind(item):
+            _end_turn()
+
+
+def _begin_turn(item, is_alone):
+    """A waiting worker holds the lock of the queue, so that no other overtakes it."""
     folder = Path(item.config.option.basetemp).parent
-    with (
-        (folder / "queue.lock").open("a+") as queue,
-        (folder / "realtime.lock").open("a+") as realtime,
-        (folder / "usual.lock").open("a+") as usual,
-    ):
-        own, other = (realtime, usual) if _has(item, "realtime") else (usual, realtime)
+    (other_kind,) = {"realtime", "usual"} - {_kind(item)}
+    with (folder / "queue.lock").open("a+") as queue:
         fcntl.lockf(queue, fcntl.LOCK_EX)
-        fcntl.lockf(other, fcntl.LOCK_EX)
-        fcntl.lockf(other, fcntl.LOCK_UN)
-        is_alone = is_alone or _runs_alone(item)
+        with (folder / f"{other_kind}.lock").open("a+") as other:
+            fcntl.lockf(other, fcntl.LOCK_EX)
+        _held.append(own := (folder / f"{_kind(item)}.lock").open("a+"))
         fcntl.lockf(own, fcntl.LOCK_EX if is_alone else fcntl.LOCK_SH)
-        fcntl.lockf(queue, fcntl.LOCK_UN)
-        yield
+
+
+def _end_turn():
+    while _held:
+        _held.pop().close()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish():
+    """With ``-x``, a worker may never run its next test."""
+    _end_turn()
+
+
+def _kind(item):
+    return "realtime" if _has(item, "realtime") else "usual"
 
 
 def _runs_alone(item):

@@ -1,4 +1,3 @@
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -44,7 +43,7 @@ def test_a_file_that_hides_a_module_is_named(
     program.write_text("from registry.client import Registry\n")
     done = subprocess.run(
         [sys.executable, program], cwd=tmp_path,
-        env=os.environ | {"PYTHONPATH": str(TOP)},
+        env={"PYTHONPATH": str(TOP)},  # Coverage would import these modules first.
         capture_output=True, text=True, timeout=60, check=False,
     )  # fmt: skip
 
