@@ -2,6 +2,7 @@
 
 import os
 import secrets
+import stat
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
@@ -100,7 +101,10 @@ class LoadedState:
 def is_directory(place: Path) -> bool:
     """Raises ArchiveRefused if the path is not accessible."""
     with refusing(place):
-        return place.is_dir()
+        try:  # From Python 3.14 on, `is_dir` hides every error.
+            return stat.S_ISDIR(place.stat().st_mode)
+        except (FileNotFoundError, NotADirectoryError):
+            return False
 
 
 def inspect(path: Path) -> Summary:

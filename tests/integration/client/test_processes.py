@@ -129,8 +129,12 @@ with Registry(sys.argv[1]) as registry:
         assert leaves(replica) == 1
 
 
-async def test_fork_without_hooks_gives_the_child_a_client_of_its_own() -> None:
+async def test_fork_without_hooks_gives_the_child_a_client_of_its_own(
+    monkeypatch,
+) -> None:
     """As in uWSGI. A host name makes the parent start threads that resolve it."""
+    # Under `make coverage`, such a child crashes at its exit.
+    monkeypatch.delenv("COVERAGE_PROCESS_CONFIG", raising=False)
     text = """
 import ctypes
 registry = Registry(sys.argv[1].replace("127.0.0.1", "localhost"))
