@@ -132,7 +132,9 @@ def read_saved_ends(file: ReadFile) -> SavedMeta:
     payload = file.read_at(max(place, 0) + _FRAME.size, _TRAILER.size)
     if place < 0 or len(payload) < _TRAILER.size:
         raise SnapshotDamaged("the file ends too early")
-    kind, _ = _read_frame(file, place, _TRAILER.unpack(payload)[0] + 1)
+    # Bound the unverified count: a damaged one could overflow the frame's number.
+    count = min(_TRAILER.unpack(payload)[0], meta.size_bytes)
+    kind, _ = _read_frame(file, place, count + 1)
     if kind != _TRAILER_KIND:
         raise SnapshotDamaged("the file ends too early")
     return meta
