@@ -60,10 +60,8 @@ class Callers:
         return max(dependency.seen_ms, pulse.seen_ms if pulse else 0)
 
     def has_room(self, key: DependencyKey, *, is_unknown: bool) -> bool:
-        """True if no limit keeps this dependency out."""
+        """True if no limit keeps this new dependency out."""
         limits = self.limits
-        if key in self.entries:
-            return True
         if len(self.entries) >= limits.dependencies:
             return False
         if is_unknown and len(self.unknown) >= limits.unknown_dependencies:

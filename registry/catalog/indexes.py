@@ -308,9 +308,6 @@ class BreakerRecords:
     def __iter__(self) -> Iterator[Key]:
         return iter(self._records)
 
-    def __contains__(self, key: Key) -> bool:
-        return key in self._records
-
     def get(self, key: Key) -> Breaker | None:
         """Return an instance's breaker; None if it never changed."""
         return self._records.get(key)
