@@ -77,3 +77,19 @@ async def test_without_fail_stop_a_leader_stays_and_answers_nothing() -> None:
     assert not attempt.acknowledged()
     assert not later.acknowledged()
     assert stage.states() == {"a": [], "b": [], "c": []}
+
+
+async def test_a_mistake_in_handling_a_message_ends_the_replica() -> None:
+    class Broken(RaftJournal):
+        def add(self, *entry: object) -> None:
+            raise KeyError(entry)
+
+    stage = await Stage.open("abc")
+    stage.elect("a", "b", "c")
+    stage.run()
+    stage["b"].node.journal.__class__ = Broken
+    stage["a"].propose(b"x")
+    stage.run()
+
+    assert "a message of a broke an invariant: KeyError" in stage["b"].died
+    assert stage.states() == {"a": [b"x"], "c": [b"x"]}

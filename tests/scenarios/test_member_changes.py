@@ -4,8 +4,10 @@ In each test, two groups would have a majority of their own without the rule.
 """
 
 from cluster.config import Timing
-from cluster.members import Denial, Members
+from cluster.entry import MEMBERS
+from cluster.members import Denial, Members, encode
 from cluster.raft.change_rules import ChangeRules
+from cluster.raft.transport import DENIED
 from tests.scenarios.support_actor import Attempt
 from tests.scenarios.support_stage import Stage
 
@@ -138,3 +140,18 @@ async def test_without_the_rule_the_cluster_can_never_commit_again() -> None:
     stage.run(among="ab")
 
     assert not attempt.acknowledged()
+
+
+async def test_a_leader_refuses_its_own_removal_and_hands_over() -> None:
+    stage = await Stage.open("abc")
+    stage.elect("a", "b", "c")
+    stage.run()
+    wanted, reasons = stage["b"].member_list.remove("a"), []
+    stage["b"].core.propose(encode(wanted), lambda _, r: reasons.append(r), MEMBERS)
+    stage.run(20)
+
+    assert reasons == [DENIED + Denial.OWN_LEAVING]
+    assert stage.leaders() in (["b"], ["c"])
+    stage["b"].change(wanted)
+    stage.run()
+    assert stage["b"].member_list == stage["c"].member_list == wanted

@@ -643,3 +643,18 @@ async def test_the_limits_count_each_command_of_a_group() -> None:
         log.batcher.propose_all([b"c", b"d"], 5.0, tuple)
     with pytest.raises(TooLarge):
         log.batcher.propose_all([b"ccc", b"dd"], 5.0, tuple)
+
+
+@virtually
+async def test_refusing_the_waiting_callers_spares_the_batch_in_flight() -> None:
+    to = Submissions(replace(Limits(), entry_commands=1))
+    under_way = to.batcher.propose(b"x", 60.0)
+    waiting = to.batcher.propose(b"y", 60.0)
+    await turns()
+    to.batcher.refuse_waiting(Stopping("it ends"))
+    to.done(7)
+    await pass_s(1.0)
+
+    assert (await under_way).outcome == b"did x"
+    assert isinstance(waiting.exception(), Stopping)
+    assert len(to.payloads) == 1

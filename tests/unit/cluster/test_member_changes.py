@@ -148,3 +148,41 @@ async def test_a_joined_replica_asks_to_vote() -> None:
 
     assert node.journal.member_lists.committed.voters == ("a", "b", "c")
     assert not own.is_joining_cluster
+
+
+@virtually
+async def test_without_a_leader_no_change_is_proposed() -> None:
+    node = Node()
+    node.barriers_left = 0
+    with pytest.raises(NoLeader):
+        await changing(node).add("d", deadline_s=DEADLINE_S)
+
+    assert node.asked == []
+
+
+@virtually
+async def test_a_refusal_after_a_lost_answer_leaves_the_outcome_unknown() -> None:
+    class LosesFirstAnswer(Node):
+        def forget(self, answer: Callable[..., None]) -> None:
+            self.answers = True
+
+    node = LosesFirstAnswer()
+    node.answers, node.denials, node.barriers_left = False, [Denial.UNDER_WAY], 2
+    with pytest.raises(OutcomeUnknown):
+        await changing(node).remove("b", deadline_s=DEADLINE_S)
+
+    assert node.denials == []
+
+
+@virtually
+async def test_a_leader_gives_its_own_callers_the_reason() -> None:
+    class Leader(Node):
+        def propose(self, _: bytes, answer: Callable[..., None], kind: bytes) -> None:
+            answer(None, FAIL_REASON.REQUEST_DENIED)
+
+    node = Leader()
+    node.denial, node.barriers_left = Denial.NO_MAJORITY, 1
+    with pytest.raises(ChangeRefused) as refused:
+        await changing(node).remove("b", deadline_s=DEADLINE_S)
+
+    assert str(refused.value) == DENIALS[Denial.NO_MAJORITY]

@@ -239,3 +239,24 @@ def test_a_saved_file_is_loaded_whole_or_not_at_all() -> None:
     for broken in (whole[:-1], whole[:90] + b"?" + whole[91:], whole + b"?", b""):
         with pytest.raises(DiskCorrupt):
             offline.load(file_of(broken), Ledger(Notebook()))
+
+
+def test_a_log_of_a_newer_schema_is_refused_rather_than_read_in_part() -> None:
+    files = survivor()
+    wal, _ = Wal.recover(files)
+    newer = encode_batch(Batch(999, "a", b"life", 4, [b"four"]))
+    wal.write([EntryRecord(5, 1, REGULAR + newer)])
+    wal.close()
+
+    with pytest.raises(StartRefused, match="entry 5 needs schema 999"):
+        read(files)
+
+
+def test_a_saved_file_with_a_chunk_of_another_one_is_corrupt() -> None:
+    meta = SavedMeta(4, 1, "c1", 1, ())
+    chunks = list(read(survivor())[1].snapshot())
+    frames = list(encoded(meta, chunks))
+    frames[-2] = list(encoded(meta, [*chunks[:-1], b"other"]))[-2]
+
+    with pytest.raises(DiskCorrupt, match="the trailer does not match"):
+        offline.load(file_of(b"".join(frames)), Ledger(Notebook()))

@@ -24,7 +24,14 @@ from cluster.raft.hello import decode, encode
 from cluster.raft.node import RaftNode
 from cluster.replica import CLOSE_S, HAND_OVER_S, Replica
 from cluster.storage.snapshot_file import SavedMeta
-from tests.scenarios.support_hands import HandLinks, HandWorker, Notebook, Wires, die
+from tests.scenarios.support_hands import (
+    Died,
+    HandLinks,
+    HandWorker,
+    Notebook,
+    Wires,
+    die,
+)
 from tests.support.simulation.files import SimFiles
 from tests.support.simulation.loop import SimLoop
 from tests.support.simulation.virtual import virtually
@@ -39,9 +46,10 @@ class One:
         library.install(self.loop.time, Random(1))
         self.files = files or SimFiles()
         self.machine = Notebook()
+        self.log_worker = HandWorker()
         surroundings = Surroundings(
             files=self.files,
-            log_worker=HandWorker(),
+            log_worker=self.log_worker,
             bulk_worker=HandWorker(),
             links=HandLinks(Wires(), "a"),
             random=Random(2),
@@ -286,3 +294,27 @@ async def test_a_running_replica_is_saved_as_of_one_index() -> None:
     assert (meta.index, meta.cluster_id, meta.saved_at_ms) == (index, cluster_id, 77)
     assert meta.term == one.replica.status().term
     await one.replica.stop()
+
+
+@virtually
+async def test_a_stop_before_the_start_refuses_the_waiting_callers() -> None:
+    one = One()
+    early = one.loop.create_task(one.propose(b"x"))
+    await asyncio.sleep(0.1)
+    assert not one.replica.glance().caught_up
+    await one.replica.stop()
+
+    with pytest.raises(Stopping, match="before it had started"):
+        await early
+    assert one.files.names() == []
+
+
+@virtually
+async def test_a_disk_that_hangs_during_the_stop_ends_the_process() -> None:
+    one = One()
+    await one.replica.start()
+    await one.propose(b"x")
+    one.log_worker.eager = False
+
+    with pytest.raises(Died, match="the disk did not answer while stopping"):
+        await one.replica.stop()

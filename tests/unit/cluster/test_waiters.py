@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster.waiters import MAX_WAITERS, IndexWaiters
+from cluster.waiters import MAX_WAITERS, SWEEP_FROM, IndexWaiters
 from tests.support.simulation.virtual import virtually
 
 
@@ -59,3 +59,15 @@ async def test_waiters_are_bounded() -> None:
     assert await waiters.wait(9, 99.0) is False
     waiters.close()
     await asyncio.gather(*tasks)
+
+
+@virtually
+async def test_expired_callers_are_freed_and_the_others_still_wake() -> None:
+    waiters = IndexWaiters()
+    late, soon = (asyncio.create_task(waiters.wait(index, 10.0)) for index in (9, 5))
+    for _ in range(3 * SWEEP_FROM):
+        await waiters.wait(7, 0.0)
+    assert len(waiters._heap) < 2 * SWEEP_FROM
+    waiters.reached(5)
+
+    assert (await soon, await late) == (True, False)

@@ -4,7 +4,9 @@ import msgspec
 import pytest
 
 from cluster.identity import FORMAT_VERSION, Identity, Standing
-from cluster.raft.hello import REFUSALS, Hello, decode, encode, refusal
+from cluster.raft.hello import REFUSALS, Hello, Logs, decode, encode, refusal
+from cluster.raft.high_water import HighWater
+from cluster.raft.history import Run
 
 ME = Identity("a", "c1", 3, ("a", "b", "c"), Standing.MEMBER)
 GOOD = Hello(
@@ -148,3 +150,11 @@ def test_hellos_of_the_former_version_are_compatible() -> None:
     back = decode(msgspec.msgpack.encode(former))
 
     assert back == changed(knows_changes=False)
+
+
+def test_a_hello_that_is_too_long_keeps_its_marks_and_loses_its_history() -> None:
+    mark = HighWater(5, 5, 9)
+    history = tuple(Run(n, n, n) for n in range(1, 1_000))
+    data = encode(changed(logs=Logs(mark, 9, history, {"a": mark})))
+
+    assert decode(data) == changed(logs=Logs(mark, 9, (), {"a": mark}))

@@ -10,7 +10,7 @@ from cluster.config import Limits
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import FORMAT_VERSION, Identity, Standing
 from cluster.storage.batch import encode_batch
-from cluster.storage.records import EntryRecord, encode
+from cluster.storage.records import EntryRecord, Truncate, encode
 from cluster.storage.recovery import marker_name
 from cluster.storage.segment import SegmentHeader, encode_header, segment_name
 from tests.support.simulation.files import SimFiles
@@ -253,7 +253,12 @@ def gap(offset: int) -> bytes:
     return encode_batch(payload, sequence=1, offset=offset, synced_bytes=offset)
 
 
-@pytest.mark.parametrize("batch", [unknown_record, gap])
+def truncation_beyond_the_end(offset: int) -> bytes:
+    payload = encode([Truncate(7)])
+    return encode_batch(payload, sequence=1, offset=offset, synced_bytes=offset)
+
+
+@pytest.mark.parametrize("batch", [unknown_record, gap, truncation_beyond_the_end])
 def test_a_valid_batch_with_wrong_contents_is_refused(
     batch: Callable[[int], bytes],
 ) -> None:

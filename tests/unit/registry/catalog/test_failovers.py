@@ -265,3 +265,15 @@ def test_a_restored_cluster_is_failed_over_at_its_first_index(east):
 
     assert restored.instances() == east.instances()
     assert restored.catalog.service("web").index == 900
+
+
+def test_the_own_view_of_a_service_has_no_stand_ins(east):
+    for name in ("a", "b"):
+        east.register(name, is_separate=True)
+        east.put(f"{name}@west")
+    east.drain()
+    assert east.listed() == ["b@west"]
+
+    own = east.catalog.own_service("web")
+    assert [one.registration.host for one in own.instances] == ["web-1"]
+    assert (own.listed, list(own.crowds)) == ((), [KEY])

@@ -232,3 +232,18 @@ def test_a_token_replaces_the_tombstones_of_its_own_services(name, rights):
     names.add(name, service_id="x", rights=rights)
 
     assert names.catalog.gone_lately() == []
+
+
+def test_a_tombstone_that_loses_its_id_gets_one_that_is_free():
+    names = Names()
+    names.add("shop", service_id="x")
+    names.end("x")
+    first_choice = f"x~{(names.driver.index + 2) << 8:x}"
+    names.add("cart", service_id=first_choice)
+    names.add("cart", service_id="x")
+
+    ((new_id, ended),) = names.driver.machine.state.ended.entries.items()
+    assert ended.registration.name == "shop"
+    # Snapshots hold this id, so every version must choose the same.
+    assert new_id == "x~19afbce06ae18de7"
+    assert names.catalog.registration(first_choice).name == "cart"

@@ -135,3 +135,20 @@ def test_before_the_schema_of_keys_a_snapshot_has_only_the_catalog():
     machine.begin_cluster_at(5_000)
 
     assert list(machine.snapshot()) == list(CatalogMachine.snapshot(machine))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        (b"key-2", b"key-1", "a key twice"),
+        (b"holder", b"absent", "without its session"),
+    ],
+)
+def test_keys_that_contradict_their_snapshot_are_refused(old, new, said):
+    driver = KeyDriver()
+    driver.open("holder")
+    driver.write(Verb.LOCK, "key-1", "key-2", by="holder")
+    catalog, (header, pairs, *rest) = split(driver.chunks())
+
+    with pytest.raises(ValueError, match=said):
+        driver.restore([*catalog, header, pairs.replace(old, new), *rest])

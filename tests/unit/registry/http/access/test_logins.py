@@ -144,6 +144,14 @@ def test_certificate_counts_if_the_token_is_for_a_proxy():
         (OTHER + "audience = 1", "wrong audience"),
         ('[[issuer]]\nname = "other"', "needs a url"),
         ("[issuer]", "two brackets"),
+        (OTHER.replace("other", "a:b"), "needs a name"),
+        (OTHER + 'audience = ""', "empty audience"),
+        (OTHER + f'keys_url = "{URL}"\nkeys_file = "/k"', "either keys_url or"),
+        (OTHER + 'keys_file = "/k"\nca_file = "/ca"', "fetches nothing"),
+        (OTHER + entry('certificate = "a"', 'issuer = "other"'), "has an issuer"),
+        (entry('certificate = "a"', "admin = false", "Admin = true"), "admin twice"),
+        pytest.param(OTHER * 33, "at most 32 issuers", id="many issuers"),
+        pytest.param(OTHER * 23, "and 2 more mistakes", id="many mistakes"),
     ],
 )
 def test_mistake_in_the_file_is_explained(text, said):
@@ -181,3 +189,11 @@ def test_rsa_key_takes_other_algorithms_only_if_it_names_none():
 def test_refusal_does_not_advise_to_widen_a_shared_entry():
     with pytest.raises(NotPermitted, match=r'its own with register = \["orders"\]'):
         demand(admit(trusting(), CLUSTER.token()), Right.REGISTER, "orders")
+
+
+@pytest.mark.parametrize("subject", [None, 7, ["system:serviceaccount:shop:web"]])
+def test_token_whose_subject_is_no_text_claims_no_right(subject):
+    claims_right, tokens = trusting().logins.claims_right, token_file.read(SHOP)
+
+    assert claims_right(CLUSTER.token(), tokens, Right.REGISTER)
+    assert not claims_right(CLUSTER.token(sub=subject), tokens, Right.REGISTER)
