@@ -11,7 +11,7 @@ import signal
 import ssl
 import sys
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cache, partial
 
 import hypothesis
 import pytest
@@ -50,6 +50,11 @@ def pytest_configure() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def pytest_collectstart() -> None:
+    """Nearly all that is imported and collected stays, so a search would be in vain."""
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Keep the collected tests out of garbage collection.
 
@@ -58,19 +63,29 @@ def pytest_collection_finish() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(5_000, 10, 50)  # As in a replica.
+    gc.enable()
+
+
+def pytest_sessionfinish() -> None:
+    """pytest collects five more times at its end, which would take seconds."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session", autouse=True)
 def _quick_starts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Spare the tests' thousands of processes the same work at each start.
 
-    Replicas start as forks. And each TLS context would parse all of the system's
-    authorities, which takes 50 ms; no test calls a public server, so one is enough.
+    Replicas start as forks, and servers in this process share the console's files. Each
+    TLS context would parse all of the system's authorities, which takes 50 ms; no test
+    calls a public server, so one is enough.
     """
     with pytest.MonkeyPatch.context() as patch:
         # The client's environment of `make test-lowest` cannot import it.
         if replica := sys.modules.get("tests.support.processes.replica"):
             patch.setattr(replica.ReplicaProcess, "is_forked", True)
+        if native := sys.modules.get("registry.protocols.native.frontend"):
+            patch.setattr(native, "Console", cache(native.Console))
         if authorities := ssl.create_default_context().get_ca_certs(binary_form=True):
             file = tmp_path_factory.mktemp("system") / "authority.pem"
             file.write_text(ssl.DER_cert_to_PEM_cert(authorities[0]))

@@ -10,7 +10,7 @@ from tests.support.processes.http import ask
 from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.jvm]
+pytestmark = [pytest.mark.clients, pytest.mark.heavy]
 
 # The ttl of the load balancer's cache.
 POLLING_S = 1.0

@@ -26,7 +26,7 @@ from tests.support.pages import Shell, block_with, replaced
 from tests.support.processes.ports import LOOPBACK, ReservedPorts
 from tests.support.processes.waiting import at_best_s, wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.realtime, pytest.mark.jvm]
+pytestmark = [pytest.mark.clients, pytest.mark.realtime, pytest.mark.heavy]
 
 CUT_S = 300.0
 # The namespace is the test's own, so these ports are free.

@@ -81,7 +81,7 @@ def trust(site: Site) -> str:
     return f"{option}={store} {option}Password=changeit"
 
 
-@pytest.mark.jvm
+@pytest.mark.heavy
 @pytest.mark.realtime
 def test_spring_follows_its_keys(site: Site) -> None:
     (token,) = start_with_tokens(site, rights_of(SECTION))

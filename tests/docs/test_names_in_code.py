@@ -28,6 +28,7 @@ def words_in_code() -> set[bytes]:
     """Leave out comments and docstrings, which can be as outdated as a page."""
     files = {file for folder in FOLDERS for file in (TOP / folder).rglob("*.py")}
     files = files - {Path(__file__)} | {Path(pysyncobj.syncobj.__file__)}
+    files.add(TOP / ".ci" / "run")
     found = {name.encode() for name in FOREIGN}
     for file in files:
         code = b" ".join(file.read_bytes().split(b'"""')[::2])

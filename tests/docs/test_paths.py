@@ -40,12 +40,14 @@ def leads_somewhere(page: Path, link: str) -> bool:
     return Page(name, target.read_text()).part(wanted) is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_named_files_exist(page: Path) -> None:
     """A renamed file is renamed in the docs, too."""
     assert missing_files(page.read_text()) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "page", [*sorted(TOP.glob("*.md")), *PAGES], ids=lambda p: p.name
 )

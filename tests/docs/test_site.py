@@ -17,7 +17,11 @@ from tests.support.machine.browser import browsing, shared_chromium  # noqa: F40
 from tests.support.pages import TOP
 
 # They share the site. `make test-browser` installs the generator.
-pytestmark = [pytest.mark.browser, pytest.mark.xdist_group("site")]
+pytestmark = [
+    pytest.mark.browser,
+    pytest.mark.xdist_group("site"),
+    pytest.mark.before_release,
+]
 
 MANUAL = Manual(TOP)
 # The search's dialog has a document of its own.

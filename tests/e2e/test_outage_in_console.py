@@ -11,7 +11,7 @@ from tests.support.machine.browser import browsing, shared_chromium  # noqa: F40
 from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.replica import TOP
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.before_release]
 
 # A service without a check. It watches the services that it needs until its input ends.
 PROGRAM = """

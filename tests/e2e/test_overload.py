@@ -14,7 +14,7 @@ from tests.support.processes.http import ask, metric
 from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.waiting import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.heavy]
 
 CROWD = 400
 # At most: it is ended when all is seen.

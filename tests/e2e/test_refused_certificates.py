@@ -24,7 +24,7 @@ from tests.support.processes.doctor import problems
 from tests.support.processes.http import ask
 from tests.support.processes.waiting import wait_until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 
 IN_FORCE = "Changed Raft key or certificate is in force"
 # Longer than the doctor warns before the end.

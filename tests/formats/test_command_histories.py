@@ -49,6 +49,7 @@ def replay(history: History, machine: ReplicatedCatalog) -> Iterator[Step]:
         assert outcomes.decode(outcome) == outcomes.decode(step.outcome), step
 
 
+@pytest.mark.slow
 def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
     recorded: list[History],
 ) -> None:
@@ -59,6 +60,7 @@ def test_commands_have_the_same_outcomes_and_lead_to_the_same_state(
         assert content(list(machine.snapshot())) == content(history.snapshot)
 
 
+@pytest.mark.slow
 def test_snapshots_are_restored_completely(recorded: list[History]) -> None:
     for history in recorded:
         machine = ReplicatedCatalog(history.limits, history.key_limits)
@@ -98,6 +100,7 @@ def test_the_snapshots_have_every_section(newest: list[History]) -> None:
     assert found >= SECTIONS
 
 
+@pytest.mark.slow
 def test_ids_of_other_services_tombstones_are_registered(newest: list[History]) -> None:
     seen = set()
     for history in newest:

@@ -28,6 +28,7 @@ def test_changed_input_is_parsed_or_refused(
         known[name].take(case(known[name], f"{name} {number}"))
 
 
+@pytest.mark.slow
 def test_all_samples_are_understood(known: dict[str, Target]) -> None:
     for target in known.values():
         for sample in target.samples:

@@ -151,7 +151,7 @@ TURNS = """
 @pytest.mark.parametrize("number", range(3))
 @pytest.mark.parametrize("kind", [
     pytest.param("realtime", marks=pytest.mark.realtime),
-    pytest.param("alone", marks=[pytest.mark.realtime, pytest.mark.jvm]),
+    pytest.param("alone", marks=[pytest.mark.realtime, pytest.mark.heavy]),
     "usual",
     "late",
 ])

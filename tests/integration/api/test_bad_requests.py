@@ -164,6 +164,7 @@ async def test_a_body_with_broken_chunks_is_400() -> None:
     assert answer.code == "malformed_request"
 
 
+@pytest.mark.slow
 async def test_a_defect_is_500_with_only_an_id() -> None:
     async with running() as harness:
         harness.consensus.breaks = RuntimeError("secret")

@@ -99,6 +99,7 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
         assert stored(api).checks == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("checks", "field"),
     [

@@ -83,6 +83,7 @@ EVERY_PATH = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", EVERY_PATH)
 async def test_an_instance_that_another_replica_just_registered_is_found(
     path: str,
@@ -107,6 +108,7 @@ async def test_an_instance_that_another_replica_just_registered_is_found(
     assert answer.json.get("drained", answer.json.get("undrained", 1)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", EVERY_PATH)
 async def test_a_replica_without_a_leader_refuses_drains_at_the_deadline(
     path: str,

@@ -85,6 +85,7 @@ async def test_a_replica_that_is_behind_refuses_streams() -> None:
     assert (answer.status, answer.code) == (503, "not_caught_up")
 
 
+@pytest.mark.slow
 async def test_a_stop_ends_streams_with_a_reason() -> None:
     async with running() as harness, watching(harness) as watcher:
         await watcher.until(lambda picture: bool(picture.ids))

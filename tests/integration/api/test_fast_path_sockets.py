@@ -132,6 +132,7 @@ async def _begin_write(replica: Replica, client: Client, sent: bytes) -> None:
             await asyncio.sleep(0.001)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sent", [heartbeat(), register(), heartbeat() + get()])
 async def test_a_stop_during_a_write_answers_it(sent: bytes) -> None:
     received: list[bytes] = []

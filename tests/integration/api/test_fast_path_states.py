@@ -123,6 +123,7 @@ async def test_a_read_shows_drains() -> None:
     assert b"a test" not in answered.answers
 
 
+@pytest.mark.slow
 async def test_the_first_instance_changes_every_second() -> None:
     async with both() as sides:
         first = set()
@@ -134,6 +135,7 @@ async def test_the_first_instance_changes_every_second() -> None:
     assert len(first) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "reads",
     [
@@ -201,6 +203,7 @@ async def test_a_replica_that_is_behind_refuses_reads_and_reports() -> None:
         await sides.agree([get()], fast=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("age_s", [0.5, 5.0, 100.0])
 async def test_reads_while_the_leader_is_silent(age_s: float) -> None:
     async def fall_silent(side: Side) -> None:
@@ -383,6 +386,7 @@ def test_gathered_heartbeats_are_answered_in_time() -> None:
     assert [time_s for time_s, _ in seen] == pytest.approx(times_s)
 
 
+@pytest.mark.slow
 @hypothesis.settings(max_examples=examples(40))
 @given(course=courses, gathers=st.booleans())
 def test_random_requests_at_random_times(course: Course, gathers: bool) -> None:

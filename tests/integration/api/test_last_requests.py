@@ -261,6 +261,7 @@ async def test_a_stop_waits_for_the_last_requests() -> None:
             await waiting
 
 
+@pytest.mark.slow
 async def test_a_stop_waits_for_proxies_that_still_send_new_connections() -> None:
     async with running() as harness:
         harness.server.begin_stop()

@@ -66,6 +66,7 @@ def nothing_is_rendered():
     assert (by_handler.call_count, by_source.call_count) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("whole_bytes", [0, cached_answers.MAX_WHOLE_BYTES])
 async def test_time_heartbeats_and_other_services_cost_no_answer(
     monkeypatch, whole_bytes

@@ -140,6 +140,7 @@ async def test_warm_caches_follow_each_change_of_leader(others):
         assert len(eureka["application"]["instance"]) == 3 + others
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "path",
     [

@@ -57,6 +57,7 @@ def senders(monkeypatch: pytest.MonkeyPatch) -> list[patience.Sender]:
     return seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plain", [False, True])
 @pytest.mark.parametrize("way", WAYS)
 async def test_proof_is_held_for_its_connection_or_its_origin(way, plain, senders):

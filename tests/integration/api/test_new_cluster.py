@@ -73,6 +73,7 @@ async def clients_that_clean_up_or_renew_first(api: Harness) -> None:
     await miss(api, "PUT", *(f"/eureka/apps/SHOP/{n}" for n in "ab"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clients", [generated_ids, chosen_ids, passes])
 async def test_clients_of_a_former_cluster_are_a_problem(clients: Clients) -> None:
     async with founded() as api:

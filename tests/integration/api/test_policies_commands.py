@@ -110,6 +110,7 @@ async def test_a_policy_is_set_from_a_file_and_reset(tmp_path: Path) -> None:
     assert then.json["default"] is True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["set -", "edit"])
 @pytest.mark.parametrize(("version", "warns"), [("v1", False), ("V1", True)])
 async def test_a_policy_that_leaves_out_an_instance_is_set_with_a_warning(
@@ -165,6 +166,7 @@ async def test_a_policy_can_be_edited(editing: Editing) -> None:
     assert open_ms(now.json) == 1_000
 
 
+@pytest.mark.slow
 async def test_the_editor_opens_again_with_the_mistakes(editing: Editing) -> None:
     wrong = {"breaker": {"open_ms": 1}, "lb": {}}
     editing.saves(wrong, '{"breaker":', FAST)

@@ -229,6 +229,7 @@ async def test_a_mistyped_reset_says_that_nothing_changed() -> None:
     assert in_terminal[0] in in_pipe.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "verb", ["reset", "show", "set -", "set - --dry-run", "edit", "history", "undo"]
 )

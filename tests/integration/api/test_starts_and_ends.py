@@ -289,6 +289,7 @@ FILES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FILES)
 async def test_files_declare_by_metadata(name, tmp_path):
     (tmp_path / name).write_text(FILES[name])

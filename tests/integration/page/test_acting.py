@@ -8,7 +8,7 @@ from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.machine.browser import ALIAS, Page, browsing
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.gate]
 
 FACTS = "dialog .facts"
 LAST = "This is the last healthy instance of shop: calls to it will fail."

@@ -10,7 +10,7 @@ from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
 from tests.support.machine.browser import Page, browsing
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.gate]
 
 LIVE = "#live:text-is('live')"
 ASKED = ".login #token"

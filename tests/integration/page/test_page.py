@@ -11,7 +11,7 @@ from tests.support.api.use_cases import UseCases
 from tests.support.fakes.clock import LoopClock
 from tests.support.machine.browser import Page, browsing
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.gate]
 
 ORDER = "[...document.querySelectorAll('.row b')].map(b => b.textContent)"
 LIVE = "#live:text-is('live')"

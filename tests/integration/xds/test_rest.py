@@ -142,6 +142,7 @@ async def test_routes_with_stable_names_have_a_longer_delay(
         stable.cancel()
 
 
+@pytest.mark.slow
 async def test_routes_that_change_during_the_delay_wait_for_their_own_turn(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

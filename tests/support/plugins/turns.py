@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 # A `realtime` test with one of these markers would disturb others, so it runs alone.
-HEAVY = ("docker", "browser", "jvm")
+HEAVY = ("docker", "browser", "heavy")
 # These take longest, so they begin first.
 LONG = ("e2e", "clients", "hana", *HEAVY)
 

@@ -117,6 +117,7 @@ async def test_a_read_barrier_needs_the_log_only_until_the_replica_has_led() -> 
     await one.replica.stop()
 
 
+@pytest.mark.slow
 @virtually
 async def test_with_little_disk_writes_are_refused_and_reads_are_not() -> None:
     one = One()
@@ -166,6 +167,7 @@ async def test_with_a_full_disk_a_write_waits_and_a_stop_does_not() -> None:
     await one.replica.stop()
 
 
+@pytest.mark.slow
 @virtually
 async def test_after_the_stop_proposals_are_refused() -> None:
     one = One()
@@ -199,6 +201,7 @@ async def test_it_stops_at_once_if_no_connected_peer_can_lead() -> None:
     assert one.loop.time() - began_s < HAND_OVER_S / 2
 
 
+@pytest.mark.slow
 @virtually
 async def test_the_last_one_of_a_cluster_that_stops_waits_for_no_leader() -> None:
     one = One()
@@ -241,6 +244,7 @@ async def test_a_duty_runs_once_it_leads_and_ends_with_the_stop() -> None:
     assert log[0] in ("begins at 2", "begins at 3")
 
 
+@pytest.mark.slow
 @virtually
 async def test_a_command_waits_until_all_members_understand_its_schema() -> None:
     new, old = One(schema=2), One()

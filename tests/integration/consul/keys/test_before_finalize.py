@@ -38,6 +38,7 @@ async def test_that_answer_needs_no_leader(has_restarted: bool) -> None:
         assert api.consensus.barriers == 0
 
 
+@pytest.mark.slow
 @pytest.mark.realtime
 @pytest.mark.parametrize(
     "view",

@@ -21,6 +21,7 @@ async def keys(api: Harness) -> list[str]:
     return orjson.loads((await api.get("/v1/kv/?keys")).body)
 
 
+@pytest.mark.slow
 @both_paths
 @pytest.mark.parametrize(
     ("path", "key"),

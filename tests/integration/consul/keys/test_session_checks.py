@@ -55,6 +55,7 @@ async def check_of_a_node(consul: Consul) -> tuple[dict, str, object]:
     return {"Node": "db-1", "Checks": ["alive"]}, "catalog/register", failed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "prepare",
     [

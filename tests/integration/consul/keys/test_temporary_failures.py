@@ -135,6 +135,7 @@ async def test_a_token_beyond_its_rate_gets_500() -> None:
     assert "Retry-After" in answer.headers
 
 
+@pytest.mark.slow
 @both_paths
 @pytest.mark.parametrize("path", ["kv/a?consistent&", "kv/?keys&", "session/list?"])
 async def test_a_held_read_gets_500_when_the_leader_falls_silent(

@@ -36,6 +36,7 @@ def writes(name: str) -> list[tuple[str, object]]:
     ]
 
 
+@pytest.mark.slow
 async def test_each_write_needs_the_right_for_its_service() -> None:
     async with consul_api(gate=gate_of("shop", "guest", "ops")) as consul:
         for path, body in writes("billing"):

@@ -17,6 +17,7 @@ async def heartbeats(eureka: Eureka, *ids: str) -> list[int]:
     return [(await eureka.api.request("PUT", f"{APP}/{one}")).status for one in ids]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sent", "its_id"), [*IDS, (IN_METADATA, "web")])
 async def test_each_path_takes_the_id(sent: dict[str, Any], its_id: str) -> None:
     async with eureka_api() as eureka:

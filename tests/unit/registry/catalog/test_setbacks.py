@@ -111,6 +111,7 @@ STORIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES)
 def test_the_state_of_a_service_follows_its_story(story):
     assert TimedStory().tell(story).said() == STORIES[story]

@@ -9,6 +9,7 @@ from registry.client import ClientClosed
 from registry.client.loop_thread import wait_for
 
 
+@pytest.mark.slow
 def test_work_for_an_ending_loop_raises_instead_of_hanging() -> None:
     loop, work = asyncio.new_event_loop(), asyncio.sleep(0)
     raised: list[BaseException] = []

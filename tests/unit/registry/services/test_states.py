@@ -172,6 +172,7 @@ STORIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES)
 def test_the_state_of_a_service_follows_its_story(story):
     assert Story().tell(story).said() == STORIES[story]

@@ -190,6 +190,7 @@ def test_the_node_id_changes_only_without_data(machine: FakeMachine) -> None:
     assert "this machine is replica b" in machine.refused("install --node-id c", 2)
 
 
+@pytest.mark.slow
 def test_a_member_is_not_cut_off_from_its_cluster(machine: FakeMachine) -> None:
     machine.run(SECURE)
     machine.put("var/lib/service-registry/wal-0000000000000001.log")

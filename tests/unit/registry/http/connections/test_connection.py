@@ -50,6 +50,9 @@ class FakeTransport(asyncio.Transport):
         """Note it; a real one waits for its unsent bytes."""
         self.closed = True
 
+    def is_closing(self) -> bool:
+        return self.closed
+
 
 class Stage:
     """Connections without sockets."""

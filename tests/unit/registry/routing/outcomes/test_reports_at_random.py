@@ -90,6 +90,7 @@ class Client:
         self.sent += 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(25)))
 def test_only_reported_calls_are_sent_and_every_lease_ends(seed: int) -> None:
     @virtually

@@ -1,5 +1,6 @@
 """Random policies and documents: writing and reading them back."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -160,6 +161,7 @@ def test_any_policy_survives_writing_and_reading(
     assert read(difference(full(policy), full(DEFAULT)), "web") == policy
 
 
+@pytest.mark.slow
 @given(POLICY, POLICY)
 def test_documents_are_equal_only_if_the_policies_are(one: Policy, two: Policy) -> None:
     assert (full(one) == full(two)) == (one == two)

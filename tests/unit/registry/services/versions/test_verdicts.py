@@ -244,6 +244,7 @@ async def test_only_a_new_version_is_blamed_for_being_slow():
     assert shop.problems() == [("worse_version", "v2")]
 
 
+@pytest.mark.slow
 async def test_equal_versions_that_run_side_by_side_for_hours_have_no_problem():
     random, shop = Random(1), await called()
 

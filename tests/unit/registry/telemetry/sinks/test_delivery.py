@@ -208,6 +208,7 @@ def test_no_line_is_lost_if_the_spool_folder_is_unusable(tmp_path: Path) -> None
     assert stage.sink.numbers == list(range(100))
 
 
+@pytest.mark.slow
 def test_the_backlog_respects_its_limits(tmp_path: Path) -> None:
     stage = Stage(tmp_path / "spool", max_bytes=1 << 20)
     stage.sink.fault = lambda entries: DOWN
@@ -230,6 +231,7 @@ def _mix(random: Random) -> Callable[[Sequence[LogEntry]], SinkError | None]:
     return fault
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_every_line_arrives_once_after_any_mix_of_failures(
     tmp_path: Path, seed: int

@@ -147,6 +147,7 @@ def test_a_multipart_answer_is_read_whole_or_as_one_refusal() -> None:
         decode(kind, whole.replace(b"HTTP/1.1 ", b""))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_no_changed_answer_has_another_effect_than_an_error(seed: int) -> None:
     random = Random(seed)
