@@ -6,6 +6,7 @@ PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3
   $$python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
 SEEDS ?= 300
 JOBS ?= 3
+FILES ?= *
 MINUTES ?= 5
 IMAGE ?= service-registry
 HDBCLI ?= 1
@@ -32,7 +33,7 @@ help:
 	@echo "make test-tools       run only the tests of the simulation, chaos, benchmarks and other tools"
 	@echo "make test-gate        run the tests that .ci/run adds to make test (needs docker, Chromium, npm, Go and micromamba)"
 	@echo "make test-release     run the tests that are too slow for the gate, except those of clients and tools (needs docker and Chromium)"
-	@echo "make coverage         report the branches that no test takes, also in child processes (ARGS=tests/unit/cluster)"
+	@echo "make coverage         report the branches that no test takes, also in child processes (ARGS=tests/unit/cluster FILES='cluster/*')"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
 	@echo "make install-lowest   only install these versions"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
@@ -45,7 +46,7 @@ help:
 	@echo "make check            run ruff, mypy, Biome and the rules of the architecture (needs npm)"
 	@echo "make check-js         run only Biome, the linter and formatter of JavaScript"
 	@echo "make format-js        format the JavaScript files that Biome checks"
-	@echo "make simulate SEEDS=n simulate whole clusters under faults, once for each of n seeds"
+	@echo "make simulate SEEDS=n simulate whole clusters under faults, once for each of n seeds (SEED=s is the first)"
 	@echo "make chaos MINUTES=n  test real replicas under real faults, and write a page about it (SEED=s repeats a run)"
 	@echo "make fuzz MINUTES=n   test requests, frames and files that are changed at random (SEED=s repeats a run)"
 	@echo "make soak             run the long tests (docs/internals/development.md describes them)"
@@ -98,8 +99,8 @@ coverage: $(VENV)/.installed-dev
 	rm -rf build/coverage
 	$(subst -m pytest,-m coverage run -m pytest,$(PYTEST)) \
 	  -m "not (full or tools or docker or browser or hana or clients)" $(ARGS); code=$$?; \
-	  $(PY) -m coverage combine --quiet && $(PY) -m coverage report && \
-	  $(PY) -m coverage html --directory build/coverage/html && exit $$code
+	  $(PY) -m coverage combine --quiet && $(PY) -m coverage report --include='$(FILES)' && \
+	  $(PY) -m coverage html --include='$(FILES)' --directory build/coverage/html && exit $$code
 
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
@@ -139,9 +140,9 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 
 # A test whose program is missing is skipped; with CI=true it fails.
 test-clients: $(VENV)/.installed-dev install-clients install-slow-clients
-	$(PYTEST) tests/clients tests/k8s/chart -m clients $(ARGS)
+	$(PYTEST) -m clients $(ARGS)
 
-test-release: $(VENV)/.installed-dev install-docs install-podman
+test-release: $(VENV)/.installed-dev install-docs install-hana install-podman
 	$(PYTEST) -m "full and not (clients or tools or kubernetes or soak)" --durations=20 $(ARGS)
 
 # The files install.mk add to these.
@@ -233,7 +234,7 @@ $(BIOME)/.installed: | $(VENV)/.created
 	@touch $@
 
 simulate: $(VENV)/.installed-dev
-	$(PY) -m tests.programs.simulation.run --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)
+	$(PY) -m tests.programs.simulation.run --seeds $(SEEDS) $(if $(SEED),--start $(SEED)) --jobs $(JOBS) $(ARGS)
 
 chaos: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(ARGS)

@@ -21,7 +21,7 @@ def note_missed_deadline(text: str) -> None:
 
 def expect_within(limit_s: float, took_s: float, what: str) -> None:
     """Note a missed deadline if ``what`` took longer than the limit."""
-    if took_s > limit_s:
+    if not took_s <= limit_s:
         note_missed_deadline(f"{what} took {took_s:.3f} s; the limit is {limit_s:g} s")
 
 

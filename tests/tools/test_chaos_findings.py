@@ -4,7 +4,9 @@ import pytest
 
 from tests.programs.chaos.checkers.answers import check_answers
 from tests.programs.chaos.checkers.availability import check_availability
-from tests.programs.chaos.evidence import UNKNOWN, Call, Evidence, Run
+from tests.programs.chaos.checkers.lifetimes import Lifetime
+from tests.programs.chaos.checkers.lives import _lingering
+from tests.programs.chaos.evidence import DONE, UNKNOWN, Call, Evidence, Run
 from tests.programs.chaos.findings import Finding, Late, gathered
 from tests.programs.chaos.run import Outcome
 from tests.support.deadlines import take_missed_deadlines
@@ -42,3 +44,14 @@ def test_run_that_was_only_late_has_missed_a_deadline():
     Outcome(Evidence([RUN]), [Late("lives", 1.0, "text")], []).expect_no_findings()
 
     assert take_missed_deadlines() == ["seed 7, lives: text"]
+
+
+def test_dead_instance_that_comes_back_is_not_just_late():
+    life = Lifetime("web", "web-1", dead=[(5.0, 100.0)])
+    shown = (("web-1", "h:1"),)
+    lists = [
+        Call("client", "a", "list", "web", at_s, at_s + 1, DONE, listed=listed)
+        for at_s, listed in ((6, shown), (8, ()), (10, shown))
+    ]
+
+    assert list(map(type, _lingering([life], lists))) == [Late, Finding]

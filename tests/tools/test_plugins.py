@@ -85,7 +85,10 @@ def test_only_a_test_that_was_late_once_passes_at_a_second_try(tmp_path):
 
     said, failed = run_in_ci(f"CASES = {cases}\n{EVERY_COMBINATION}", tmp_path)
 
-    faults = {f"test[{'-'.join(case)}]": set(case) - {"fine"} for case in cases}
+    faults = {
+        f"test[{one}-{two}-{end}]": {one, two, f"{end} end"} - {"fine", "fine end"}
+        for one, two, end in cases
+    }
     repeated = set(re.findall(r"::(\S+): the answer took 2.000 s", said))
     assert failed == {name for name, its in faults.items() if its - {"late"}}
     assert repeated == {
@@ -109,13 +112,15 @@ def test_late(took_s):
 def test_judged(judge):
     expect_within(1, 2 if is_first_try("judged") else 0, "it")
 
-def test_last():
-    pass
+def test_skipped():
+    if not is_first_try("skipped"):
+        pytest.skip()
+    expect_within(1, 2, "it")
 """
 
 
-def test_shared_fixtures_end_before_a_second_try_and_can_forbid_it(tmp_path):
-    assert run_in_ci(SHARED_FIXTURES, tmp_path)[1] == {"test_judged"}
+def test_second_try_has_new_fixtures_and_erases_no_failure(tmp_path):
+    assert run_in_ci(SHARED_FIXTURES, tmp_path)[1] == {"test_judged", "test_skipped"}
 
 
 LOSS = """

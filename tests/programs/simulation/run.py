@@ -80,7 +80,7 @@ def _show_failure(result: Result, asked: argparse.Namespace) -> None:
     print("\n".join(f"  {line}" for line in result.timeline))
     print(f"  {result.violation}")
     print(
-        "  again: python -m tests.programs.simulation.run"
+        "  again: .venv/bin/python -m tests.programs.simulation.run"
         f" --seeds 1 --start {result.seed}"
         f" --profile {asked.profile}{nodes}"
         f" --workload {asked.workload} --seconds {asked.seconds:g} --verbose\n"

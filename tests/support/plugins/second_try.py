@@ -5,7 +5,6 @@ keep them, and could not make the other workers wait.
 """
 
 import os
-from functools import partial
 
 import pytest
 from _pytest.runner import runtestprotocol
@@ -15,6 +14,8 @@ from tests.support.plugins.turns import turn
 
 # The property of a test's report that says which deadline its first try has missed.
 FIRST_TRY = "first try"
+
+__tracebackhide__ = True
 
 
 @pytest.hookimpl(wrapper=True)
@@ -26,6 +27,10 @@ def pytest_runtest_call():
         for text in take_missed_deadlines():
             error.add_note(f"It has also missed a deadline: {text}")
         raise
+    _fail_if_late()
+
+
+def _fail_if_late():
     if missed := take_missed_deadlines():
         raise MissedDeadline("\n".join(missed))
 
@@ -36,7 +41,10 @@ pytest_runtest_teardown = pytest_runtest_call
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(call):
     report = yield
-    is_late = call.excinfo is not None and call.excinfo.type is MissedDeadline
+    # A teardown may be that of another test's fixture, which would not run again.
+    is_late = (
+        call.when == "call" and call.excinfo and call.excinfo.type is MissedDeadline
+    )
     report.missed_deadline = str(call.excinfo.value) if is_late else ""
     return report
 
@@ -54,7 +62,9 @@ def pytest_runtest_protocol(item, nextitem):
             item.user_properties[:] = [(FIRST_TRY, "\n".join(failures))]
             with turn(item, nextitem, is_alone=True):
                 os.sync()  # What other tests have written would delay replicas' syncs.
-                reports = runtestprotocol(item, log=False, nextitem=nextitem)
+                second = runtestprotocol(item, log=False, nextitem=nextitem)
+            if not any(report.skipped for report in second):
+                reports = second
     for report in reports:
         item.ihook.pytest_runtest_logreport(report=report)
     item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
@@ -63,7 +73,11 @@ def pytest_runtest_protocol(item, nextitem):
 
 def _close_shared_fixtures(item):
     """A fixture may find a wrong result at its end."""
-    close = partial(item.session._setupstate.teardown_exact, None)
+
+    def close():
+        item.session._setupstate.teardown_exact(None)
+        _fail_if_late()
+
     call = pytest.CallInfo.from_call(close, "teardown", reraise=KeyboardInterrupt)
     return pytest.TestReport.from_item_and_call(item, call)
 

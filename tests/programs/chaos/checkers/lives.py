@@ -105,18 +105,28 @@ def _disowned(all_lives: list[Lifetime], calls: list[Call]) -> Iterator[Finding]
 
 
 def _lingering(all_lives: list[Lifetime], lists: list[Call]) -> Iterator[Finding]:
-    """Find lists with an instance that must have left them by then."""
+    """Find lists with an instance that must have left them by then.
+
+    It is only late until its replica has dropped it. After that, it has come back.
+    """
     dead = [life for life in all_lives if life.dead]
-    for call in lists:
+    dropped_s: dict[tuple[str, str, float], float] = {}
+    for call in sorted(lists, key=lambda c: c.returned_s):
         listed = ids_of(call)
         for life in dead:
             since_s = life.dead_since(call.invoked_s, call.returned_s)
-            if life.service_id in listed and since_s is not None:
-                text = (
-                    f"{life.service_id} is dead, should have left the lists at "
-                    f"{since_s:.3f} s, and is listed ({place(call)})"
-                )
-                yield Late(NAME, call.returned_s, text)
+            if since_s is None:
+                continue
+            death = (call.replica, life.service_id, since_s)
+            if life.service_id not in listed:
+                dropped_s.setdefault(death, call.returned_s)
+                continue
+            is_back = death in dropped_s and dropped_s[death] < call.invoked_s
+            text = (
+                f"{life.service_id} is dead, should have left the lists at "
+                f"{since_s:.3f} s, and is listed ({place(call)})"
+            )
+            yield (Finding if is_back else Late)(NAME, call.returned_s, text)
 
 
 def _unlike(all_lives: list[Lifetime], ending: Ending) -> Iterator[Finding]:
