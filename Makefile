@@ -108,7 +108,7 @@ test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore tests/unit/registry/client/test_cost.py $(ARGS)
 	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/registry/http/connections/test_aiohttp_private.py \
 	  tests/integration/api/test_fast_path.py tests/integration/probes/test_resolver.py tests/e2e/test_client_examples.py \
-	  tests/integration/consul/reading/test_patterns.py \
+	  tests/integration/consul/reading/test_patterns.py tests/unit/registry/node/test_event_loop.py \
 	  tests/integration/xds/grpc/test_access.py tests/integration/xds/grpc/test_streams.py $(ARGS)
 
 test-browser: $(VENV)/.installed-dev install-docs

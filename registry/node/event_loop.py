@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import structlog
 import uvloop
@@ -29,9 +30,26 @@ uvloop.new_event_loop()
 log = structlog.get_logger()
 
 
+class RepairedUvloop(uvloop.Loop):
+    """uvloop, except that it never closes a descriptor twice.
+
+    If the first write on a given socket fails, uvloop closes the descriptor, but the
+    socket object keeps its number. The object later closes whatever has that number
+    by then: another connection, or a file of the log. A peer causes this by a reset
+    just before our Raft or TLS handshake. aiohttp gives its sockets in this way, too.
+    """
+
+    async def create_connection(self, *arguments: Any, **options: Any) -> Any:
+        try:
+            return await super().create_connection(*arguments, **options)
+        finally:
+            if (sock := options.get("sock")) is not None:
+                sock.detach()  # uvloop owns the descriptor, also after a failure.
+
+
 def new_event_loop() -> asyncio.AbstractEventLoop:
     if not (_has_filter() and _is_uvloop_killed()):
-        return uvloop.new_event_loop()
+        return RepairedUvloop()
     log.warning(
         "System call filter forbids uvloop; using a slower event loop",
         advice="under systemd, run `registry systemd install` and restart the replica;"

@@ -77,6 +77,7 @@ def start(
     from registry.commands.syncing.once import apply_once
     from registry.copying.sync.following import follow
     from registry.copying.sync.target_registry import TargetRegistry
+    from registry.node.event_loop import RepairedUvloop
     from registry.telemetry import logs
 
     given = click.get_current_context().get_parameter_source("ttl_s")
@@ -88,11 +89,12 @@ def start(
     urls, address = parse_urls(url), _address(listen) if listen else None
     target = TargetRegistry(urls, authorization_for(urls), named_authorities(urls))
     if once or dry_run:
-        uvloop.run(apply_once(source, target, is_dry_run=dry_run, output=output))
+        applying = apply_once(source, target, is_dry_run=dry_run, output=output)
+        uvloop.run(applying, loop_factory=RepairedUvloop)
         return
     logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stdout)
     try:
-        uvloop.run(follow(source, target, ttl_s, address))
+        uvloop.run(follow(source, target, ttl_s, address), loop_factory=RepairedUvloop)
     except UnusableSetting as error:
         raise WrongSetting(str(error)) from None
     finally:
