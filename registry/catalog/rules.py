@@ -86,5 +86,8 @@ class SchemaRules:
         # Links keep copies of other datacenters' services.
         self.links: Final = schema >= 12
 
+        # A machine that leaves, or is removed, ends its sessions without a TTL.
+        self.sessions_end_with_machine: Final = schema >= 13
+
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)
