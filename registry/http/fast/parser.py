@@ -1,8 +1,8 @@
 """Finds whole, plain requests in chunks of bytes.
 
 A request is plain if all servers understand it in the same way: HTTP/1.1 in printable
-ASCII, no header twice except lists, a body of known length or none, and no header that
-demands more than an ordinary answer. Everything else is for aiohttp.
+ASCII, no header twice except a few harmless ones, a body of known length or none, and
+no header that demands more than an ordinary answer. Everything else is for aiohttp.
 """
 
 import re
@@ -43,6 +43,10 @@ _DECISIVE = frozenset(
 # server may ignore such an offer (RFC 9110, 7.8), and aiohttp does.
 _LISTS = ("accept-encoding", "connection")
 _OFFERS = ("h2c", "TLS/1.2")
+# Wrappers of Go's client add these a second time, as in Terraform's provider for
+# Consul. The first one counts. They decide neither the framing nor a right.
+_FIRST_COUNTS = ("content-type", "user-agent")
+_REPEATABLE = _LISTS + _FIRST_COUNTS
 _KEEPS = frozenset(("keep-alive", "upgrade", "upgrade, http2-settings"))
 _FORWARDED = frozenset(name.lower() for name in FORWARDED)
 _LINE = re.compile(
@@ -57,6 +61,10 @@ _TRACING = re.compile(
     r":[ -~]*+(?=\r\n|\Z)"
 ).sub
 _END_OF_HEAD = b"\r\n\r\n"
+# ``Borders`` hides these headers from a parser by replacing their last letter.
+_HIDDEN = (*_FIRST_COUNTS, "upgrade")
+_NAMES_TO_HIDE = re.compile(rb"\n((?i:%b))" % "|".join(_HIDDEN).encode()).finditer
+_LONGEST_NAME = max(map(len, _HIDDEN))
 
 
 class Parser:
@@ -124,7 +132,7 @@ class Parser:
         headers = CIMultiDictProxy(CIMultiDict(pairs))
         length = headers.get("Content-Length", "0")
         connection = {value.lower() for value in headers.getall("Connection", ())}
-        repeated = sum(len(headers.getall(name, ())[1:]) for name in _LISTS)
+        repeated = sum(len(headers.getall(name, ())[1:]) for name in _REPEATABLE)
         if not (
             len(names) + repeated == text.count("\r\n") <= MAX_HEADERS
             and "host" in names
@@ -169,39 +177,71 @@ class Parser:
 
 
 class Borders:
-    """Follows the bytes that aiohttp gets, to know where its last request ends."""
+    """Follows the bytes that aiohttp gets, to know where heads and requests end.
+
+    aiohttp refuses a repetition of a header in ``_FIRST_COUNTS``, and its parser in C
+    has no option for that. So the repetition gets another name here. No byte is added,
+    removed or held back, so the framing cannot change.
+    """
 
     def __init__(self) -> None:
+        # It is None after bytes that httptools cannot follow.
         self._parser: Any = httptools.HttpRequestParser(self)
         self._is_between = True
         self._is_in_head = False
         # True after the first thing that two parsers could understand differently.
         self._is_lost = False
+        # The names of ``_FIRST_COUNTS`` that the present head has had.
+        self._seen: set[str] = set()
+        # The last bytes so far, in which a name may have begun.
+        self._tail = b""
 
     @property
     def is_at_border(self) -> bool:
         """True if the next byte certainly begins a request."""
         return self._is_between and not self._is_lost
 
-    def feed(self, data: bytes) -> None:
-        """Take the next chunk."""
-        # httptools would stop at an offer. The length stays, in case this is a body.
-        for offer in _OFFERS:
-            value = f": {offer}\r\n".encode()
-            data = data.replace(b"\nUpgrade" + value, b"\nIgnored" + value)
+    def feed(self, data: bytes) -> bytes:
+        """Take the next chunk, and return it as aiohttp must get it."""
+        joined, followed = self._tail + data, 0
+        renamed: bytearray | None = None
+        for found in _NAMES_TO_HIDE(joined):
+            last = found.end() - len(self._tail) - 1
+            if last < 0:
+                continue
+            self._follow(data[followed:last])
+            name, followed = found[1].decode().lower(), last
+            if name == "upgrade":  # httptools would stop there, but aiohttp goes on.
+                self._follow(b"_")
+                followed += 1
+            elif self._is_in_head and name in self._seen:
+                renamed = renamed or bytearray(data)
+                renamed[last] = ord("_")
+        self._follow(data[followed:])
+        self._tail = joined[-_LONGEST_NAME:]
+        return data if renamed is None else bytes(renamed)
+
+    def _follow(self, data: bytes) -> None:
         try:
-            if not self._is_lost:
+            if self._parser is not None:
                 self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
-            self._is_lost = True
+            self._parser, self._is_lost, self._is_in_head = None, True, False
 
     def on_message_begin(self) -> None:
         self._is_between, self._is_in_head = False, True
+        self._seen.clear()
 
-    def on_header(self, name: bytes, value: bytes) -> None:
-        is_odd = name.lower() == b"transfer-encoding" and value != b"chunked"
-        is_trailer = not self._is_in_head
-        self._is_lost |= is_odd or is_trailer or name.lower() == b"upgrade"
+    def on_header(self, raw_name: bytes, value: bytes) -> None:
+        name = raw_name.decode("latin-1").lower()
+        if not self._is_in_head:  # It is a trailer.
+            self._is_lost = True
+        elif name in _FIRST_COUNTS:
+            self._seen.add(name)
+        elif name == "transfer-encoding":
+            self._is_lost |= value != b"chunked"
+        elif name == "upgrad_":
+            self._is_lost |= value.decode("latin-1") not in _OFFERS
 
     def on_headers_complete(self) -> None:
         self._is_in_head = False

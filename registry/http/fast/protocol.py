@@ -257,8 +257,7 @@ class FastProtocol(Connection):
                 self._aiohttp.pause_writing()
         self._queue.room -= HANDLER_COSTS
         self._turns_left = MAX_TURNS
-        self._borders.feed(data)
-        self._aiohttp.data_received(data)
+        self._aiohttp.data_received(self._borders.feed(data))
 
     def _pass_on_begun(self) -> None:
         if self._begun is not None:

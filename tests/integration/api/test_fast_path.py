@@ -172,8 +172,6 @@ SLOW = {
     "headers twice": [
         TOP + b"Host: x\r\nHost: x\r\n\r\n",
         TOP + b"Host: x\r\nhost: y\r\n\r\n",
-        get(WEB, "User-Agent: x", "user-agent: y"),
-        heartbeat("web-1", "Content-Type: x", "content-type: y"),
         get(WEB, "ETag: x", "etag: y"),
         *(
             get(WEB, f"{one}: {first}", f"{other}: {second}")
