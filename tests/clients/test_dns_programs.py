@@ -87,6 +87,20 @@ class Platform:
         command = [on_path("dig"), "-r", f"@{LOOPBACK}", "-p", port, *arguments]
         return subprocess.check_output(command, text=True, timeout=END_S)
 
+    def nsupdate(self, records: int) -> str:
+        lines = [
+            f"server {dns_address(self.replica).replace(':', ' ')}\nzone consul",
+            *(f"add a{number}.consul 0 A 10.0.0.1" for number in range(records)),
+            "send\n",
+        ]
+        return subprocess.run(
+            [on_path("nsupdate")],
+            input="\n".join(lines),
+            capture_output=True,
+            text=True,
+            timeout=END_S,
+        ).stderr
+
     def haproxy(self) -> int:
         port = self.ports.take()
         servers = {
@@ -227,3 +241,12 @@ def test_dig_reads_every_kind_of_answer(platform: Platform) -> None:
     assert "status: NXDOMAIN" in dig("other.service.consul")
     assert "status: REFUSED" in dig("example.com")
     assert dig("+short", "consul", "NS") == "ns.consul.\n"
+    for transport in ("+notcp", "+tcp"):
+        found = dig(transport, "+short", "blue.shop.service.dc1.dc.consul")
+        assert found == "127.0.0.1\n"
+        assert "status: FORMERR" in dig(transport, "+header-only", "+cookie")
+        assert "status: NOTIMP" in dig(transport, "+header-only", "+opcode=15")
+        assert "status: REFUSED" in dig("consul", "IXFR=1", transport, "+comments")
+    # nsupdate sends a large update over TCP.
+    for count in (1, 500):
+        assert "update failed: NOTIMP" in platform.nsupdate(count)

@@ -13,7 +13,7 @@ import msgspec
 from registry.catalog.commands import Key, Register, needing
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
-from registry.config.settings import Config, DnsConfig
+from registry.config.settings import Config, ConsulConfig, DnsConfig
 from registry.health.probes.causes import NotReached
 from registry.model import ServiceId, ServiceName
 from registry.protocols.dns.server import DnsServer
@@ -54,6 +54,7 @@ class DnsBed:
         self,
         *,
         zone: str = "consul",
+        datacenter: str = "dc1",
         ttl_s: int = 0,
         machine: CatalogMachine | None = None,
     ) -> None:
@@ -67,7 +68,10 @@ class DnsBed:
         self.hosts = HostAddresses(
             catalog, pacer, lambda: self.resolver, refresh_s=0.01
         )
-        config = Config(dns=DnsConfig(zone=zone, ttl_seconds=ttl_s))
+        config = Config(
+            dns=DnsConfig(zone=zone, ttl_seconds=ttl_s),
+            consul=ConsulConfig(datacenter=datacenter),
+        )
         self.lookups = Lookups(catalog)
         context = SimpleNamespace(
             config=config,

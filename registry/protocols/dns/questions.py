@@ -1,18 +1,19 @@
 """Reads a packet as a question (RFC 1035, and RFC 6891 for EDNS).
 
-A packet must have one question, no compression, and no record but EDNS's, so no packet
+A plain question has one name, no compression, and no record but EDNS's, so no packet
 is expensive. Its id, its letter case (resolvers choose it at random, "0x20") and EDNS
-options such as cookies make no difference to the records of the answer.
+options such as cookies make no difference to the records of the answer. Every other
+request gets an error code (RFC 8906), in an answer that is no longer than the request.
 
 ``tests/programs/fuzz/dns_packets.py`` compares this parser with dnspython's.
 """
 
 import struct
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 
 import dns.flags
-import dns.opcode
 import dns.rcode
 import dns.rdataclass
 import dns.rdatatype
@@ -34,6 +35,12 @@ _MAX_LABEL_BYTES = 63
 _LAST_ROOT = HEADER_BYTES + 254
 # Flags, the four counts of the header, type and class.
 _FORM = struct.Struct("!H8sHH")
+# Behind the id: the flags and the four counts.
+_HEADER = struct.Struct("!2x5H")
+# Behind the name of a question: its type and class.
+_QUESTION = struct.Struct("!HH")
+# Behind the name of a record: its type, and the length of its data.
+_RECORD = struct.Struct("!H6xH")
 _PLAIN = b"\0\1\0\0\0\0\0\0"
 _WITH_EDNS = b"\0\1\0\0\0\0\0\1"
 # An EDNS record: the root name and the type OPT, the size that its sender takes, the
@@ -46,11 +53,9 @@ _COUNTS_BY_SIZE = {_FORM.size: _PLAIN, _FORM.size + _EDNS.size: _WITH_EDNS}
 _IS_ANSWER = int(dns.flags.QR)
 _WANTS_DNSSEC = int(dns.flags.DO)
 _OPCODE = 0x7800
-_UPDATE = dns.opcode.to_flags(dns.opcode.UPDATE)
 _ECHOED = int(dns.flags.RD | dns.flags.CD) | _OPCODE
 _TRANSFERS = (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
 _CLASSES = (dns.rdataclass.IN, dns.rdataclass.ANY)
-_CLASSES_OF_NO_ZONE = (dns.rdataclass.NONE, dns.rdataclass.ANY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +75,7 @@ class Form:
 
 
 def read(packet: bytes) -> tuple[bytes, Form] | None:
-    """Return the name and the form; None if the packet is malformed, or an answer.
+    """Return the name and the form; None unless the packet is a plain question.
 
     The name stands as in the packet, but in lower case and without the root.
     """
@@ -89,6 +94,49 @@ def read(packet: bytes) -> tuple[bytes, Form] | None:
     return packet[HEADER_BYTES:at].lower(), form
 
 
+def is_request(packet: bytes) -> bool:
+    """False for an answer, and for text, which would claim hundreds of questions.
+
+    Their sender may be a server whose address was forged, and would answer us forever.
+    """
+    if len(packet) < HEADER_BYTES:
+        return False
+    flags, questions, *_ = _HEADER.unpack_from(packet)
+    return not (flags & _IS_ANSWER or questions > 0xFF)
+
+
+def read_refused(packet: bytes) -> tuple[bytes, Form]:
+    """Read as much as possible of a request that is no plain question.
+
+    Return its header, with the question if it has exactly one valid one, and its form.
+    """
+    flags, questions, *records = _HEADER.unpack_from(packet)
+    at = asked_bytes = HEADER_BYTES
+    refusal, edns = int(dns.rcode.FORMERR), b""
+    with suppress(IndexError, struct.error):  # The packet ends too early.
+        for _ in range(questions):
+            at, is_plain = _skip_name(packet, at)
+            kind, rdclass = _QUESTION.unpack_from(packet, at)
+            at += _QUESTION.size
+            if questions == 1 and is_plain and at - TAIL_BYTES <= _LAST_ROOT:
+                asked_bytes, refusal = at, _refusal(kind, rdclass) or refusal
+        for _ in range(sum(records)):
+            at, _is_plain = _skip_name(packet, at)
+            kind, length = _RECORD.unpack_from(packet, at)
+            if kind == dns.rdatatype.OPT:
+                edns = b"\0" + packet[at : at + _RECORD.size]
+            at += _RECORD.size + length
+    refusal = dns.rcode.NOTIMP if flags & _OPCODE else refusal
+    return packet[:asked_bytes], _form_of(flags, 0, refusal, edns)
+
+
+def _skip_name(packet: bytes, at: int) -> tuple[int, bool]:
+    """Return where a name ends, and False if it ends in a pointer or is invalid."""
+    while 0 < (length := packet[at]) <= _MAX_LABEL_BYTES:
+        at += 1 + length
+    return (at + 2, False) if length else (at + 1, True)
+
+
 def labels_of(name: bytes) -> tuple[str, ...]:
     """Return the labels of a name that ``read`` has returned."""
     labels, at, size = [], 0, len(name)
@@ -105,22 +153,23 @@ def _form(fields: bytes) -> Form | None:
     if len(fields) not in _COUNTS_BY_SIZE:
         return None
     flags, counts, kind, rdclass = _FORM.unpack_from(fields)
-    if flags & _IS_ANSWER or counts != _COUNTS_BY_SIZE[len(fields)]:
+    if flags & (_IS_ANSWER | _OPCODE) or counts != _COUNTS_BY_SIZE[len(fields)]:
         return None
-    # RFC 2136: the question of an update names a zone.
-    names_zone = kind == dns.rdatatype.SOA and rdclass not in _CLASSES_OF_NO_ZONE
-    if flags & _OPCODE == _UPDATE and not names_zone:
+    if (edns := fields[_FORM.size :]) and not edns.startswith(_EDNS_BEGINS):
         return None
-    refusal = dns.rcode.NOERROR
-    if flags & _OPCODE:
-        refusal = dns.rcode.NOTIMP
-    elif rdclass not in _CLASSES or kind in _TRANSFERS:
-        refusal = dns.rcode.REFUSED
-    edns, udp_bytes, rest_bytes = b"", LEAST_UDP_BYTES, TAIL_BYTES
-    if counts == _WITH_EDNS:
-        begins, size, _, version, wanted, length = _EDNS.unpack_from(fields, _FORM.size)
-        if begins != _EDNS_BEGINS:
-            return None
+    return _form_of(flags, kind, _refusal(kind, rdclass), edns)
+
+
+def _refusal(kind: int, rdclass: int) -> int:
+    is_served = rdclass in _CLASSES and kind not in _TRANSFERS
+    return dns.rcode.NOERROR if is_served else dns.rcode.REFUSED
+
+
+def _form_of(flags: int, kind: int, refusal: int, edns: bytes) -> Form:
+    """``edns`` is the request's EDNS record without its options, or empty."""
+    udp_bytes, rest_bytes = LEAST_UDP_BYTES, TAIL_BYTES
+    if edns:
+        begins, size, _, version, wanted, length = _EDNS.unpack(edns)
         if version:
             refusal = dns.rcode.BADVERS
         wanted &= _WANTS_DNSSEC

@@ -28,7 +28,7 @@ _NOERROR = int(dns.rcode.NOERROR)
 _SERVFAIL = int(dns.rcode.SERVFAIL)
 _NXDOMAIN = int(dns.rcode.NXDOMAIN)
 _REFUSED = int(dns.rcode.REFUSED)
-_RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "NOTIMP", "BADVERS")
+_RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "NOTIMP", "BADVERS", "FORMERR")
 # The other bits of an rcode stand in the EDNS record.
 _RCODE_IN_HEADER = 0xF
 # The id, the flags, and the number of records in each section.
@@ -64,8 +64,7 @@ class Responder:
         """A ``Respond`` whose answers fit ``max_bytes``, or else the client's limit."""
         question = questions.read(packet)
         if question is None:
-            self.malformed += 1
-            return None
+            return self._refuse(packet)
         name, form = question
         # The answer repeats the question as it was written.
         asked = packet[: HEADER_BYTES + len(name) + TAIL_BYTES]
@@ -87,6 +86,14 @@ class Responder:
         if len(self._soa) > room:
             return self._message(asked, form, rcode, _AUTHORITATIVE)
         return self._message(asked, form, rcode, _AUTHORITATIVE, self._soa, authority=1)
+
+    def _refuse(self, packet: bytes) -> bytes | None:
+        if not questions.is_request(packet):
+            self.malformed += 1
+            return None
+        asked, form = questions.read_refused(packet)
+        self.malformed += form.refusal == dns.rcode.FORMERR
+        return self._message(asked, form, form.refusal)
 
     def _with_records(
         self, asked: bytes, form: Form, found: RecordSet, room: int, udp: bool
@@ -126,5 +133,7 @@ class Responder:
         flags |= form.flags | rcode & _RCODE_IN_HEADER
         if form.edns:
             additional += 1
-        header = _HEADER.pack(asked, flags, 1, answers, authority, additional)
-        return header + asked[HEADER_BYTES:] + records + form.edns
+        question = asked[HEADER_BYTES:]
+        count = 1 if question else 0
+        header = _HEADER.pack(asked, flags, count, answers, authority, additional)
+        return header + question + records + form.edns

@@ -10,7 +10,11 @@ from collections import OrderedDict
 from contextlib import suppress
 from time import perf_counter
 
-from registry.protocols.dns.questions import MAX_QUESTION_BYTES
+from registry.protocols.dns.questions import (
+    HEADER_BYTES,
+    MAX_QUESTION_BYTES,
+    is_request,
+)
 from registry.protocols.dns.responder import Respond
 from registry.protocols.host_addresses import packed_address
 
@@ -22,6 +26,8 @@ TURN_S = 0.001
 
 _READ_BYTES = 4_096
 _LENGTH_BYTES = 2
+# One byte more than a question may have is kept, so that a longer packet shows.
+_KEPT_BYTES = _LENGTH_BYTES + MAX_QUESTION_BYTES + 1
 # The pause after an error that would repeat at once, such as a lack of descriptors.
 _ACCEPT_AGAIN_S = 0.05
 
@@ -122,16 +128,19 @@ class TcpServer:
     async def _next_packet(
         self, connection: socket.socket, received: bytearray
     ) -> bytes | None:
-        """Return None at the end of the input, and no bytes if a packet is too long."""
+        """Return None at the end of the input, and only the start of a long packet."""
+        dropped = 0
         while True:
             if len(received) >= _LENGTH_BYTES:
-                length = int.from_bytes(received[:_LENGTH_BYTES])
-                if length > MAX_QUESTION_BYTES:
-                    return b""
-                if len(received) >= (end := _LENGTH_BYTES + length):
-                    packet = bytes(received[_LENGTH_BYTES:end])
+                end = _LENGTH_BYTES + int.from_bytes(received[:_LENGTH_BYTES]) - dropped
+                packet = bytes(received[_LENGTH_BYTES : min(end, _KEPT_BYTES)])
+                if len(received) >= end:
                     del received[:end]
                     return packet
+                if len(packet) >= HEADER_BYTES and not is_request(packet):
+                    return b""  # The client of another protocol will send no more.
+                dropped += max(0, len(received) - _KEPT_BYTES)
+                del received[_KEPT_BYTES:]
             more = await self._loop.sock_recv(connection, _READ_BYTES)
             if not more:
                 return None

@@ -7,8 +7,9 @@
     [TAG.]NAME.service[.DC].ZONE        listed instances
     _NAME._TAG[.service][.DC].ZONE      the same by RFC 2782; the tag ``tcp`` means all
 
-DC is our own datacenter, or a linked one. The parameter ``link`` is what the names of
-that datacenter end with in the catalog: `@west`, or nothing for ours.
+DC is our own datacenter or a linked one, in any form that ``scopes`` reads. The
+parameter ``link`` is what the names of that datacenter end with in the catalog:
+`@west`, or nothing for ours.
 
 A name that only has names below it exists, too (RFC 8020): resolvers ask for
 ``service.consul`` first, and would take NXDOMAIN there for all services.
@@ -24,7 +25,7 @@ from typing import NamedTuple
 from registry.catalog.indexes import host_value
 from registry.catalog.name_claims import SPELLING, WHOLE
 from registry.fields import NAME
-from registry.protocols.dns import listings
+from registry.protocols.dns import listings, scopes
 from registry.protocols.dns.known_names import KnownNames
 from registry.protocols.dns.listings import Instances, Listings, Names
 from registry.protocols.dns.node_names import NodeNames, dns_name
@@ -41,7 +42,7 @@ from registry.protocols.dns.records import (
     Renderer,
 )
 from registry.protocols.dns.service_names import ServiceNames
-from registry.remote_names import datacenter_of, link_name, plain_name
+from registry.remote_names import UNNAMED, datacenter_of, link_name, plain_name
 
 SERVICES_LABEL = "service"
 NODES_LABEL = "node"
@@ -150,9 +151,7 @@ class Zone:
 
         The second value is the claim that a service needs to have all of these labels.
         """
-        labels = self.labels(name) or ()
-        if labels[-1:] == (self._datacenter,):
-            labels = labels[:-1]
+        labels = scopes.without_scope(self.labels(name) or (), (self._datacenter,))
         if is_service := labels[-1:] == (SERVICES_LABEL,):
             labels = labels[:-1]
         if len(labels) > 1 and labels[0][:1] == labels[-1][:1] == "_":
@@ -182,27 +181,26 @@ class Zone:
         return labels if NAME.fullmatch(labels[0]) and not is_parent else ()
 
     def own_labels(self, host: str) -> tuple[str, ...] | None:
-        """Return the relative name of a host that names a service, node or address.
+        """Return the labels of a host that names a service, node or address.
+
+        They lack the datacenter and the zone.
 
         None for other hosts, also in the zone: with the zone ``example.com``, another
         name server may know ``db.example.com``. ``HOST@west`` is the host of a remote
         instance, and means what it does in the west.
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
-        remote = datacenter_of(host)
-        has_datacenter = labels and labels[-1] in (self._datacenter, remote)
-        inner = labels[:-1] if has_datacenter else labels
+        datacenters = [datacenter_of(host) or self._datacenter]
+        if self._datacenter == UNNAMED:  # Then the west may call itself so, too.
+            datacenters.append(UNNAMED)
+        inner = scopes.without_scope(labels, datacenters)
         if len(inner) < 2 or not (inner[-1] in _BRANCHES or inner[-1][:1] == "_"):
             return None
-        return inner if remote else labels
+        return inner
 
     def hosts_at(self, labels: tuple[str, ...], datacenter: str) -> tuple[str, ...]:
-        """Return the IP addresses and host names that a relative name points to."""
-        if datacenter:
-            meaning = self._in_datacenter(labels, set(), link_name(datacenter))
-        else:
-            meaning = self._meaning(labels, set())
-        match meaning:
+        """Return the IP addresses and host names that ``own_labels`` point to."""
+        match self._in_datacenter(labels, set(), datacenter and link_name(datacenter)):
             case bytes() as address:
                 return (str(ip_address(address)),)
             case _Node(hosts):
@@ -217,11 +215,13 @@ class Zone:
     def _meaning(self, labels: tuple[str, ...], sources: set[str]) -> Meaning:
         """Adds each service and node that it looks for to ``sources``."""
         found = self._in_datacenter(labels, sources)
-        if found is Lack.NO_NAME:
-            if labels[-1] == self._datacenter:
-                return self._in_datacenter(labels[:-1], sources)
-            if self._services.has_link(labels[-1]):
-                return self._in_datacenter(labels[:-1], sources, link_name(labels[-1]))
+        for inner, datacenter in scopes.splits(labels):
+            if found is not Lack.NO_NAME:
+                break
+            if datacenter in ("", self._datacenter):
+                found = self._in_datacenter(inner, sources)
+            elif self._services.has_link(datacenter):
+                found = self._in_datacenter(inner, sources, link_name(datacenter))
         return found
 
     def _in_datacenter(

@@ -61,6 +61,11 @@ async def test_linked_datacenter_has_its_names_while_the_link_lasts():
         answers = {
             "SHOP.service.West": [WEST],
             "leader.shop.service.west": [WEST],
+            "shop.service.west.dc": [WEST],
+            "shop.service.default.west": [WEST],
+            "_shop._tcp.default.ns.west.peer": [WEST],
+            "db1.eu.node.default.ap.west.dc": ["10.1.0.9"],
+            **dict.fromkeys(("west.dc", "ap.west.dc", "service.west.dc"), "NODATA"),
             "_shop._tcp.west": [WEST],
             "_shop._leader.service.west": [WEST],
             "mail.eu.service.west": "NODATA",
@@ -114,6 +119,22 @@ async def test_hosts_of_remote_instances_are_resolved_in_their_own_datacenter():
                     await answered(each, f"{name}.consul", address)
         await west.end()
         assert len(bed.hosts) == 1
+
+
+async def test_a_remote_host_that_names_a_datacenter_is_resolved_there():
+    async with serving() as (consul, bed):
+        await consul.ok("catalog/register", {"Node": "db1.eu", "Address": EAST})
+        west = await Link(consul.api).report()
+        await west.put(WEST, name="db", item=ON_DB1)
+        addresses = {"east": EAST, "east.dc": EAST, "west.dc": "10.1.0.9"}
+        for scope in addresses:
+            await west.put(f"db1.eu.node.{scope}.consul", name=scope)
+
+        east = DnsBed(datacenter="east")
+        async with east.running():
+            east.restore(bed)
+            for scope, address in addresses.items():
+                await answered(east, f"{scope}.service.west.consul", address)
 
 
 async def answered(bed, name, address):

@@ -109,6 +109,17 @@ async def test_a_malformed_message_ends_its_connection(port: int, sent: bytes) -
         assert responder.malformed == 1
 
 
+async def test_a_connection_outlasts_updates_of_any_size(port: int) -> None:
+    responder, sizes = DnsBed().server.responder, (12, 1_232, 1_233, 1_234, 65_535)
+    async with serving(port, responder.over_tcp), connected(port) as (reader, writer):
+        for size in sizes:
+            writer.write(size.to_bytes(2) + b"id\x28".ljust(size, b"\0") + FRAMED)
+
+        for rcode in ("NOTIMP", "NXDOMAIN") * len(sizes):
+            wire = await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
+            assert dns.message.from_wire(wire).rcode().name == rcode
+
+
 async def test_a_question_that_trickles_meets_the_deadline(port: int) -> None:
     async with (
         serving(port, echo, idle_s=0.05) as server,

@@ -1,4 +1,4 @@
-"""Packets of DNS: our parser agrees with dnspython, and the answer fits."""
+"""Packets of DNS: our parser agrees with dnspython, and each request gets an answer."""
 
 from contextlib import suppress
 from functools import cache
@@ -12,13 +12,32 @@ import dns.opcode
 import dns.rcode
 import dns.rdataclass
 import dns.rdatatype
+import dns.rrset
+import dns.update
 
 from registry.protocols.dns import questions
 from registry.protocols.dns.questions import HEADER_BYTES, MAX_UDP_BYTES
 from registry.protocols.dns.responder import Responder
 from tests.support.dns_bed import OWN_ADDRESS, DnsBed
 
+# The bits of the opcode in the third byte.
+_OPCODE = 0x78
 _COOKIE = dns.edns.GenericOption(dns.edns.OptionType.COOKIE, b"12345678")
+
+
+def _refused() -> list[dns.message.Message]:
+    update = dns.update.UpdateMessage("consul", id=7)
+    update.replace("web.service", 0, "A", "10.0.0.1")
+    update.use_edns()
+    cookie = dns.message.Message(id=8)
+    cookie.use_edns(options=[_COOKIE])
+    changes = dns.message.make_query("consul", "IXFR", id=9)
+    changes.authority = [
+        dns.rrset.from_text("consul.", 0, "IN", "SOA", ". . 1 0 0 0 0")
+    ]
+    return [update, cookie, changes]
+
+
 SAMPLES = tuple(
     query.to_wire()
     for query in (
@@ -27,6 +46,8 @@ SAMPLES = tuple(
         dns.message.make_query("_web._tcp.service.consul", "SRV", payload=8192, id=3),
         dns.message.make_query("0a000001.addr.consul", "A", options=[_COOKIE], id=4),
         dns.message.make_query("consul", "SOA", want_dnssec=True, id=5),
+        dns.message.make_query("web.service.default.ns.dc1.dc.consul", "A", id=6),
+        *_refused(),
     )
 )
 
@@ -53,7 +74,6 @@ def compare_parsers(packet: bytes) -> bool:
     )
     answer = dns.message.Message(id=0)
     answer.flags = dns.flags.QR | query.flags & (dns.flags.RD | dns.flags.CD)
-    answer.set_opcode(query.opcode())
     assert (form.type, form.flags) == (asked.rdtype, answer.flags), packet
     assert form.udp_bytes == min(MAX_UDP_BYTES, max(512, query.payload)), packet
     assert form.refusal == _refusal(query), packet
@@ -81,6 +101,7 @@ def _by_dnspython(packet: bytes) -> dns.message.Message | None:
     has_edns = query.edns >= 0
     is_plain = (
         packet[4:HEADER_BYTES] == bytes((0, 1, 0, 0, 0, 0, 0, has_edns))
+        and query.opcode() == dns.opcode.QUERY
         and packet.startswith(name.to_wire(), HEADER_BYTES)
         and len(packet) == end + 11 * has_edns
     )
@@ -88,27 +109,41 @@ def _by_dnspython(packet: bytes) -> dns.message.Message | None:
 
 
 def _refusal(query: dns.message.Message) -> dns.rcode.Rcode:
-    asked = query.question[0]
     if query.edns > 0:
         return dns.rcode.BADVERS
     if query.opcode() != dns.opcode.QUERY:
         return dns.rcode.NOTIMP
+    if len(query.question) != 1:
+        return dns.rcode.FORMERR
+    asked = query.question[0]
     is_served = asked.rdclass in (dns.rdataclass.IN, dns.rdataclass.ANY)
     is_transfer = asked.rdtype in (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
     return dns.rcode.NOERROR if is_served and not is_transfer else dns.rcode.REFUSED
 
 
-def compare(packet: bytes) -> None:
-    """Have dnspython read both messages in full."""
-    compare_parsers(packet)
+def compare(packet: bytes) -> bool:
+    """Have dnspython read both messages in full. Return True for a plain question."""
+    is_plain = compare_parsers(packet)
     wire = _responder().over_udp(packet, OWN_ADDRESS)
+    is_request = len(packet) >= HEADER_BYTES and packet[2] < 0x80 and not packet[4]
+    assert (wire is not None) == is_request, packet
     if wire is None:
-        assert packet not in SAMPLES
-        return
-    answer = dns.message.from_wire(wire)
-    assert len(wire) <= MAX_UDP_BYTES
+        return False
+    # A forged sender gains nothing by an error, and two servers cannot form a loop.
+    assert len(wire) <= (MAX_UDP_BYTES if is_plain else len(packet)), packet
+    assert _responder().over_udp(wire, OWN_ADDRESS) is None
+    assert (wire[:2], wire[2] & _OPCODE) == (packet[:2], packet[2] & _OPCODE), packet
+    # With its opcode, dnspython would judge the question that the answer repeats.
+    answer = dns.message.from_wire(wire[:2] + bytes([wire[2] & ~_OPCODE]) + wire[3:])
+    assert is_plain or (answer.rcode() and not answer.answer), packet
     # It also checks the options of EDNS, which we ignore.
     with suppress(dns.exception.DNSException):
-        query = dns.message.from_wire(packet)
-        assert query.is_response(answer)
-        assert len(wire) <= max(512, query.payload)
+        query = dns.message.from_wire(packet[: questions.MAX_QUESTION_BYTES])
+        assert len(wire) <= max(512, query.payload), packet
+        assert answer.edns == min(0, query.edns), packet
+        name = query.question[0].name.to_wire() if len(query.question) == 1 else b""
+        if packet.startswith(name, HEADER_BYTES):  # The name is not compressed.
+            assert answer.question == (query.question if name else []), packet
+            expected = _refusal(query) or dns.rcode.FORMERR
+            assert is_plain or answer.rcode() == expected, packet
+    return is_plain

@@ -5,6 +5,8 @@ import dns.flags
 import dns.message
 import dns.opcode
 import dns.rcode
+import dns.rrset
+import dns.update
 import pytest
 
 from registry.protocols.dns.listings import MAX_INSTANCES
@@ -184,17 +186,51 @@ def test_what_is_not_served_is_refused_and_counted() -> None:
     }
 
 
-def test_malformed_packets_and_answers_get_nothing() -> None:
+def test_requests_that_are_no_plain_questions_get_an_error_code() -> None:
+    bed = DnsBed()
+    update = dns.update.UpdateMessage("consul")
+    update.add("web.service", 0, "A", "10.0.0.1")
+    cookie = dns.message.Message()
+    cookie.use_edns(options=[dns.edns.GenericOption(10, b"12345678")])
+    status = dns.message.Message()
+    status.set_opcode(dns.opcode.STATUS)
+    changes = dns.message.make_query("consul", "IXFR", use_edns=0)
+    changes.authority = [
+        dns.rrset.from_text("consul.", 0, "IN", "SOA", ". . 1 0 0 0 0")
+    ]
+
+    for query, rcode in (
+        (update, dns.rcode.NOTIMP),
+        (status, dns.rcode.NOTIMP),
+        (cookie, dns.rcode.FORMERR),
+        (changes, dns.rcode.REFUSED),
+    ):
+        answer = bed.send(query)
+        assert answer.rcode() == rcode
+        assert (answer.question, answer.edns) == (query.question, query.edns)
+
+
+def test_malformed_questions_get_formerr() -> None:
     responder = DnsBed().server.responder
     packets = [
-        *(whole[:cut] for whole in (QUERY, WITH_EDNS) for cut in range(len(whole))),
+        *(whole[:cut] for whole in (QUERY, WITH_EDNS) for cut in range(12, len(whole))),
         QUERY + b"\0",
         WITH_EDNS + b"\0",
-        QUERY[:2] + b"\x81" + QUERY[3:],
         QUERY[:5] + b"\2" + QUERY[6:] + QUERY[12:],
         QUERY[:12] + b"\xc0\x0c\0\1\0\1",
         QUERY[:12] + b"\1a" * 200 + b"\0\0\1\0\1",
     ]
+
+    for packet in packets:
+        answer = dns.message.from_wire(responder.over_udp(packet, b""))
+        assert answer.rcode() == dns.rcode.FORMERR
+    assert responder.malformed == len(packets)
+    assert responder.answers_by_rcode()["FORMERR"] == len(packets)
+
+
+def test_answers_and_other_protocols_get_nothing() -> None:
+    responder = DnsBed().server.responder
+    packets = [b"", QUERY[:11], QUERY[:2] + b"\x81" + QUERY[3:], b"Monday, 12:00:00"]
 
     assert {responder.over_udp(packet, b"") for packet in packets} == {None}
     assert responder.malformed == len(packets)

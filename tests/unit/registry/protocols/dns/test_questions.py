@@ -6,7 +6,7 @@ from random import Random
 import dns.message
 import pytest
 
-from tests.programs.fuzz.dns_packets import SAMPLES, compare_parsers
+from tests.programs.fuzz.dns_packets import SAMPLES, compare
 from tests.support.dns_bed import DnsBed
 from tests.support.examples import examples
 
@@ -54,23 +54,23 @@ def changed(random: Random, packet: bytes) -> bytes:
 def test_random_packets_are_read_as_by_dnspython(seed: int) -> None:
     random = Random(seed)
     whole = [random_packet(random) for _ in range(400)]
-    broken = [changed(random, packet) for packet in whole * 2]
+    broken = [changed(random, packet) for packet in [*whole, *SAMPLES * 40]]
 
     for packets in (whole, broken):
-        assert 0.1 < sum(map(compare_parsers, packets)) / len(packets) < 0.9
+        assert 0.1 < sum(map(compare, packets)) / len(packets) < 0.9
 
 
 def test_no_truncated_packet_is_a_question() -> None:
     parts = [whole[:cut] for whole in SAMPLES for cut in range(len(whole))]
 
-    assert not any(map(compare_parsers, parts))
+    assert not any(map(compare, parts))
 
 
 @pytest.mark.parametrize(("last", "is_valid"), [(61, True), (62, False)])
 def test_a_name_has_at_most_255_bytes(last: int, is_valid: bool) -> None:
     name = name_of(*[b"x" * 63] * 3, b"y" * last)
 
-    assert compare_parsers(SAMPLES[0][:12] + name + b"\0\1\0\1") == is_valid
+    assert compare(SAMPLES[0][:12] + name + b"\0\1\0\1") == is_valid
 
 
 def test_a_new_name_is_answered_without_dnspython(monkeypatch) -> None:
