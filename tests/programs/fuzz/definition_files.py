@@ -19,6 +19,7 @@ SAMPLES = (
     b'/* a */ ports { a = "{" }\nservice { name = "web"\n check = { } }',
     b'services = [{ name = "a\\u00e9", "port" = 0x50, tags = ["${a{"b"}}"] }]\n'
     b'check { name = "c" tcp = "a:1" interval = "1s" notes = <<-E\n a\n E\n}',
+    b'service { name = "a" ports = [{ name = "p" port = 1 default = true }] meta {} }',
 )
 
 

@@ -35,6 +35,8 @@ _TOML_KEY = re.compile(
 )
 # Consul reads JSON in a .hcl file, too.
 _JSON_IN_HCL = re.compile(r'(?:\s|#[^\n]*+|//[^\n]*+)*+(\{\s*+["}#/]|\[\s*+[{\]])')
+# The fields of a definition that hold several objects.
+_LISTS_OF_OBJECTS = ("checks", "ports")
 _MARKED = re.compile(r"(.*)@([0-9]{1,9})", re.DOTALL)
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _NO_BREAK_SPACE = re.compile(r"(^ *-?|:)\xa0", re.MULTILINE)
@@ -85,7 +87,7 @@ class Text:
 
     def _parse(self, text: str) -> list[object]:
         if self._format == "json":
-            return [parse_json(text)]
+            return [_shaped(parse_json(text))]
         if self._format == "toml":
             return [parse_toml(text) or None]
         if self._format == "hcl":
@@ -129,7 +131,25 @@ def _hcl(text: str, *, marks: bool = False) -> object:
     # Imported here, as most folders have no HCL.
     from registry.copying.sync.files import hcl
 
-    return hcl.parse(text, max_depth=MAX_DEPTH, marks=marks)
+    return _shaped(hcl.parse(text, max_depth=MAX_DEPTH, marks=marks))
+
+
+def _shaped(value: object, key: str = "", depth: int = 0) -> object:
+    """Let the key decide between an object and a list of one object, at any depth.
+
+    A block of HCL stands for both, and Consul takes both in JSON, too.
+    """
+    if depth > MAX_DEPTH:  # ``_plain`` refuses it.
+        return value
+    if isinstance(value, list):
+        if not (key and len(value) == 1 and isinstance(value[0], dict)):
+            return [_shaped(item, "", depth + 1) for item in value]
+        value = value[0]
+    if not isinstance(value, dict):
+        return value
+    fields = {name: _shaped(item, name, depth + 1) for name, item in value.items()}
+    is_list = letters(key.partition("@")[0]) in _LISTS_OF_OBJECTS
+    return [fields] if is_list and fields else fields
 
 
 def letters(key: str | int) -> str:

@@ -5,7 +5,7 @@ HCL 2, which has no commas or quoted keys in blocks and evaluates `${…}`, and 
 escapes wrong. The rules here are those of github.com/hashicorp/hcl, version 1.
 
 As in Consul, a repeated key adds its blocks or items to the earlier ones, and replaces
-an earlier text or number. A single block is an object, also if it stands in a list.
+an earlier text or number. So a block is a list of one object: see ``formats._shaped``.
 """
 
 import re
@@ -38,8 +38,6 @@ _GRAMMAR = rf"""
 _ESCAPE = re.compile(
     rf"\${_BRACES}|\\([abfnrtv\\\"]|[0-3][0-7]{{2}}|x\w\w|u\w{{4}}|U\w{{8}}|)".encode()
 )
-# Consul's only list of blocks that must be a list in JSON.
-_STAYS_A_LIST = "checks"
 _DEEPER = {"LBRACE": 1, "LSQB": 1, "RBRACE": -1, "RSQB": -1}
 _PLACEHOLDER = "a placeholder that was not replaced"
 # By what stands where the parser stops.
@@ -96,7 +94,7 @@ class _Values(Transformer[Token, Any]):
                 known += value
             else:
                 values[key], positions[key] = value, position
-        return {self._key(k, positions[k]): _single(k, v) for k, v in values.items()}
+        return {self._key(k, positions[k]): v for k, v in values.items()}
 
     def _key(self, key: str, position: int) -> str:
         return f"{key}@{position}" if self._marks else key
@@ -144,13 +142,6 @@ def parse(text: str, *, max_depth: int, marks: bool = False) -> object:
 def _parser(marks: bool) -> Lark:
     # Without the option `cache`, Lark writes no file.
     return Lark(_GRAMMAR, start="body", parser="lalr", transformer=_Values(marks))
-
-
-def _single(key: str, value: object) -> object:
-    is_one = isinstance(value, list) and len(value) == 1 and isinstance(value[0], dict)
-    if isinstance(value, list) and is_one and key.lower() != _STAYS_A_LIST:
-        return value[0]
-    return value
 
 
 def _number(token: Token) -> int | float:
