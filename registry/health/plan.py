@@ -3,12 +3,14 @@
 What the registration asks for comes first, then the registry's settings.
 """
 
+from base64 import b64encode
 from dataclasses import dataclass, replace
 
 import msgspec
 
 from registry.model import Check, NamedCheck, OtherProbe, Registration
 from registry.ports import ProbeTarget
+from registry.texts.redaction import HIDDEN, has_hidden
 
 # For the question to the other replicas and their answers, beside the time-out of their
 # probes.
@@ -18,6 +20,8 @@ OPINIONS_S = 3.0
 MIN_INTERVAL_S = 0.1
 # A lenient check runs at least so often within a TTL, to renew the lease in time.
 LENIENT_PROBES_PER_TTL = 4
+# The login of a URL is stored as a header.
+_HIDDEN_LOGIN = "Basic " + b64encode(f"{HIDDEN}:".encode()).decode()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +79,10 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def other(self) -> OtherProbe | None:
-        return None if self.check is None else self.check.other
+        other = None if self.check is None else self.check.other
+        if other is not None and has_hidden(other.path):
+            return OtherProbe("tcp", other.port, "")
+        return other
 
     @property
     def target(self) -> ProbeTarget:
@@ -93,6 +100,22 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
             return own
         there = replace(own, kind=other.kind, port=other.port, path=other.path)
         return replace(own, alternative=there)
+
+
+def lacks_secret(check: Check) -> bool:
+    """True if its probe would send `(hidden)` in place of a secret."""
+    if not isinstance(check, NamedCheck):
+        return has_hidden(check.path)
+    return not check.is_reported and (
+        has_hidden(check.path)
+        or check.body == HIDDEN
+        or any(is_hidden_header(value) for _, value in check.headers)
+    )
+
+
+def is_hidden_header(value: str) -> bool:
+    """True if the value of a header only stands for a secret."""
+    return value in (HIDDEN, _HIDDEN_LOGIN)
 
 
 def plans_of(registration: Registration, settings: CheckSettings) -> list[Plan]:
@@ -146,15 +169,17 @@ def _plan(
     registration: Registration, check: Check, settings: CheckSettings, lasts_s: float
 ) -> Plan:
     named = check if isinstance(check, NamedCheck) else None
-    path = check.path
-    if check.kind == "http" and not path:
+    kind, path = check.kind, check.path
+    if kind == "http" and not path:
         path = registration.health_endpoint or "/"
+    if lacks_secret(check):  # Replicas up to 0.4.0 store such checks.
+        kind, path = "tcp", ""
     interval_s, timeout_s = _pace_s(check, settings)
     if check.is_lenient and registration.ttl_seconds:
         interval_s = min(interval_s, registration.ttl_seconds / LENIENT_PROBES_PER_TTL)
         timeout_s = min(timeout_s, interval_s)
     return Plan(
-        kind=check.kind,
+        kind=kind,
         host=(named and named.host) or registration.host,
         port=(named and named.port) or registration.port,
         path=path,

@@ -23,6 +23,7 @@ from registry.http.request import Request
 from registry.http.warnings import Warn, ignore
 from registry.labels import LABEL_NAMES
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, RegistrationRequest
+from registry.protocols import hidden_values
 from registry.protocols.frontend import Context
 from registry.protocols.registrations import registration
 from registry.protocols.scope import Scope
@@ -104,6 +105,20 @@ def _from_elsewhere(check: NamedCheck) -> NamedCheck:
     return replace(check, headers=(*check.headers, FROM_ELSEWHERE))
 
 
+async def with_secrets(
+    sent: RegistrationRequest,
+    context: Context,
+    rights: Rights,
+    warn: Warn,
+    deadline_s: float,
+) -> RegistrationRequest:
+    """Return a registration that ``is_written_back``, with the stored secrets."""
+    # The client may have read it at a replica that is ahead of this one.
+    await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+    formers = hidden_values.formers_of(sent, context.catalog, rights.covers)
+    return hidden_values.restored(sent, formers, warn)
+
+
 class BaseWriter:
     """Carries out one request with our own use cases, and raises like ``Registrar``.
 
@@ -132,6 +147,10 @@ class BaseWriter:
         is_change: bool = False,
     ) -> None:
         """``is_change``: the client has sent only a part of the registration."""
+        if hidden_values.is_written_back(request):
+            request = await with_secrets(
+                request, self.context, self.rights, self.warn, self.deadline_s
+            )
         # Only a client with the right for all services may end others at its address.
         # Services without a port share no address.
         rights = self.rights.if_narrow()
@@ -140,6 +159,8 @@ class BaseWriter:
         if is_change and before and before.bars:
             # An operator's change does not vouch for the registration.
             request = replace(request, keeps_bars=True)
+        if before and before.host != request.host:
+            request = hidden_values.without_moved_secrets(request, before, self.warn)
         confined = self.rights.confined(request)
         if (
             before

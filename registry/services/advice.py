@@ -453,6 +453,7 @@ ADVICE = {
     " log. One passing report is enough",
     "last_word": "the service, or the tool that registers it, reported this status,"
     " which holds until its next report: see its log",
+    "check_lacks_secret": "register it again with the real value",
     "check_warning": "a warning does not take it off the list; see its log",
     "check_tls": "does {address} speak TLS, with a certificate for the check's server"
     " name or else its host? health_check.tls_ca_file names the authorities",
@@ -497,6 +498,8 @@ ADVICE = {
     " or take it out of the sync",
     # A refused request, by the code of the error. Others: `CORRECT_THE_REQUEST`.
     "not_offered": "turn that feature off in these programs, or keep Consul for them",
+    "tokens_differ": "copy the right tokens file to every replica. If you have just"
+    " done that, ask again in some seconds; in Kubernetes, in two minutes",
     "mixed_consul_agents": "give SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE the same"
     " value on all replicas, and restart those that change",
     "ended_by_other": "if each machine expects a Consul agent of its own, as Nomad"

@@ -18,7 +18,7 @@ from registry.catalog.cause_kinds import (
 )
 from registry.catalog.cause_wording import cause_text
 from registry.catalog.named_checks import awaits_probe, awaits_report, is_overdue
-from registry.health.plan import CheckSettings, plan_of, plans_of
+from registry.health.plan import CheckSettings, lacks_secret, plan_of, plans_of
 from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.model import (
     BreakerState,
@@ -182,6 +182,10 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
         yield from _of_machine(machine, known, settings)
     for instance in filter(_is_unwell, known.instances):
         yield from _of_instance(instance, known, settings)
+    for r in (instance.registration for instance in known.instances):
+        if any(map(lacks_secret, filter(None, (r.probed, *r.checks)))):
+            text = f"{_where(r, known)}: a check has (hidden) in place of its secret"
+            yield finding("check_lacks_secret", f"{text}, so it only tries the port")
     # The instances at one address share their breaker.
     yield from dict.fromkeys(f for i in known.instances for f in _of_breaker(i, known))
     for host, reason in known.unresolved:

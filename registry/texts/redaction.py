@@ -39,11 +39,24 @@ _URL_LOGIN = re.compile(
     r"\A(\s*(?:[A-Za-z][A-Za-z0-9+.-]*:)?/+)?+(?:[^/?#]*|[^/?#\[:]*:(?!\d+[/?#]).*)@",
     re.DOTALL,
 )
-_PARAMETER = re.compile(r"([?&;#]([^?&;#=]*)=)[^&#]+")
+_PARAMETER = re.compile(r"[?&;#][^?&;#=]*=[^&#]+")
+# A value can hold further parameters, as in a=1;key=2.
+_PARAMETER_NAME = re.compile(r"[?&;#]([^?&;#=]*)=(?!\Z)")
 # In a URL, these short names mean secrets, too.
 _SECRET_PARAMETER = re.compile(
     r"(?:\A|[_.-])(?i:key|auth|authorization|pass|pw|sig|jwt)\Z|[a-z]Key\Z"
 )
+# These keys only name something. Any other kind of key may open something.
+_NAMING_KEY = re.compile(
+    r"(?i)(?:\A|\.)(?:board|bucket|build|business|cache|category|component|config"
+    r"|correlation|country|dashboard|definition|entity|feature|field|filter|flag|foreign"
+    r"|group|i18n|idempotency|index|issue|item|job|label|lang|language|locale|lookup|menu"
+    r"|message|metric|module|object|order|org|organization|page|partition|plan|plugin"
+    r"|process|project|property|public|range|region|repo|repository|route|routing|row"
+    r"|search|shard|sort|space|tab|tag|template|tenant|theme|topic|view)[_.-]?key\Z"
+)
+# Clients may encode the brackets. A folder of a path may really have this name.
+_MARK = re.compile(r"(?<!/)(?:\(|%28)hidden(?:\)|%29)|(?:\(|%28)hidden(?:\)|%29)(?=@)")
 # One of these is in each of them. Most texts have none, and are done after this.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
 
@@ -98,9 +111,52 @@ def redact_url(url: str) -> str:
 
 
 def _without_secret(parameter: re.Match[str]) -> str:
-    name = unquote(parameter[2])
-    is_secret = is_secret_name(name) or _SECRET_PARAMETER.search(name)
-    return parameter[1] + HIDDEN if is_secret else redact(parameter[0])
+    for found in _PARAMETER_NAME.finditer(parameter[0]):
+        name = unquote(found[1])
+        if is_secret_name(name) or (
+            _SECRET_PARAMETER.search(name) and not _NAMING_KEY.search(name)
+        ):
+            return redact(parameter[0][: found.end()]) + HIDDEN
+    return redact(parameter[0])
+
+
+def redact_query(url: str) -> str:
+    """Return one URL without its login and without any part of its query.
+
+    >>> redact_query("http://shop/health?full=1")
+    'http://shop/health?(hidden)'
+    """
+    url, mark, _ = url.partition("?")
+    return redact(url) + (mark and f"?{HIDDEN}")
+
+
+def has_hidden(url: str) -> bool:
+    """Tell if a URL was copied from an answer that hid a part of it."""
+    return "hidden" in url and _MARK.search(url) is not None
+
+
+def restored_url(sent: str, stored: str) -> str:
+    """Return ``stored`` if readers get ``sent`` in its place; otherwise ``sent``.
+
+    Only redacted texts are compared, so that a writer cannot test a guess.
+
+    >>> restored_url("/health?key=(hidden)", "/health?key=db")
+    '/health?key=db'
+    >>> restored_url("/echo?key=(hidden)", "/health?key=db")
+    '/echo?key=(hidden)'
+    """
+    if not has_hidden(sent) or has_hidden(stored):
+        return sent
+    shown = redact_url(stored)
+    forms = (shown, redact_query(stored), _PARAMETER.sub(_without_any_key, shown))
+    return stored if _MARK.sub(HIDDEN, sent) in forms else sent
+
+
+def _without_any_key(parameter: re.Match[str]) -> str:
+    """Hide what a replica of 0.4.0 hides, too."""
+    name = parameter[0].partition("=")[0]
+    is_key = _SECRET_PARAMETER.search(unquote(name[1:]))
+    return f"{name}={HIDDEN}" if is_key else parameter[0]
 
 
 def _hide_before_last_at(address: str) -> str:

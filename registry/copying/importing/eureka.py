@@ -26,6 +26,7 @@ from registry.copying.importing.sides import DENIED, ApiAdapter, Reply, Side
 from registry.copying.importing.source import Source
 from registry.model import COPY_MARK, EXPORT_MARK, MARK
 from registry.protocols.eureka.stored import service_id_of
+from registry.texts.redaction import has_hidden
 
 API = "Eureka"
 HERE = "/eureka"
@@ -258,6 +259,11 @@ class Eureka(ApiAdapter[Details]):
                 "durationInSecs": LEASE_S,
             },
         }
+        # Monitors at the source would probe these URLs, and could never log in.
+        for field in ("healthCheckUrl", "secureHealthCheckUrl"):
+            if has_hidden(str(instance.get(field))):
+                del instance[field]
+                instance["metadata"].pop("registry.check", None)
         # Eureka would ignore a registration with an older timestamp.
         instance.pop("lastDirtyTimestamp", None)
         # Eureka also ignores a registration that changes between this status and UP.

@@ -318,7 +318,7 @@ class EarlierMirror(Mirror[Details]):
                     f"no answer at {self._health_endpoint}, so it needs heartbeats"
                 )
         for name in ("health_endpoint", "check"):
-            if redaction.HIDDEN in str(fields.get(name)):  # It could never log in.
+            if redaction.has_hidden(str(fields.get(name))):  # It could never log in.
                 del fields[name]
                 notes.append(f"without {name}, whose secret the source hides")
         body = {

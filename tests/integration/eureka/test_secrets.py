@@ -43,6 +43,23 @@ async def test_only_the_probe_gets_the_secrets_of_a_eureka_instance() -> None:
         assert check.path.endswith(f"key={SECRET}")
 
 
+@pytest.mark.parametrize("host", ["10.0.0.1", "10.0.0.2"])
+async def test_writing_back_keeps_the_urls_only_at_the_same_host(host: str) -> None:
+    url = URL.replace("10.0.0.1", "localhost")
+    async with eureka_api() as eureka:
+        await eureka.register(**PROBED, **dict.fromkeys(FIELDS, url))
+        before = eureka.instance.registration.checks, eureka.original.urls
+
+        shown = await read(eureka.api, "instances/shop-1")
+        await eureka.register(**shown | {"hostName": host, "status": "UP"})
+
+        after = eureka.instance.registration.checks, eureka.original.urls
+        if host == "10.0.0.1":
+            assert after == before
+        else:
+            assert SECRET not in str(after)
+
+
 async def test_a_copy_from_a_list_gets_no_probe_that_must_fail() -> None:
     async with eureka_api() as eureka:
         answer = await eureka.post(**PROBED, healthCheckUrl=SHOWN)
@@ -90,6 +107,11 @@ async def test_our_own_checks_show_no_secret(sent: dict[str, object]) -> None:
         ("http://shop:80/@me?monkey=a@b", None),
         ("http://[::1]:80/@me", None),
         ("/a:b@c", None),
+        ("/?projectKey=SHOP&sort_key=a&sonar.projectKey=b&PartitionKey=c", None),
+        ("/?masterKey=a&oddKey=b", "/?masterKey=(hidden)&oddKey=(hidden)"),
+        ("/?secretProjectKey=a", "/?secretProjectKey=(hidden)"),
+        ("/?projectKey=A;key=b", "/?projectKey=A;key=(hidden)"),
+        ("/?next=/a?sig=b&key=", "/?next=/a?sig=(hidden)&key="),
     ],
 )
 def test_only_the_secrets_of_a_url_are_hidden(url: str, shown: str | None) -> None:

@@ -231,6 +231,20 @@ async def test_both_ways_keeps_ours_at_the_source_until_the_end() -> None:
         )
 
 
+async def test_both_ways_exports_no_health_url_whose_secret_is_hidden() -> None:
+    async with rig_of("eureka") as rig:
+        await Eureka(rig.here).register(
+            healthCheckUrl=f"http://{ADDRESS}/health?key=db",
+            metadata={"registry.check": "true"},
+        )
+        await rig.start(is_both_ways=True)
+
+        catalog = rig.there.cases.machine.catalog
+        export = catalog.registration("shop~shop-1:registry")
+        assert export is not None
+        assert "key=" not in str(export)
+
+
 async def test_both_ways_never_changes_what_it_did_not_create() -> None:
     async with rig_of("eureka") as rig:
         await Eureka(rig.there).register(

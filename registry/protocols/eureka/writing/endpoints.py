@@ -21,6 +21,7 @@ from registry.protocols.eureka.writing.translation import request_of
 from registry.protocols.eureka.writing.writer import Writer
 from registry.protocols.frontend import Context
 from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
+from registry.texts.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
 # Clients repeat these in their queries. Where no handler reads one, it means nothing to
@@ -61,12 +62,15 @@ class Writes:
         if not self._context.catalog.rules.eureka_original_ids:
             sent = instances.under_released_id(sent)
         subject["name"] = stored.names_of(sent.original)[0]
+        writer = self._writer(request, sent.original.instance_id)
+        if any(map(has_hidden, sent.original.urls.values())):
+            sent = await writer.with_secrets(sent)
         wanted = request_of(sent, noted)
         subject["host"] = wanted.host
         # This check warns if other machines cannot reach the host.
         peer = request.remote or ""
         by_our_rule("host", wanted.host, "hostName", noted, peer)
-        await self._writer(request, sent.original.instance_id).register(sent, wanted)
+        await writer.register(sent, wanted)
         return Reply(status=web.HTTPNoContent.status_code)
 
     def _renew(self, request: Request) -> Awaitable[Reply]:

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import orjson
 
-from registry.addresses import is_wildcard
+from registry.addresses import canonical_host, is_wildcard
 from registry.catalog import limits
 from registry.catalog.declarations import EXPECT, OWNER, RUNBOOK
 from registry.errors import InvalidField
@@ -20,7 +20,13 @@ from registry.fields import FLAG, invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.warnings import Warn, ignore
 from registry.labels import LABEL_NAMES, ZONE
-from registry.model import REPORTED_KIND, NamedCheck, RegistrationRequest, Status
+from registry.model import (
+    REPORTED_KIND,
+    NamedCheck,
+    Registration,
+    RegistrationRequest,
+    Status,
+)
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import SentInstance
@@ -28,7 +34,7 @@ from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address, requesting
 from registry.protocols.writes import by_our_rule, labels_in
 from registry.texts import scalars
-from registry.texts.redaction import HIDDEN, redact_url
+from registry.texts.redaction import has_hidden, redact_url, restored_url
 
 # With this key of the metadata an instance asks to be probed.
 PROBE_KEY = "registry.check"
@@ -39,6 +45,7 @@ _CONSULS_KEY = "registry-exclusive"
 # The other keys of ours have a dot here, so people will write this one with a dot, too.
 _DOTTED_EXPECT = EXPECT.replace("-", ".")
 DEFAULT_WEIGHT = 1
+_URL_FIELDS = [name for name in Original.__struct_fields__ if name.endswith("_url")]
 
 
 def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
@@ -70,6 +77,18 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
         # A healthy instance stays healthy. A failed instance must pass its probe again.
         initial_status=Status.STARTING if probes else Status.HEALTHY,
     )
+
+
+def with_urls_of(former: Registration, said: Original) -> Original:
+    """Return an instance with the stored URLs in place of those that a list has hidden.
+
+    The host must be the same, because it is what localhost means in a URL.
+    """
+    before = stored.original_of(former)
+    if before is None or canonical_host(former.host) != canonical_host(_host(said)):
+        return said
+    urls = {n: restored_url(getattr(said, n), getattr(before, n)) for n in _URL_FIELDS}
+    return msgspec.structs.replace(said, **urls)
 
 
 def status_checks(status: EurekaStatus) -> tuple[NamedCheck, ...]:
@@ -172,7 +191,7 @@ def _probes(
         field, url = "secureHealthCheckUrl", original.secure_health_check_url
     if not url:
         raise invalid(field, f"is missing, but the metadata has {PROBE_KEY}")
-    if HIDDEN in url:  # The probe could never log in.
+    if has_hidden(url):  # The probe could never log in.
         warn(f"{field} is not probed: it was copied from a list, without its secret")
         return ()
     return (requesting(NamedCheck(id=PROBE_ID), url, field, address),)

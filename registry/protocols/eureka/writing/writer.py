@@ -45,8 +45,10 @@ from registry.protocols.eureka.writing.translation import (
     EXCLUSIVE_KEY,
     request_of,
     status_checks,
+    with_urls_of,
 )
 from registry.protocols.frontend import Context
+from registry.protocols.hidden_values import formers_of
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import annotations_for
 from registry.protocols.writes import BaseWriter, Rights, repeated
@@ -70,6 +72,16 @@ class Writer(BaseWriter):
         self._service_id = self._our_id()
 
     # Requests from the instance's own client
+
+    async def with_secrets(self, sent: SentInstance) -> SentInstance:
+        """Return an instance that was read from a list, with its stored URLs."""
+        said = sent.original
+        self.rights.permit(*stored.names_of(said))
+        await self.catch_up()
+        request = structs.replace(request_of(sent), service_id=self._service_id)
+        for former in formers_of(request, self.catalog, self.rights.covers):
+            said = with_urls_of(former, said)
+        return replace(sent, original=said)
 
     async def register(self, sent: SentInstance, request: RegistrationRequest) -> None:
         """Make or replace the registration. ``request`` was made from ``sent``."""

@@ -12,7 +12,8 @@ from aiohttp import web
 from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
 from registry.http.answers import json_response
 from registry.http.guard import grant_of, page_obstacle
-from registry.model import PROBE_HEADER, Instance
+from registry.model import Instance
+from registry.protocols.hidden_values import may_hold_secret
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.services import discovery
 from registry.texts.redaction import redact_url
@@ -80,17 +81,9 @@ class AccessApi(Endpoints):
 
 
 def _has_secrets(instance: Instance) -> bool:
-    """True if a check or a URL has a part that lists leave out.
-
-    A password in the URL of a named check has become a header.
-    """
+    """True if a check or a URL has a part that lists leave out."""
     r = instance.registration
     checks, own = r.checks, r.check
-    urls = [r.health_endpoint, own.path if own else ""]
+    urls = [r.health_endpoint, *(p.path for p in (own, own and own.other) if p)]
     urls += [url for _, value in r.annotations for url in _URL.findall(value)]
-    return any(redact_url(url) != url for url in urls) or any(
-        any(name != PROBE_HEADER for name, _ in check.headers)
-        or check.body
-        or "?" in check.path
-        for check in checks
-    )
+    return any(redact_url(u) != u for u in urls) or any(map(may_hold_secret, checks))

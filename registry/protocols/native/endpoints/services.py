@@ -35,6 +35,7 @@ from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
 from registry.protocols.frontend import Context
+from registry.protocols.hidden_values import is_written_back
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import (
     datacenters,
@@ -48,7 +49,7 @@ from registry.protocols.native.messages.service_lists import Body, ServiceBodies
 from registry.protocols.native.messages.short_lists import ShortList
 from registry.protocols.registrations import registration
 from registry.protocols.registrations.registration import Terms
-from registry.protocols.writes import Rights
+from registry.protocols.writes import Rights, with_secrets
 from registry.services.barred_names import barred_warnings
 from registry.services.callers.lookups import FOUND, READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
@@ -82,18 +83,23 @@ class ServicesApi(Endpoints):
             subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
             if wanted.service_id is not None:
                 subject["service_id"] = wanted.service_id
-        if wanted.has_any_check:
-            wanted = Rights(request).confined(wanted)
         rights = None
         if grant is not None and not may_replace:
             rights = grant.services.get(Right.REGISTER, ())
             permit(request, Right.REGISTER, wanted.name)
             if wanted.service_id is not None:
                 permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
+        deadline_s = context.deadline_s()
+        if wanted.has_any_check:
+            own = Rights(request)
+            if is_written_back(wanted):
+                noted = partial(warn, request)
+                wanted = await with_secrets(wanted, context, own, noted, deadline_s)
+            wanted = own.confined(wanted)
         connection: Any = request.protocol
         service_id, index = await registrar.register(
             wanted,
-            deadline_s=context.deadline_s(),
+            deadline_s=deadline_s,
             may_replace=may_replace,
             rights=rights,
             # Its client could never learn the id, and would register again.

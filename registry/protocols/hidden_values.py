@@ -1,0 +1,189 @@
+"""What becomes of `(hidden)` in a check that a client has read, and writes back.
+
+1. The check gets the stored secrets back if it makes the same request of the same host
+   and port. So a writer cannot send a secret that it may not read to another target.
+2. Otherwise the check only connects to its port. A refusal would keep a living instance
+   off the lists, and without any check a dead one could stay there.
+
+This happens before the log, so older replicas need not know of it.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.addresses import canonical_host
+from registry.catalog import limits
+from registry.catalog.views import Catalog
+from registry.fields import invalid
+from registry.health.plan import is_hidden_header, lacks_secret
+from registry.http.warnings import Warn
+from registry.model import (
+    PROBE_HEADER,
+    Check,
+    InstanceDescription,
+    NamedCheck,
+    OtherProbe,
+    Registration,
+    RegistrationRequest,
+)
+from registry.texts.redaction import HIDDEN, has_hidden, restored_url
+
+P = TypeVar("P", Check, OtherProbe)
+
+# A request is compared with so many of the newest registrations at its address.
+MAX_AT_ADDRESS = 8
+_NOT_STORED = (
+    f"has {HIDDEN} in place of a secret, and none is stored for this target, so only"
+    " the port is checked: send the real value"
+)
+
+
+def is_written_back(sent: InstanceDescription) -> bool:
+    """True if one of its checks has `(hidden)` in place of a secret."""
+    if sent.check is None and not sent.checks:
+        return has_hidden(sent.health_endpoint)
+    paths = (path for _, path in _unnamed_probes(sent))
+    return any(map(has_hidden, paths)) or any(map(lacks_secret, sent.checks))
+
+
+def formers_of(
+    sent: RegistrationRequest, catalog: Catalog, covers: Callable[[str], bool]
+) -> list[Registration]:
+    """Return the registrations that a client may have read, the likeliest first.
+
+    ``covers`` tells if the client may register a service.
+    """
+    service_id = sent.service_id or ""
+    found = [catalog.copy(service_id) if sent.copy else None]
+    found.append(catalog.last_holder(service_id))
+    keys = catalog.keys_of(sent.name, sent.host, sent.port)
+    ids = [i for key in keys for slot in catalog.slots_at(key) for i in slot.ids]
+    found += map(catalog.registration, reversed(ids[-MAX_AT_ADDRESS:]))
+    return [one for one in found if one and (one.name == sent.name or covers(one.name))]
+
+
+def restored(
+    sent: RegistrationRequest, formers: Sequence[Registration], warn: Warn
+) -> RegistrationRequest:
+    """Return a registration without `(hidden)` in its checks. Raises InvalidField."""
+    host = canonical_host(sent.host)
+    here = [one for one in formers if canonical_host(one.host) == host]
+
+    def usable(probe: P, port: int, field: str) -> P:
+        path = probe.path
+        for former in here:
+            for its_port, stored in _unnamed_probes(former, first=field):
+                if its_port == port:
+                    path = restored_url(path, stored)
+        if not has_hidden(path):
+            return replace(probe, path=path)
+        warn(f"{field} {_NOT_STORED}")
+        return replace(probe, kind="tcp", path="")
+
+    endpoint = usable(Check(path=sent.health_endpoint), sent.port, "health_endpoint")
+    check = sent.check and usable(sent.check, sent.port, "check")
+    if check and check.other:
+        check = replace(check, other=usable(check.other, check.other.port, "check"))
+    checks = tuple(_usable_named(one, sent, formers, warn) for one in sent.checks)
+    if len(msgspec.msgpack.encode(checks)) > limits.MAX_CHECKS_BYTES:
+        rule = f"may have at most {limits.MAX_CHECKS_BYTES} bytes with their secrets"
+        raise invalid("checks", rule)
+    if check is None and endpoint.kind == "tcp":
+        check = endpoint
+    return replace(sent, health_endpoint=endpoint.path, check=check, checks=checks)
+
+
+def may_hold_secret(check: NamedCheck) -> bool:
+    """True if it has a part that answers leave out. A login has become a header."""
+    has_header = any(name != PROBE_HEADER for name, _ in check.headers)
+    return has_header or bool(check.body) or "?" in check.path
+
+
+def without_moved_secrets(
+    request: RegistrationRequest, before: Registration, warn: Warn
+) -> RegistrationRequest:
+    """Keep the secrets of checks that the client has not sent away from a new host.
+
+    Such a check is the stored object itself. One that was sent again is only equal.
+    """
+    if canonical_host(request.host) == canonical_host(before.host):
+        return request
+    moved = {id(c) for c in before.checks if not c.host and may_hold_secret(c)}
+    checks = list(request.checks)
+    for place, check in enumerate(checks):
+        if id(check) in moved and not check.is_reported:
+            checks[place] = _of_port(check)
+            warn(
+                f"the check {check.id} may hold secrets, so at the new address only"
+                " the port is checked: register the check again"
+            )
+    return replace(request, checks=tuple(checks))
+
+
+def _unnamed_probes(one: InstanceDescription, first: str = "") -> list[tuple[int, str]]:
+    """Return their ports and paths, beginning with those of the field ``first``."""
+    endpoint = (one.port, one.health_endpoint)
+    if (check := one.check) is None:
+        return [endpoint]
+    found = [(one.port, check.path)]
+    if check.other is not None:
+        found.append((check.other.port, check.other.path))
+    return [*found, endpoint] if first == "check" else [endpoint, *found]
+
+
+def _usable_named(
+    check: NamedCheck,
+    owner: InstanceDescription,
+    formers: Sequence[Registration],
+    warn: Warn,
+) -> NamedCheck:
+    if not lacks_secret(check):
+        return check
+    for former in formers:
+        stored = _counterpart(check, former)
+        if stored is None or restored_url(check.path, stored.path) != stored.path:
+            continue
+        # Some answers leave out the headers and the body, so those count as hidden.
+        body = stored.body if check.body in ("", HIDDEN) else check.body
+        headers = _headers(check, stored)
+        whole = replace(check, path=stored.path, headers=headers, body=body)
+        if _target(whole, owner) == _target(stored, former) and not lacks_secret(whole):
+            return whole
+    warn(f"the check {check.id} {_NOT_STORED}")
+    return _of_port(check)
+
+
+def _of_port(check: NamedCheck) -> NamedCheck:
+    return replace(check, kind="tcp", path="", method="", headers=(), body="")
+
+
+def _counterpart(check: NamedCheck, former: Registration) -> NamedCheck | None:
+    """Find a check by its id, or else by its page: a client need not send the id."""
+    page = check.path.partition("?")[0]
+    found = [one for one in former.checks if one.id == check.id] or [
+        one for one in former.checks if one.path.partition("?")[0] == page
+    ]
+    return found[0] if len(found) == 1 else None
+
+
+def _headers(check: NamedCheck, stored: NamedCheck) -> tuple[tuple[str, str], ...]:
+    sent = [pair for pair in check.headers if pair[0] != PROBE_HEADER]
+    if not sent:
+        return stored.headers
+    hidden = {name.lower() for name, value in sent if is_hidden_header(value)}
+    kept = [p for p in stored.headers if p[0].lower() in hidden or p[0] == PROBE_HEADER]
+    names = {name.lower() for name, _ in kept}
+    return (*(pair for pair in sent if pair[0].lower() not in names), *kept)
+
+
+def _target(check: NamedCheck, owner: InstanceDescription) -> object:
+    """Return what decides, beside the URL, which program gets a probe's request."""
+    return (
+        (check.kind, check.method or "GET"),
+        (canonical_host(check.host or owner.host), check.port or owner.port),
+        (check.uses_tls, check.server_name, check.skips_verification),
+        [value for name, value in check.headers if name.lower() == "host"],
+    )
