@@ -104,6 +104,32 @@ async def test_each_run_of_once_says_that_no_copy_is_needed(capsys):
             assert "0 added, 0 changed, 0 removed, 0 unchanged" in summary
 
 
+@pytest.mark.parametrize(
+    ("more", "agent", "codes"),
+    [
+        ({}, "curl", ["self_registered", "self_registered"]),
+        ({}, "registry-sync", ["self_registered", None]),
+        ({"machine": []}, "registry-sync", [None, None]),
+    ],
+)
+async def test_programs_of_0_3_get_their_code_beside_waiting(more, agent, codes):
+    item = {"service_id": "db", "registration": DB.body, "origin": "a", "digest": "1"}
+    async with registry() as bed:
+        await registers_itself(bed)
+        ask, report = (
+            bed.api.request,
+            {"kind": "files", "holder": "a", "ttl_seconds": 0},
+        )
+        term = (await ask("PUT", "/syncs/east", body=report)).json["term"]
+
+        for step, code in enumerate(codes, 1):
+            body = {"term": term, "step": step, "put": [item | more]}
+            for path in ("/syncs/east/preview", "/syncs/east/copies"):
+                got = await ask("POST", path, body=body, headers={"User-Agent": agent})
+                (remark,) = got.json["remarks"]
+                assert (remark["waiting"], remark.get("code")) == (True, code)
+
+
 async def test_the_json_of_once_has_the_fields_of_the_release(capsys):
     async with registry() as bed:
         run = bed.process()

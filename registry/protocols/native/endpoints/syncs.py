@@ -28,10 +28,11 @@ from registry.http.guard import judged_grant, permit
 from registry.http.warnings import warn
 from registry.model import RegistrationRequest, ServiceName
 from registry.protocols.frontend import Context
+from registry.protocols.hidden_values import is_written_back
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters, syncs
 from registry.protocols.registrations.registration import Terms
-from registry.protocols.writes import Rights
+from registry.protocols.writes import Rights, with_secrets
 from registry.remote_names import datacenter_of, is_remote
 from registry.services.barred_names import barred_warnings
 from registry.services.discovery import CONSISTENT
@@ -198,7 +199,12 @@ class SyncsApi(Endpoints):
                         copy, fence, deadline_s=deadline_s
                     )
                     return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
+                if is_written_back(copy):
+                    copy = await with_secrets(
+                        copy, context, rights, warnings.append, deadline_s
+                    )
                 warnings += self._copied_twice(name, copy)
+                is_new = context.catalog.copy(item.service_id) is None
                 waits = await context.registrar.register_copy(
                     rights.confined(copy),
                     fence,
@@ -211,7 +217,7 @@ class SyncsApi(Endpoints):
             except _OF_ONE as error:
                 return {"code": error.code, "detail": error.detail}
             remark: Remark = {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
-            return remark | {"waiting": True} if waits else remark
+            return remark | _waiting(request, item, is_new=is_new) if waits else remark
 
         results = await asyncio.gather(*map(put, items), return_exceptions=True)
         remarks = []
@@ -289,6 +295,20 @@ class SyncsApi(Endpoints):
     def _written(self, **fields: object) -> web.Response:
         headers = {INDEX_HEADER: str(self._context.catalog.index)}
         return json_response(orjson.dumps(fields), headers)
+
+
+def _waiting(request: web.Request, item: syncs.Item, *, is_new: bool) -> Remark:
+    """Return the remark about a copy that waits.
+
+    Programs of 0.3.0 know only the code. But `registry sync` takes any code for a
+    refusal, and then ends the copy that it had, which could never return. So its 0.3.0
+    gets the code only for a new copy. Programs that send `machine` know `waiting`.
+    """
+    would_end_it = not is_new and request.headers.get("User-Agent") == "registry-sync"
+    if item.machine is not None or would_end_it:
+        return {"waiting": True}
+    detail = "the instance has registered itself, and needs no copy"
+    return {"waiting": True, "code": SelfRegistered.code, "detail": detail}
 
 
 def _permit(request: web.Request) -> None:

@@ -68,7 +68,7 @@ class Item(msgspec.Struct, frozen=True):
     origin: str
     digest: str
     trouble: str = ""
-    machine: tuple[str, ...] = ()
+    machine: tuple[str, ...] | None = None
     status: object = None
     annotations: object = None
 
@@ -292,7 +292,7 @@ def copy_of(
         ttl_seconds=0.0,
         is_separate=True,
         shares_address=True,
-        machine=item.machine,
+        machine=item.machine or (),
         copy=Copy(sync, item.origin, item.digest, item.trouble),
     )
 
