@@ -49,7 +49,8 @@ BRINGS = {
     " `registry canary`, the calls of each version, the history of policies;"
     " Consul's keys, sessions and transactions; locks and elections;"
     " links to other datacenters",
-    13: "a machine that leaves or is removed ends its sessions of Consul",
+    13: "Consul's sessions can end with their machine;"
+    " a lead ends when its id registers at another address",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.

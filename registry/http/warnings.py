@@ -85,4 +85,5 @@ def add_warnings(response: web.StreamResponse, texts: Sequence[str]) -> None:
             added = b'"warnings":' + orjson.dumps(texts)
             response.body = b"".join((body[:-1], comma, added, b"}"))
             return
-    response.headers.update(header_of(texts))
+    own = response.headers.getall(HEADER, ())
+    response.headers.update(header_of((*own, *texts)))

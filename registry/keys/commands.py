@@ -83,6 +83,8 @@ class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=Tr
     session_id: str
     terms: Terms
     at_ms: int
+    # Ignored before schema 13, and for locks: the session is a ``NodeSession``.
+    ends_with_node: bool = False
 
 
 class RenewSession(KeyCommand, frozen=True, gc=False, tag="keys.renew", kw_only=True):

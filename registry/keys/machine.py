@@ -10,7 +10,9 @@ from typing import Any
 from weakref import finalize
 
 from registry.catalog import outcomes
+from registry.catalog.commands import SCHEMA
 from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.rules import SchemaRules, rules_of
 from registry.keys import sessions
 from registry.keys.commands import (
     DestroySession,
@@ -26,7 +28,6 @@ from registry.keys.store import Store
 from registry.keys.transactions import Report, transact
 
 _HANDLERS: dict[type, Callable[[Store, int, Any], Code]] = {
-    OpenSession: sessions.open_session,
     RenewSession: sessions.renew,
     DestroySession: sessions.destroy,
     ExpireSessions: sessions.expire,
@@ -63,7 +64,12 @@ class KeysListener(ABC):
 class KeysMachine:
     """Applies commands to ``store``, which is another object after a snapshot."""
 
-    def __init__(self, limits: KeyLimits = KEY_LIMITS) -> None:
+    def __init__(
+        self,
+        limits: KeyLimits = KEY_LIMITS,
+        rules: Callable[[], SchemaRules] = lambda: rules_of(SCHEMA),
+    ) -> None:
+        self._rules = rules
         self.store = Store(limits)
         # The share of the limits that fits into this replica's memory. It decides only
         # through the commands that this replica proposes, so all replicas apply alike.
@@ -78,6 +84,9 @@ class KeysMachine:
     def apply(self, position: int, encoded: bytes) -> bytes:
         """Carry out one command. Returns and raises like ``CatalogMachine.apply``."""
         command = decode(encoded)
+        if isinstance(command, OpenSession):
+            code = sessions.open_session(self.store, position, command, self._rules())
+            return _ENCODED[code]
         if not isinstance(command, Transact):
             return _ENCODED[_HANDLERS[type(command)](self.store, position, command)]
         report = transact(

@@ -59,7 +59,7 @@ class Terms(Record, frozen=True, gc=False):
     ties: tuple[Tie, ...] = ()
     # The name of the client's token. Empty: every client may use the session.
     owner: str = ""
-    # The other fields are only shown.
+    # No command reads the other fields.
     name: str = ""
     node: str = ""
     ttl_text: str = ""
@@ -87,6 +87,13 @@ class Session(Record, frozen=True, gc=False):
     def may_be_used_by(self, client: str) -> bool:
         """``client`` is the name of a token; empty: a client with all rights."""
         return not client or self.terms.owner in ("", client)
+
+
+class NodeSession(Session, frozen=True, gc=False):
+    """A session that ends when the machine ``terms.node`` leaves. Schema 13.
+
+    It is a type and not a field, as older versions refuse a record with more fields.
+    """
 
 
 class LockDelay(Record, frozen=True, gc=False):

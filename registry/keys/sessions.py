@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from registry.catalog.machines import matches
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaRules
 from registry.keys.commands import (
     DestroySession,
     ExpireSessions,
@@ -17,18 +18,22 @@ from registry.keys.commands import (
     RenewSession,
 )
 from registry.keys.limits import NO_DELAY_UP_TO_S
-from registry.keys.records import LockDelay, Session
+from registry.keys.records import LockDelay, NodeSession, Session
 from registry.keys.store import Store
 
 
-def open_session(store: Store, position: int, command: OpenSession) -> Code:
+def open_session(
+    store: Store, position: int, command: OpenSession, rules: SchemaRules
+) -> Code:
     """Begin a session."""
     session_id = command.session_id
     if session_id in store.sessions or session_id in store.delays:
         return Code.SESSION_ID_TAKEN
     if len(store.sessions) + len(store.delays) >= store.limits.sessions:
         return Code.TOO_MANY_SESSIONS
-    store.open(Session(session_id, command.terms, position, position, command.at_ms))
+    is_bound = command.ends_with_node and rules.sessions_end_with_machine
+    kind = NodeSession if is_bound else Session
+    store.open(kind(session_id, command.terms, position, position, command.at_ms))
     return Code.OK
 
 
@@ -46,12 +51,20 @@ def destroy(store: Store, position: int, command: DestroySession) -> Code:
     """End a session for a client."""
     if (session := store.sessions.get(command.session_id)) is None:
         return Code.UNCHANGED
-    if not session.may_be_used_by(command.client):
-        held = store.held.get(session.id, ())
-        if not held or not all(matches(command.writable, key) for key in held):
-            return Code.FOREIGN_SESSION
+    if not may_destroy(store, session, command.client, command.writable):
+        return Code.FOREIGN_SESSION
     _end(store, position, session)
     return Code.OK
+
+
+def may_destroy(
+    store: Store, session: Session, client: str, writable: tuple[str, ...]
+) -> bool:
+    """True if a client may end a session; see ``DestroySession``."""
+    if session.may_be_used_by(client):
+        return True
+    held = store.held.get(session.id, ())
+    return bool(held) and all(matches(writable, key) for key in held)
 
 
 def expire(store: Store, position: int, command: ExpireSessions) -> Code:

@@ -14,7 +14,7 @@ from typing import TypeVar, cast
 import msgspec
 
 from registry.keys.limits import KIB, KeyLimits
-from registry.keys.records import LockDelay, Pair, Session
+from registry.keys.records import LockDelay, NodeSession, Pair, Session
 from registry.keys.store import Store
 
 # A chunk ends before the item that would take it beyond this size. Restoring one takes
@@ -58,6 +58,11 @@ class _Sessions(_Items, frozen=True, tag="sessions"):
     items: list[Session]
 
 
+class _MixedSessions(_Sessions, frozen=True, tag="mixed_sessions"):
+    # Schema 13: for each item, whether it is a ``NodeSession``.
+    end_with_node: list[bool]
+
+
 class _Delays(_Items, frozen=True, tag="lock_delays"):
     # A delay with many keys is cut into several items, which follow each other.
     items: list[LockDelay]
@@ -65,7 +70,7 @@ class _Delays(_Items, frozen=True, tag="lock_delays"):
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(
-    _Header | _LocksHeader | _Pairs | _Stamps | _Sessions | _Delays
+    _Header | _LocksHeader | _Pairs | _Stamps | _Sessions | _MixedSessions | _Delays
 ).decode
 _HEADER_TAG, _LOCKS_TAG = _encode("keys"), _encode("locks")
 
@@ -126,13 +131,29 @@ def _chunks(
     numbers = count()
     yield from _cut(_Pairs, numbers, iter(pairs), lambda pair: pair.size_bytes)
     yield from _cut(_Stamps, numbers, stamps, _encoded_bytes)
-    yield from _cut(_Sessions, numbers, iter(sessions), _encoded_bytes)
+    yield from _cut(_sessions_chunk, numbers, iter(sessions), _encoded_bytes)
     parts = (
         msgspec.structs.replace(delay, keys=delay.keys[at : at + ITEMS_PER_CHUNK])
         for delay in delays
         for at in range(0, len(delay.keys), ITEMS_PER_CHUNK)
     )
     yield from _cut(_Delays, numbers, parts, _encoded_bytes)
+
+
+def _sessions_chunk(number: int, items: list[Session]) -> _Sessions:
+    flags = [isinstance(each, NodeSession) for each in items]
+    if any(flags):
+        return _MixedSessions(number, items, flags)
+    return _Sessions(number, items)
+
+
+def _sessions_in(chunk: _Sessions) -> list[Session]:
+    if not isinstance(chunk, _MixedSessions):
+        return chunk.items
+    return [
+        NodeSession(*msgspec.structs.astuple(each)) if ends_with_node else each
+        for each, ends_with_node in zip(chunk.items, chunk.end_with_node, strict=True)
+    ]
 
 
 def _encoded_bytes(item: object) -> int:
@@ -199,7 +220,7 @@ class Reader:
                 for folder, position in chunk.items:
                     store.load_stamp(folder, position)
             case _Sessions():
-                store.sessions.update({each.id: each for each in chunk.items})
+                store.sessions.update({each.id: each for each in _sessions_in(chunk)})
             case _Delays():
                 for part in chunk.items:
                     store.load_delay(part)

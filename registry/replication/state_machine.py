@@ -32,7 +32,7 @@ class ReplicatedCatalog(CatalogMachine):
         self, limits: Limits = LIMITS, key_limits: KeyLimits = KEY_LIMITS
     ) -> None:
         super().__init__(limits)
-        self.keys = KeysMachine(key_limits)
+        self.keys = KeysMachine(key_limits, lambda: self.catalog.rules)
         self.locks = LocksMachine(self.catalog, lambda: self._state)
         # How many keys the last restored snapshot lacked. Only a backup can lack any.
         self.keys_left_out = 0

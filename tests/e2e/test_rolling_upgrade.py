@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext, suppress
 from functools import partial
 from itertools import cycle, islice
@@ -111,6 +111,8 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 others.add_instances(replica.url)
                 crowds.register_again(replica.url)
                 crowds.wait_as_released(replica.url)
+            if old_schema >= KEYS:
+                open_session_of_node(replica.url)
             if team:
                 team.write(replica.url)
                 for url in urls:
@@ -160,6 +162,8 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 else:
                     assert set_key().body == b"true"
                     assert ask(urls[2], "/v1/kv/a?raw").body == b"1"
+                if old_schema == KEYS:
+                    only_new_sessions_end_with_their_node(urls)
                 assert sync()["term"] > 0
                 assert ask(urls[0], "/outages").status == 200
                 assert stored_check_of_another_port(urls[0])["lenient"]
@@ -188,6 +192,20 @@ def test_upgrade_from_a_released_version_loses_nothing(
     refused = [reply for one in clients for reply in one.refused]
     assert [reply for reply in refused if not may_be_repeated(reply)] == []
     tell(f"upgrade from {release}: {len(load.acknowledged_s)} writes, none lost")
+
+
+def open_session_of_node(url: str) -> None:
+    create = partial(ask, url, "/v1/session/create", method="PUT", body={"Node": "vm"})
+    wait_until(lambda: create().status == 200, "the session")
+
+
+def only_new_sessions_end_with_their_node(urls: Sequence[str]) -> None:
+    """Each replica must agree, whichever version has applied the older sessions."""
+    older = ask(urls[0], "/v1/session/node/vm").body
+    for url in urls:
+        open_session_of_node(url)
+        assert ask(url, "/v1/agent/force-leave/vm", method="PUT").status == 200
+        assert ask(url, "/v1/session/node/vm").body == older != b"[]"
 
 
 def stored_check_of_another_port(url: str) -> Any:

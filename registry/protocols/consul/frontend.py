@@ -34,8 +34,8 @@ class ConsulFrontend(Frontend):
     def mount(self) -> Mount:
         context = self._context
         cluster = ClusterPaths(context)
-        catalog = CatalogPaths(context, self._queries, cluster.replicas)
-        writes = Writes(context, cluster.replicas)
+        catalog = CatalogPaths(context, self._queries)
+        writes = Writes(context)
         own = [*AgentPaths(context).routes(), *cluster.routes(), *writes.routes()]
         placed = partial(
             conventions.in_datacenter,

@@ -131,11 +131,18 @@ class KeyWrites(KeysListener):
             why = error.detail or error.title
         raise OutcomeUnknown(f"only a part of the tree is deleted: {why}")
 
-    async def open_session(self, terms: Terms, deadline_s: float) -> str:
+    async def open_session(
+        self, terms: Terms, deadline_s: float, *, ends_with_node: bool
+    ) -> str:
         """Begin a session, and return its id."""
         session_id = str(UUID(bytes=secrets.token_bytes(16)))
         at_ms = self._context.clock.wall_ms()
-        command = OpenSession(session_id=session_id, terms=terms, at_ms=at_ms)
+        command = OpenSession(
+            session_id=session_id,
+            terms=terms,
+            at_ms=at_ms,
+            ends_with_node=ends_with_node,
+        )
         self.within_limits(await self._propose(command, deadline_s))
         return session_id
 

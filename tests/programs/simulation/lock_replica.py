@@ -10,7 +10,7 @@ from typing import Any
 from cluster import offline
 from cluster.ledger import Ledger
 from cluster.state_machine import POSITIONS_PER_INDEX
-from registry.catalog.commands import SCHEMA
+from registry.catalog.commands import KEYS, SCHEMA
 from registry.catalog.machine import CatalogMachine
 from registry.keys.commands import TYPE_OFFSET
 from registry.locks import commands
@@ -73,7 +73,7 @@ class Backup:
     @classmethod
     def from_before_locks(cls) -> "Backup":
         """Return what the cluster saved when it was empty, and not upgraded yet."""
-        return cls("old schema", list(ReplicatedCatalog().snapshot()), SCHEMA - 1)
+        return cls("old schema", list(ReplicatedCatalog().snapshot()), KEYS - 1)
 
     def restore(
         self,

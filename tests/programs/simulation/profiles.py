@@ -9,7 +9,11 @@ from enum import Enum
 from random import Random
 
 from cluster.config import KIB, Limits, Timing
-from tests.programs.simulation.versions import BEFORE_SEPARATION, NEWEST_OLD, OLD
+from tests.programs.simulation.versions import (
+    BEFORE_SEPARATION,
+    BEFORE_SYNC_RIGHTS,
+    OLD,
+)
 from tests.support.simulation.network import Weather
 
 Range = tuple[float, float]
@@ -248,7 +252,7 @@ def draw_for_instances(
         upgrades=True,
         upgraded_within=random.choice((0.3, 0.6, 1.1)),
         faults={**drawn.faults, "roll_back": 2.0, "finalize": 20.0},
-        old_schema=NEWEST_OLD if random.random() < 0.25 else BEFORE_SEPARATION,
+        old_schema=BEFORE_SYNC_RIGHTS if random.random() < 0.25 else BEFORE_SEPARATION,
     )
 
 
@@ -261,7 +265,7 @@ def draw_for_syncs(
     if random.random() < UPGRADED:
         return draw_for_instances(profile, random, nodes=nodes, seconds=seconds)
     drawn = _draw_with_services(profile, random, nodes=nodes, seconds=seconds)
-    return replace(drawn, clients=2, old_schema=NEWEST_OLD)
+    return replace(drawn, clients=2, old_schema=BEFORE_SYNC_RIGHTS)
 
 
 def draw_for_outages(

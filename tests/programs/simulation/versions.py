@@ -5,16 +5,15 @@ it, so that any workload can be run in a cluster that is being upgraded.
 """
 
 from cluster.state_machine import UnknownCommand
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
-from tests.support.releases import SCHEMAS
+from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, SYNC_RIGHTS
 
 # The schema of a cluster that has none yet, and of all where there are no upgrades.
 FIRST = 1
 # The schemas that the two versions understand: those of 0.1.0, and of today.
 OLD, NEW = 5, SCHEMA
-# Some workloads begin in the newest release with an older schema instead, or in the
-# last schema without separate instances, whose upgrade splits what is stored.
-NEWEST_OLD = max(schema for schema in SCHEMAS.values() if schema < NEW)
+# Some workloads begin just before a schema that changes their rules instead: that of
+# the rights of syncs, or that of separate instances, which splits what is stored.
+BEFORE_SYNC_RIGHTS = SYNC_RIGHTS - 1
 BEFORE_SEPARATION = SEPARATE_INSTANCES - 1
 
 # What an old version says when it stops for a newer schema.

@@ -14,7 +14,7 @@ from registry.keys.commands import (
     Verb,
 )
 from registry.keys.limits import KeyLimits
-from registry.keys.records import LockDelay, Pair, Session
+from registry.keys.records import LockDelay, NodeSession, Pair, Session
 
 Pairs = dict[str, Pair]
 
@@ -65,7 +65,8 @@ class NaiveKeys:
             return Code.SESSION_ID_TAKEN
         if len(taken) >= self.limits.sessions:
             return Code.TOO_MANY_SESSIONS
-        session = Session(command.session_id, command.terms, at, at, command.at_ms)
+        kind = NodeSession if command.ends_with_node else Session
+        session = kind(command.session_id, command.terms, at, at, command.at_ms)
         self.sessions[session.id] = session
         return Code.OK
 

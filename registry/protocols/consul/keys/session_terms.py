@@ -20,7 +20,7 @@ MAX_CHECKS = 16
 AGENT_CHECK = "serfHealth"
 
 
-def terms_of(document: Document, owner: str, usual_node: str) -> Terms:
+def terms_of(document: Document, owner: str) -> Terms:
     """Return the terms without their ties. Raises subclasses of BadRequest."""
     judge_session(document)
     behavior, ttl_text = _text(document, "Behavior"), _text(document, "TTL")
@@ -38,7 +38,7 @@ def terms_of(document: Document, owner: str, usual_node: str) -> Terms:
         deletes_keys=behavior == "delete",
         owner=owner,
         name=_text(document, "Name"),
-        node=_text(document, "Node") or usual_node,
+        node=_text(document, "Node"),
         ttl_text=ttl_text,
         node_checks=node_checks,
         service_checks=tuple([_text(each, "ID") for each in of_services]),

@@ -12,6 +12,7 @@ from registry.http.reading.json_body import optional_object
 from registry.http.request import Request
 from registry.http.warnings import bounded, header_of
 from registry.keys.records import Session, Tie
+from registry.protocols.consul import agents
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import (
     boolean_reply,
@@ -19,6 +20,7 @@ from registry.protocols.consul.keys.documents import (
     session_document,
 )
 from registry.protocols.consul.keys.long_lists import piece_of
+from registry.protocols.consul.keys.node_sessions import ends_with_node
 from registry.protocols.consul.keys.queries import Queries
 from registry.protocols.consul.keys.session_checks import tie_to
 from registry.protocols.consul.keys.session_terms import check_ids, terms_of
@@ -54,14 +56,19 @@ class SessionPaths:
         terms = terms_of(
             Document(sent, warn=warnings.append),
             owner="" if grant is None else grant.name,
-            usual_node=client.machine if client.has_own_agent else context.node_id,
         )
+        own_node = terms.node or (client.machine if client.has_own_agent else "")
+        terms = replace(terms, node=own_node or agents.node_of(client, context))
         if named := check_ids(terms):
             await context.barriers.barrier(context.deadline_s())
-            terms = replace(terms, ties=self._ties(request, named, terms.node, client))
+            terms = replace(terms, ties=self._ties(request, named, own_node, client))
         elif not terms.lasts_s:
             warnings.append(_NEVER_ENDS)
-        session_id = await context.key_writes.open_session(terms, context.deadline_s())
+        session_id = await context.key_writes.open_session(
+            terms,
+            context.deadline_s(),
+            ends_with_node=ends_with_node(terms, context, is_own_node=bool(own_node)),
+        )
         # Only in a header: clients expect no further field in the body, and the readers
         # of `GET /why` need no right for keys.
         headers = tuple(header_of(bounded(warnings)).items())
@@ -72,7 +79,7 @@ class SessionPaths:
     ) -> tuple[Tie, ...]:
         """Look on the named node first, and then on the client's machine."""
         catalog, clients = self._context.catalog, [client]
-        if node != self._context.node_id:
+        if node not in ("", self._context.node_id):
             clients.insert(0, Client(node=node))
         known = (
             *rights.patterns(request, Right.REGISTER),

@@ -26,6 +26,7 @@ from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.http.watchers import HAS_WAITED
 from registry.protocols.consul import conventions, nodes
+from registry.protocols.consul.agents import is_replica, node_of, replicas
 from registry.protocols.consul.conventions import contact_headers, query_headers
 from registry.protocols.consul.reading import options, queries
 from registry.protocols.consul.reading.callers import Callers
@@ -75,13 +76,8 @@ _STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
 class CatalogPaths:
     """In lists of several services, a token sees only those that it may discover."""
 
-    def __init__(
-        self,
-        context: Context,
-        cache: QueryCache,
-        replicas: Callable[[], tuple[tuple[str, str], ...]],
-    ) -> None:
-        self._replicas = replicas
+    def __init__(self, context: Context, cache: QueryCache) -> None:
+        self._replicas = partial(replicas, context)
         self._context = context
         self._catalog = context.catalog
         self._datacenter = context.config.consul.datacenter
@@ -154,17 +150,16 @@ class CatalogPaths:
         answer = self._cache.answer_now(live)
         return None if answer is None else self._reply(answer, "stale")
 
-    def _own_node(self, request: Request) -> str:
-        """Return the node of the client's own agent; empty if it has none."""
-        client = client_of(request, self._context.config)
-        return client.machine if client.has_own_agent else ""
-
     def _of_node(self, query: Query, request: Request) -> Query:
         """Aim a query at the node in the path, which `agent/self` may have named."""
-        node, own = request.match_info["node"].lower(), self._own_node(request)
+        node = request.match_info["node"].lower()
         if query.is_remote:
             may_be_id = bool(_NODE_ID.fullmatch(node))
             return structs.replace(query, node=node, is_by_id=may_be_id)
+        client = client_of(request, self._context.config)
+        own = node_of(client, self._context)
+        if not client.has_own_agent and is_replica(own, self._context):
+            own = ""
         agents = tuple(
             (name, host)
             for name, host in (*self._replicas(), (own, own))
@@ -182,8 +177,9 @@ class CatalogPaths:
     def _with_own_node(
         self, request: Request, live: LiveQuery, answer: QueryResult
     ) -> QueryResult:
-        """Add the client's node here, so that all clients still share one query."""
-        own = self._own_node(request)
+        """Add a client's own agent here, so that all clients still share one query."""
+        client = client_of(request, self._context.config)
+        own = client.machine if client.has_own_agent else ""
         is_missing = own and not live.is_dropped and not live.shows((own,))
         for _, node in live.query.items(agent_entry(own, own)) if is_missing else ():
             first, *rest = answer.pieces
@@ -203,6 +199,9 @@ class CatalogPaths:
         is_health = listing is queries.HEALTH_SERVICE
         has_tags = is_health or listing is queries.CATALOG_SERVICE
         there = conventions.other_datacenter(request, self._datacenter)[1].lower()
+        # Only these short lists differ by the right to register. Gateways share others.
+        is_of_node = listing is queries.ALL_CHECKS and "node" in path
+        has_definitions = is_of_node or listing is queries.CHECKS
         query = Query(
             listing,
             there or self._datacenter,
@@ -214,6 +213,7 @@ class CatalogPaths:
             filter=options.filter_of(request, listing.fields),
             is_pretty="pretty" in request.query,
             readable=options.readable(request),
+            registrable=options.registrable(request) if has_definitions else (),
             agents=self._replicas() if listing is queries.NODES and not there else (),
             is_remote=bool(there),
         )

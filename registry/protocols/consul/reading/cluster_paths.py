@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import partial
-from urllib.parse import urlsplit
 
 from aiohttp import web
 
@@ -10,6 +9,7 @@ from registry.addresses import host_port
 from registry.http.access.rules import KNOWN, OPEN
 from registry.http.mounts import Route
 from registry.ports import ClusterView, MemberView
+from registry.protocols.consul import agents
 from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading.documents import Document, node_id
 from registry.protocols.consul.writing.origin import client_of
@@ -28,9 +28,9 @@ class ClusterPaths:
 
     def __init__(self, context: Context) -> None:
         self._view = context.view
-        self._config = context.config
+        self._context = context
         self._datacenter = context.config.consul.datacenter
-        self._usual_port = context.config.bind_address.port
+        self._address = partial(agents.address_of, context=context)
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers."""
@@ -46,11 +46,6 @@ class ClusterPaths:
             Route("GET", "/v1/agent/members", self._members, KNOWN),
             Route("GET", "/v1/agent/self", self._self, KNOWN),
         ]
-
-    def replicas(self) -> tuple[tuple[str, str], ...]:
-        """Return the name and the host of each replica."""
-        members = self._view().members
-        return tuple(sorted((m.node_id, self._address(m)[0]) for m in members))
 
     async def _read(
         self, document: Callable[[ClusterView], object], request: web.Request
@@ -73,13 +68,12 @@ class ClusterPaths:
         return json_response(request, members)
 
     async def _self(self, request: web.Request) -> web.Response:
-        """Describe this replica; under the client's name if that has its own agent."""
-        view, client = self._view(), client_of(request, self._config)
+        """Describe this replica, under the name and address of the client's agent."""
+        view, client = self._view(), client_of(request, self._context.config)
         own = (self._member(m) for m in view.members if m.node_id == view.node_id)
-        name, member = view.node_id, next(own, {})
-        if client.has_own_agent:
-            name = client.machine
-            member |= {"Name": name, "Addr": name}
+        name, member = agents.node_of(client, self._context), next(own, {})
+        if client.has_own_agent or name != view.node_id:
+            member |= {"Name": name, "Addr": client.machine}
         return json_response(request, self._agent(view, name, member))
 
     def _agent(self, view: ClusterView, name: str, member: Document) -> Document:
@@ -129,10 +123,3 @@ class ClusterPaths:
             "DelegateMax": 5,
             "DelegateCur": 4,
         }
-
-    def _address(self, member: MemberView) -> tuple[str, int]:
-        """Return where a member serves HTTP; a guess if it has not said so."""
-        url = urlsplit(member.advertise)
-        if not url.hostname:
-            return member.node_id, self._usual_port
-        return url.hostname, url.port or (443 if url.scheme == "https" else 80)

@@ -18,8 +18,9 @@ from registry.http.reading import explanations, parse
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
-from registry.protocols.consul import remote
+from registry.protocols.consul import agents, remote
 from registry.protocols.consul.conventions import NOT_COPIED, PREFIX
+from registry.protocols.consul.keys.node_sessions import end_sessions
 from registry.protocols.consul.writing import (
     changes,
     check_writes,
@@ -60,10 +61,7 @@ _Judge = Callable[[Document], None]
 class Writes:
     """The PUT paths of one replica."""
 
-    def __init__(
-        self, context: Context, replicas: Callable[[], Sequence[tuple[str, str]]]
-    ) -> None:
-        self._replicas = replicas
+    def __init__(self, context: Context) -> None:
         self._context = context
 
     def routes(self) -> list[Route]:
@@ -146,20 +144,22 @@ class Writes:
 
     async def _leave(self, request: Request) -> Reply:
         request[parse.SUBJECT] = {"node": self._client(request).machine}
-        await leaving.leave(self._writer(request))
-        return Reply()
+        writer = self._writer(request)
+        doubt = await leaving.leave(writer)
+        return Reply(200, await end_sessions(request, writer, doubt))
 
     async def _force_leave(self, request: Request) -> Reply:
         node = request.match_info["node"]
         request[parse.SUBJECT] = {"node": node[: limits.MAX_HOST_LENGTH]}
-        if any(name.lower() == node.lower() for name, _ in self._replicas()):
+        if agents.is_replica(node, self._context):
             raise InvalidField(
                 f"{shown(node)} is a replica: use `registry member remove`",
                 field="node",
             )
         remote.refuse_node(self._context.catalog, node, _may_see(request))
-        await leaving.leave(self._writer(request, node))
-        return Reply()
+        writer = self._writer(request, node)
+        doubt = await leaving.leave(writer)
+        return Reply(200, await end_sessions(request, writer, doubt))
 
     async def _add_check(self, request: Request) -> Reply:
         definition = await self._body(request, spelling.judge_check)
@@ -253,7 +253,9 @@ class Writes:
         remote.refuse_node(self._context.catalog, node, _may_see(request))
         # A replica's node also shows what is at its host, so ids are searched there.
         hosts = [
-            host for name, host in self._replicas() if name.lower() == node.lower()
+            host
+            for name, host in agents.replicas(self._context)
+            if name.lower() == node.lower()
         ]
         for writer in [self._writer(request, each) for each in (node, *hosts)]:
             # As in Consul, it is no error if there is nothing to remove.
@@ -264,6 +266,8 @@ class Writes:
                     await check_writes.remove(writer, check_id)
                 else:
                     await node_writes.deregister(writer)
+                    warning = await end_sessions(request, writer)
+                    return Reply(200, (*_TRUE.headers, *warning), _TRUE.body)
                 break
         return _TRUE
 

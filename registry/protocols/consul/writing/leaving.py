@@ -23,11 +23,14 @@ from registry.services.left_machines import is_vacant
 from registry.services.machines import is_maintenance
 
 
-async def leave(writer: Writer) -> None:
-    """End what the machine has written on the agent's paths, as far as it may."""
+async def leave(writer: Writer) -> str:
+    """End what the machine has written on the agent's paths, as far as it may.
+
+    Return why its programs may still run; empty if nothing says so.
+    """
     writer.rights.permit_any()
     await writer.catch_up()
-    machine = writer.client.machine
+    machine, doubt = writer.client.machine, _doubt(writer)
     records = [
         r for r in writer.machines().records(machine) if _is_of_agent(r, machine)
     ]
@@ -48,6 +51,30 @@ async def leave(writer: Writer) -> None:
                 "a maintenance stays, as `registry machine maintenance` or a token for"
                 " other services has begun it"
             )
+    return doubt
+
+
+def _doubt(writer: Writer) -> str:
+    """All services count here, or a narrow token would take a machine for dead."""
+    client, catalog = writer.client, writer.catalog
+    machine = host_value(client.machine)
+    sent = list(Client(client.origin or machine).registrations(catalog))
+    if not writer.context.config.consul.agent_per_machine and any(
+        host_value(annotations.node_name(r)) != machine for r in sent
+    ):
+        return "its services have other addresses, so a proxy may hide other machines"
+    if client.node:
+        records = (each.registration for each in catalog.machine_records(machine))
+        for r in (*sent, *client.registrations(catalog), *records):
+            # The checks of `catalog/register` are never run, so they prove nothing.
+            if not annotations.is_of_catalog(r) and _passes(writer, r):
+                return "its checks pass, so it may still run"
+    return ""
+
+
+def _passes(writer: Writer, r: Registration) -> bool:
+    states = {result.state for result in writer.catalog.results(r.service_id)}
+    return bool(states) and CheckState.FAILING not in states
 
 
 def _is_of_agent(record: Registration, machine: str) -> bool:
@@ -71,8 +98,7 @@ def _is_due(writer: Writer, records: list[Registration], r: Registration) -> boo
     if _waits_for_checks(writer, records, r):
         return _ending_soon(r) != r.checks
     client = writer.client
-    states = {result.state for result in writer.catalog.results(r.service_id)}
-    if client.node and states and CheckState.FAILING not in states:
+    if client.node and _passes(writer, r):
         return False  # As in Consul, force-leave spares a living machine.
     node = annotations.node_name(r)
     return client.has_own_agent or host_value(node) == host_value(client.machine)

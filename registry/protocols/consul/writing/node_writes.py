@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
 
 from registry.addresses import canonical_host
 from registry.errors import NotPermitted, Overloaded
@@ -15,11 +16,13 @@ from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.writes import repeated
 from registry.services.machines import is_maintenance
 
-# Registrations that one request for a whole node ends or moves.
+# The registrations, or sessions, that one request for a whole node ends or moves.
 MAX_OF_A_NODE = 1_000
 # Beyond so many records, a service's node gets none. Some registrators name a new node
 # for each pod and never deregister it, which must not fill the catalog.
 MAX_DESCRIBED_NODES = 100_000
+
+T = TypeVar("T")
 
 
 async def register(
@@ -132,18 +135,19 @@ async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
 
 
 async def for_each(
-    found: Sequence[Registration],
-    write: Callable[[Registration], Awaitable[None]],
+    found: Sequence[T],
+    write: Callable[[T], Awaitable[None]],
     done: str,
+    what: str = "services",
 ) -> None:
-    """Write to the services of a node together. ``done`` is for the message."""
+    """Write to the items of a node together. The two texts are for the message."""
     writes = map(write, found[:MAX_OF_A_NODE])
     for result in await asyncio.gather(*writes, return_exceptions=True):
         if result is not None:
             raise result
     if len(found) > MAX_OF_A_NODE:
         raise Overloaded(
-            f"{MAX_OF_A_NODE} services of the node were {done}: send the request again"
+            f"{MAX_OF_A_NODE} {what} of the node were {done}: send the request again"
             " for the others"
         )
 

@@ -38,6 +38,11 @@ def origin_of(request: Request, config: Config) -> str:
     return canonical_host(own) if own else address
 
 
+def own_machine(config: Config) -> str:
+    """Return the machine of a client that calls this replica at localhost."""
+    return canonical_host(_own_host(config) or machine_at(SOCKET))
+
+
 def _address_of(request: Request) -> str:
     """Return the address of the client: the first that a proxy names, or its own."""
     named = named_address(request.headers) if is_forwarded(request) else ""

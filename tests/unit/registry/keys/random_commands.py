@@ -53,7 +53,12 @@ def draw(random: Random, store: Store) -> AnyKeyCommand:
                 deletes_keys=pick((True, False)),
                 owner=pick(CLIENTS),
             )
-            return OpenSession(session_id=session_id, terms=terms, at_ms=7)
+            return OpenSession(
+                session_id=session_id,
+                terms=terms,
+                at_ms=7,
+                ends_with_node=not terms.lasts_s,
+            )
         case 2:
             return RenewSession(session_id=session_id, client=client)
         case 3:

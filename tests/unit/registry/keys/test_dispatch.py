@@ -13,6 +13,7 @@ from registry.keys.commands import (
     TYPE_OFFSET,
     TYPE_PREFIX,
     AnyKeyCommand,
+    OpenSession,
     Operation,
     Transact,
     Verb,
@@ -46,7 +47,7 @@ def test_the_bytes_at_the_offset_tell_the_machine_of_every_command(text):
 
 
 def test_every_command_has_a_handler():
-    assert {Transact, *machine._HANDLERS} == set(KEY_COMMANDS)
+    assert {Transact, OpenSession, *machine._HANDLERS} == set(KEY_COMMANDS)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import gc
 
 import pytest
 
-from registry.catalog.commands import SCHEMA
+from registry.catalog.commands import KEYS
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.keys import snapshot
@@ -46,10 +46,10 @@ def test_locks_alone_leave_no_keys_out():
 
 
 def test_before_schema_12_a_snapshot_has_only_the_catalog_even_after_a_restore():
-    log = LockDriver(SCHEMA - 1)
+    log = LockDriver(KEYS - 1)
     log.register("anna", tags=("leader",))
 
-    for each in (log, restored(log.chunks(), SCHEMA - 1)):
+    for each in (log, restored(log.chunks(), KEYS - 1)):
         assert each.chunks() == list(CatalogMachine.snapshot(each.machine))
 
 

@@ -1,0 +1,48 @@
+"""The nodes that are agents: each replica, and the machine of each client.
+
+Programs ask whether a session's node is their agent's node, to learn whether they hold
+a lock. So machines must get different names even on the shared agent, and a machine
+should get the same name from every replica.
+"""
+
+from urllib.parse import urlsplit
+
+from registry.catalog.indexes import host_value
+from registry.ports import MemberView
+from registry.protocols.consul.writing.ids import Client
+from registry.protocols.consul.writing.origin import own_machine
+from registry.protocols.frontend import Context
+
+
+def node_of(client: Client, context: Context) -> str:
+    """Return the node of a client's agent, which is also that of its sessions.
+
+    That is the client's address. On the shared agent, a replica's machine has the name
+    of that replica instead.
+    """
+    machine = client.machine
+    if client.has_own_agent:
+        return machine
+    if machine == own_machine(context.config):
+        return context.node_id
+    there = (name for name, host in replicas(context) if host_value(host) == machine)
+    return next(there, machine)
+
+
+def replicas(context: Context) -> tuple[tuple[str, str], ...]:
+    """Return the name and the host of each replica."""
+    members = context.view().members
+    return tuple(sorted((m.node_id, address_of(m, context)[0]) for m in members))
+
+
+def is_replica(node: str, context: Context) -> bool:
+    """True if a node has the name of a replica."""
+    return any(m.node_id.lower() == node.lower() for m in context.view().members)
+
+
+def address_of(member: MemberView, context: Context) -> tuple[str, int]:
+    """Return where a member serves HTTP; a guess if it has not said so."""
+    url = urlsplit(member.advertise)
+    if not url.hostname:
+        return member.node_id, context.config.bind_address.port
+    return url.hostname, url.port or (443 if url.scheme == "https" else 80)

@@ -1,0 +1,73 @@
+"""Which sessions end when their machine leaves, or is removed.
+
+Ending the session of a living holder makes two holders. So a session ends only if its
+node certainly stands for one machine. On the shared agent, the client's address does
+not, as NAT may hide many machines. Neither does the name of a replica.
+
+This is decided when the session begins, because the settings and the replicas may have
+changed by the time that its node goes.
+"""
+
+from registry.catalog.indexes import host_value
+from registry.http.access.grants import Right
+from registry.http.answers import Headers
+from registry.http.request import Request
+from registry.http.warnings import header_of
+from registry.keys.records import NodeSession, Session, Terms
+from registry.keys.sessions import may_destroy
+from registry.protocols.consul import agents
+from registry.protocols.consul.keys import rights
+from registry.protocols.consul.writing.node_writes import for_each
+from registry.protocols.consul.writing.writer import FINALIZE, Writer
+from registry.protocols.frontend import Context
+
+_UNBOUND = (
+    "only a session that named its Node, or had an agent of its own, ends with the"
+    f" machine, and only if it began after {FINALIZE}"
+)
+_FOREIGN = "the token may not destroy them"
+
+
+def ends_with_node(terms: Terms, context: Context, *, is_own_node: bool) -> bool:
+    """``is_own_node``: the creator has named the node, or has an agent of its own.
+
+    A session with a TTL ends by itself, and its holder counts on that time.
+    """
+    return is_own_node and not (terms.lasts_s or agents.is_replica(terms.node, context))
+
+
+async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Headers:
+    """End the sessions of the writer's machine. The writer must have caught up.
+
+    ``doubt`` says why holders may still run there. Return a header that says why
+    sessions stay. ``GET /why`` must not show it, as its readers need no right for keys.
+    """
+    context, node = writer.context, writer.client.machine
+    if not rights.patterns(request, Right.READ_KEYS):
+        return ()
+    if agents.is_replica(node, context):
+        doubt = "it has the name of a replica"
+    client = rights.client_name(request)
+    writable = rights.patterns(request, Right.WRITE_KEYS)
+    store, wanted = context.keys.store, host_value(node)
+    due: list[Session] = []
+    lane = context.pacer.lane("sessions of a node")
+    reasons: set[str] = set()
+    async for session in lane.paced(list(store.sessions.values())):
+        if session.terms.lasts_s or host_value(session.terms.node) != wanted:
+            continue
+        if doubt or not isinstance(session, NodeSession):
+            reasons.add(doubt or _UNBOUND)
+        elif writable and may_destroy(store, session, client, writable):
+            due.append(session)
+        else:
+            reasons.add(_FOREIGN)
+
+    async def end(session: Session) -> None:
+        await context.key_writes.destroy(
+            session.id, client, writable, writer.deadline_s
+        )
+
+    await for_each(due, end, "ended", "sessions")
+    texts = [f"sessions stay until session/destroy: {why}" for why in sorted(reasons)]
+    return tuple(header_of(texts).items())
