@@ -1,0 +1,132 @@
+"""What schema 13 writes over a snapshot of schema 12.
+
+Missing files are written by ``python -m tests.formats.test_catalog_schema_13``.
+"""
+
+from pathlib import Path
+
+import msgspec
+
+from registry.catalog import commands, outcomes, snapshot
+from registry.catalog.outcomes import Code
+from registry.keys import commands as key_commands
+from registry.keys.records import NodeSession, Session, Terms, Tie
+from registry.locks import commands as lock_commands
+from registry.replication.state_machine import ReplicatedCatalog
+from tests.support.one_by_one import apply_one
+from tests.support.oracles import catalog_invariants, key_invariants, lock_invariants
+from tests.support.registrations import register_command
+
+FOLDER = Path(__file__).parent / "catalog_schema_13"
+LOG, SNAPSHOT = FOLDER / "log.msgpack", FOLDER / "snapshot.msgpack"
+FORMER = FOLDER.with_name("catalog_schema_12") / "snapshot.msgpack"
+AT_MS, FIRST_INDEX = 1_800_000_100_000, 700
+TERMS = Terms(lock_delay_s=15.0, owner="anna", node="host-1")
+
+
+def _open(session_id, *, ends_with_node=True):
+    return key_commands.OpenSession(
+        session_id=session_id, terms=TERMS, at_ms=AT_MS, ends_with_node=ends_with_node
+    )
+
+
+def _leader_moves(name):
+    terms = Terms(15.0, ties=(Tie(name, listed_in=name),), owner="anna/id")
+    return (
+        register_command(name, name, host="10.0.13.1", port=80, at_ms=AT_MS),
+        lock_commands.TakeLock(session_id=f"leader:{name}", terms=terms, at_ms=AT_MS),
+        register_command(name, name, host="10.0.13.2", port=80, at_ms=AT_MS),
+    )
+
+
+EARLY_MOVE = _leader_moves("moved-early")
+# That leader moves away and back.
+BEFORE = (_open("early"), *EARLY_MOVE, EARLY_MOVE[0])
+AFTER = (
+    _open("of-node"),
+    _open("shared", ends_with_node=False),
+    key_commands.RenewSession(session_id="of-node"),
+    *_leader_moves("moved"),
+)
+EVERY = (*BEFORE, *AFTER)
+FINALIZED = FIRST_INDEX + len(BEFORE)
+
+
+def _read(path):
+    return msgspec.msgpack.decode(path.read_bytes(), type=list[bytes])
+
+
+def _decoded(command):
+    for module in (key_commands, lock_commands):
+        if command.startswith(module.TYPE_PREFIX, key_commands.TYPE_OFFSET):
+            return module.decode(command)
+    return commands.decode(command)
+
+
+def _restored(path):
+    machine = ReplicatedCatalog()
+    list(machine.restore(iter(_read(path))))
+    return machine
+
+
+def _schema_of(machine):
+    header = next(iter(machine.snapshot()))
+    return msgspec.msgpack.decode(header, type=snapshot.Header).schema
+
+
+def _upgraded():
+    machine = _restored(FORMER)
+    for index, command in enumerate(_read(LOG), FIRST_INDEX):
+        if index == FINALIZED:
+            assert _schema_of(machine) == 12
+            list(machine.restore(iter(list(machine.snapshot()))))
+        machine.agreed(12 if index < FINALIZED else 13)
+        assert outcomes.decode(apply_one(machine, index << 8, command)).code is Code.OK
+        machine.applied(index)
+    return machine
+
+
+def test_the_commands_of_schema_13_keep_their_meaning():
+    assert list(map(_decoded, _read(LOG))) == list(EVERY)
+
+
+def test_the_log_leads_to_the_stored_snapshot():
+    machine, stored = _upgraded(), _restored(SNAPSHOT)
+
+    assert list(machine.snapshot()) == list(stored.snapshot()) == _read(SNAPSHOT)
+    assert _schema_of(machine) == 13
+    catalog_invariants.check(stored.state)
+
+
+def test_the_stored_sessions_keep_their_meaning():
+    store = _restored(SNAPSHOT).keys.store
+
+    key_invariants.check(store)
+    assert [(each.id, type(each)) for each in store.sessions.values()] == [
+        ("lives", Session),
+        ("early", Session),
+        ("of-node", NodeSession),
+        ("shared", Session),
+    ]
+    assert store.sessions["of-node"] == NodeSession(
+        "of-node", TERMS, FINALIZED << 8, (FINALIZED + 2) << 8, AT_MS
+    )
+
+
+def test_only_a_move_after_the_upgrade_has_ended_a_lead():
+    machine = _restored(SNAPSHOT)
+    early, moved = map(machine.catalog.election, ("moved-early", "moved"))
+
+    lock_invariants.check(machine)
+    assert early.end is None
+    assert (moved.end, moved.address) == ("not_listed", "10.0.13.1:80")
+    assert "leader:moved" in machine.locks.store.delays
+
+
+if __name__ == "__main__":
+    FOLDER.mkdir(exist_ok=True)
+    encode = msgspec.msgpack.encode
+    if not LOG.exists():
+        LOG.write_bytes(encode(list(map(encode, EVERY))))
+    if not SNAPSHOT.exists():
+        SNAPSHOT.write_bytes(encode(list(_upgraded().snapshot())))
