@@ -3,6 +3,7 @@
 Consul copies its agent's state to its catalog a moment later, so reads are awaited.
 """
 
+import random
 import socket
 import subprocess
 import threading
@@ -21,6 +22,7 @@ import httpx
 import orjson
 import pytest
 
+from registry.protocols.consul.durations import duration
 from tests.clients.consul_server import start_consul
 from tests.clients.running import END_S, installed
 from tests.support.processes.cluster import process_cluster
@@ -404,3 +406,30 @@ def test_a_service_is_removed_from_the_node_that_shows_it(server: Server) -> Non
     server.put("catalog/deregister", {"Node": name, "ServiceID": "stale"})
 
     assert server.get("catalog/service/stale") == []
+
+
+def test_definitions_come_back_with_durations_as_go_writes_them(server: Server) -> None:
+    chance = random.Random(0)
+    sent = [chance.randint(1, 9999) * 10 ** chance.randrange(12) for _ in range(100)]
+    shown = {"90s": "1m30s", "0.5s": "500ms", "60m": "1h0m0s", "1500ns": "1.5\u00b5s"}
+    # The run against Consul proves that our function writes the same texts as Go.
+    shown |= {f"{ns}ns": duration(ns / 1e9) for ns in sent}
+    entry = {"Node": "timed", "Address": "192.0.2.9", "Service": {"Service": "timed"}}
+    server.put("catalog/register", entry)
+    assert server.get("health/checks/timed") == []
+    for text, wanted in shown.items():
+        definition = {"TCP": "db:1", "Interval": text}
+        check = {"CheckID": "t", "ServiceID": "timed", "Definition": definition}
+        server.put("catalog/register", entry | {"Check": check})
+        (found,) = server.get("health/checks/timed")
+        assert found["Definition"] == definition | {"Interval": wanted}
+    server.put("catalog/register", entry | {"Checks": []})
+    assert len(server.get("health/checks/timed")) == 1
+    server.put("catalog/deregister", {"Node": "timed"})
+
+
+def test_a_sessions_ttl_comes_back_as_it_was_sent(server: Server) -> None:
+    server.put("session/create", {"Name": "timed", "TTL": "90s", "LockDelay": "1s"})
+    (found,) = [one for one in server.get("session/list") if one["Name"] == "timed"]
+    assert (found["TTL"], found["LockDelay"]) == ("90s", 10**9)
+    server.put(f"session/destroy/{found['ID']}")

@@ -50,6 +50,8 @@ SINCE_0_3 = LATER_RELEASES[1:]
 SINCE_0_4 = LATER_RELEASES[2:]
 # The keys of these objects are a user's data, so another key is no new field.
 MAPS = ("metadata", "Meta", "TaggedAddresses", "Services", "/v1/catalog/services")
+# Up to 0.4.0, Consul's API wrote all durations in seconds.
+CORRECTED = [("86400s", "24h0m0s")]
 
 in_snapshot_and_log = pytest.mark.parametrize("place", ["saved", "logged"])
 
@@ -83,6 +85,8 @@ def differences(expected: Any, found: Any, *at: object) -> Iterator[str]:
             yield f"{place} had {len(expected)} items and has {len(found)}"
         for number, pair in enumerate(zip(expected, found, strict=False)):
             yield from differences(*pair, *at, number)
+    elif (expected, found) in CORRECTED:
+        return
     elif json.dumps(expected) != json.dumps(found):  # For Python, True equals 1.
         yield f"{place} was {expected!r} and is {found!r}"
 

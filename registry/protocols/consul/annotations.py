@@ -19,6 +19,9 @@ NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
 # "true" if a service of a node has sent no address, and so moves with its node.
 FOLLOWS_NODE = "consul.follows_node"
+# The address as `catalog/register` spelled it, if that is not its canonical form.
+# Terraform replaces a node whose address comes back in another letter case.
+SPELLING = "consul.spelling"
 # Only on the record of a node: its ID, and its tagged addresses as a JSON object.
 NODE_ID = "consul.node_id"
 NODE_TAGGED_ADDRESSES = "consul.node_tagged_addresses"
@@ -56,6 +59,18 @@ def json_object(described: InstanceDescription, key: str) -> dict[str, object]:
     except orjson.JSONDecodeError:
         return {}
     return found if isinstance(found, dict) else {}
+
+
+def spelling_of(address: str) -> str:
+    """Return the value of ``SPELLING`` for an address that a client has sent."""
+    bare = address.strip("[]")
+    return "" if bare == canonical_host(bare) else bare
+
+
+def as_spelled(described: InstanceDescription, host: str) -> str:
+    """Return a host as the client has spelled it."""
+    spelled = text(described, SPELLING)
+    return spelled if spelled and canonical_host(spelled) == host else host
 
 
 def consul_id(registration: Registration) -> str:

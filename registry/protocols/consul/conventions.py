@@ -35,6 +35,9 @@ INDEX_HEADER = "X-Consul-Index"
 _DATACENTER = ("dc", "datacenter")
 _PARTS = ("ns", "partition", "peer", "sameness-group")
 _PLACES = frozenset(_DATACENTER + _PARTS)
+# Go's client adds its datacenter to every request, and `consul watch` tests its
+# connection with this path. As in Consul, the answer is about the local agent.
+_OWN_AGENT = "/v1/agent/self"
 NOT_COPIED = (
     "its services can only be read here, under catalog/ and health/. Writes, keys,"
     " sessions and agents are not copied: ask the registry of that datacenter"
@@ -87,12 +90,14 @@ def in_datacenter(
 
     With ``reads_links``, the route's handler judges the datacenter.
     """
+    is_own_agent = route.path == _OWN_AGENT
 
     def handle(request: Request) -> Awaitable[Answer]:
         if _PLACES.isdisjoint(query := request.query):
             return route.handler(request)
         option, asked = other_datacenter(request, own)
-        if asked and not reads_links:
+        is_allowed = reads_links or (is_own_agent and catalog.has_link(asked.lower()))
+        if asked and not is_allowed:
             raise no_path(option, asked, own, catalog)
         for option in _PARTS:
             allowed = ("", "default", "*") if option in ("ns", "partition") else ("",)

@@ -261,3 +261,11 @@ async def test_followed_answers_equal_new_ones_after_random_changes(seed):
                 former, former_index = last.get(path, (body, index))
                 assert index > former_index or (index, body) == (former_index, former)
                 last[path] = body, index
+
+
+async def test_agent_describes_itself_to_a_client_of_a_linked_datacenter():
+    async with reader() as consul:
+        await Link(consul.api).report()
+        own = await consul.json("agent/self")
+        assert await consul.json("agent/self?dc=West") == own
+        assert (await consul.get("agent/self?dc=north")).status == 400

@@ -27,7 +27,8 @@ AGENT = (
 CATALOG = (
     b'{"Node":"n","Address":"10.0.0.1","NodeMeta":{"a":"b"},"Service":{"Service":"db",'
     b'"Port":5432},"Check":{"Name":"up","ServiceID":"db","Status":"passing",'
-    b'"Output":"fine"}}',
+    b'"Output":"fine","Definition":{"HTTP":"http://u:p@a/?key=1","Interval":"90s",'
+    b'"Header":{"A":["b"]},"Body":"c","TLSSkipVerify":true,"Timeout":5000}}}',
 )
 DURATIONS = (b"1h2m3.5s", b"-500ms", "1.\u00b5s".encode(), b"0")
 

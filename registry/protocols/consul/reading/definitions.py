@@ -1,16 +1,20 @@
 """A check's ``Definition``, for clients that may register it. Pure.
 
-Headers, bodies and the query of a URL may hold secrets, so they are never shown.
+The headers, body and query of a probe may hold secrets, so they are never shown.
 """
 
 from registry.addresses import host_port
 from registry.model import NamedCheck, Registration
-from registry.protocols.consul.reading.documents import Document, duration
-from registry.texts.redaction import HIDDEN, redact
+from registry.protocols.consul.durations import duration
+from registry.protocols.consul.reading.documents import Document
+from registry.protocols.consul.writing.definitions import stored_definition
+from registry.texts.redaction import redact_query
 
 
 def definition_of(check: NamedCheck, owner: Registration) -> Document:
     """Return the fields that are in force, under the keys that set them."""
+    if stored := stored_definition(check):
+        return stored
     found: Document = {
         "TTL": duration(check.ttl_seconds),
         "DeregisterCriticalServiceAfter": duration(check.remove_after_seconds),
@@ -36,8 +40,4 @@ def _target(check: NamedCheck, owner: Registration) -> Document:
         target = f"{address}/{check.path}" if check.path else address
         return {"GRPC": target, "GRPCUseTLS": check.uses_tls}
     url = check.path if "://" in check.path else f"http://{address}{check.path}"
-    url, mark, _ = url.partition("?")
-    return {
-        "HTTP": redact(url) + (mark and f"?{HIDDEN}"),
-        "Method": check.method or "GET",
-    }
+    return {"HTTP": redact_query(url), "Method": check.method or "GET"}

@@ -13,6 +13,7 @@ import orjson
 from registry.labels import labels_of
 from registry.model import Registration
 from registry.protocols.consul import annotations, nodes
+from registry.protocols.consul.durations import duration
 from registry.protocols.consul.reading.checks import (
     ShownCheck,
     checks_of,
@@ -48,6 +49,7 @@ def node(entry: ServiceEntry, datacenter: str) -> Document:
     address = address or entry.instance.registration.host or name
     own_id, tagged = "", {}
     if source.is_machine:
+        address = annotations.as_spelled(source, address)
         own_id = annotations.text(source, annotations.NODE_ID)
         tagged = annotations.json_object(source, annotations.NODE_TAGGED_ADDRESSES)
     return {
@@ -165,7 +167,7 @@ def _service(registration: Registration) -> Document:
         "ID": annotations.consul_id(registration),
         "Service": registration.name,
         "Tags": registration.tags,
-        "Address": registration.host,
+        "Address": annotations.as_spelled(registration, registration.host),
         "TaggedAddresses": tagged,
         # Sorted, or the same registration in another order would be a change.
         "Meta": dict(sorted(meta.items())),
@@ -174,8 +176,3 @@ def _service(registration: Registration) -> Document:
         "Weights": {"Passing": registration.weight, "Warning": int(warning or 1)},
         "EnableTagOverride": overrides,
     }
-
-
-def duration(seconds: float) -> str:
-    """Return one of Go's durations; empty for 0."""
-    return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s" if seconds else ""

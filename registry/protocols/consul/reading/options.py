@@ -3,6 +3,7 @@
 import re
 from dataclasses import dataclass
 
+from registry.catalog.machines import matches
 from registry.errors import InvalidField
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import judged_grant
@@ -11,6 +12,7 @@ from registry.protocols.consul.reading.filtering.expressions import Filter, pars
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds
 from registry.protocols.plain_errors import shown
+from registry.protocols.writes import Rights
 
 DEFAULT_WAIT_S = 300.0
 MAX_WAIT_S = 600.0
@@ -97,3 +99,15 @@ def readable(request: Request) -> tuple[str, ...] | None:
     if grant is None or grant.allows(Right.DISCOVER, EVERY):
         return None
     return grant.services.get(Right.DISCOVER, ())
+
+
+def registrable(request: Request) -> tuple[str, ...]:
+    """Return the names and prefixes that the client may register.
+
+    If the path names a service, only those count that cover one of its spellings. So
+    all other clients still share one answer.
+    """
+    patterns = Rights(request).services()
+    if name := request.match_info.get("service_name", "").lower():
+        return tuple(each for each in patterns if matches([each.lower()], name))
+    return patterns

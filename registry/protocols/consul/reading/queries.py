@@ -11,6 +11,7 @@ from functools import cached_property
 import msgspec
 import orjson
 
+from registry.catalog import machines
 from registry.catalog.name_claims import barred_by
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.model import Registration
@@ -21,6 +22,7 @@ from registry.protocols.consul.reading.documents import Document
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.filtering.expressions import Filter
+from registry.protocols.consul.writing.definitions import stored_definition
 from registry.remote_names import remote_name
 from registry.services.machines import is_within
 
@@ -70,6 +72,8 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     is_pretty: bool = False
     # The names and prefixes of the services that the client may see; None: all.
     readable: tuple[str, ...] | None = None
+    # The same for those that it may register, in answers that show a ``Definition``.
+    registrable: tuple[str, ...] = ()
     # The names and addresses of nodes that are there even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
     # The name and host of the replica that ``node`` names. That host counts, too.
@@ -98,6 +102,18 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     @cached_property
     def _grant(self) -> Grant:
         return Grant("", {Right.DISCOVER: self.readable or ()})
+
+    def defined(self, checks: list[Document], entry: ServiceEntry) -> list[Document]:
+        """Fill in each stored ``Definition``, if the client may register the entry."""
+        owner, services = entry.instance.registration, self.registrable
+        if services and (
+            is_within(owner, services)
+            if owner.is_machine
+            else machines.matches(services, owner.name)
+        ):
+            for document, check in zip(checks, owner.checks, strict=False):
+                document["Definition"] = stored_definition(check)
+        return checks
 
     def selects(self, entry: ServiceEntry) -> bool:
         """True if the rights and all options but ``filter`` allow an entry.
@@ -186,9 +202,21 @@ def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
     place = _place(entry.instance.registration)
     return [
         ((*place, check["CheckID"], check["Type"]), check)
-        for check in documents.checks(entry)
+        for check in query.defined(documents.checks(entry), entry)
         if query.status in ("", check["Status"]) and query.matches(check)
     ]
+
+
+def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
+    """Terraform compares this list with the checks that it has sent to the catalog.
+
+    So the list leaves out `service:ID` while that passes. Fabio needs that check, but
+    reads `health/state`.
+    """
+    own = entry.instance.registration
+    is_bare = annotations.is_of_catalog(own) and not (own.checks or own.datacenter)
+    is_passing = entry.is_listed and entry.maintenance is None
+    return [] if is_bare and is_passing else _checks(query, entry)
 
 
 def _all_checks(query: Query, entry: ServiceEntry) -> list[Item]:
@@ -197,7 +225,7 @@ def _all_checks(query: Query, entry: ServiceEntry) -> list[Item]:
     items: list[Item] = [
         ((name, "", check["CheckID"], machine.instance.registration.service_id), check)
         for machine in ((entry,) if entry.is_machine else entry.machines)
-        for check in documents.node_checks(machine, name)
+        for check in query.defined(documents.node_checks(machine, name), machine)
         if query.status in ("", check["Status"]) and query.matches(check)
     ]
     return items if entry.is_machine else items + _checks(query, entry)
@@ -291,7 +319,7 @@ def _node_with_list(texts: Texts) -> Iterator[bytes]:
 
 
 HEALTH_SERVICE = AnswerShape(_health, _array, selectors.SERVICE_HEALTH)
-CHECKS = AnswerShape(_checks, _array, selectors.CHECK)
+CHECKS = AnswerShape(_service_checks, _array, selectors.CHECK)
 ALL_CHECKS = AnswerShape(_all_checks, _array, selectors.CHECK, has_machines=True)
 CATALOG_SERVICE = AnswerShape(_instances, _array, selectors.CATALOG_SERVICE)
 SERVICES = AnswerShape(

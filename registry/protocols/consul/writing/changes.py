@@ -27,6 +27,7 @@ from registry.model import (
 )
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import is_made_up
+from registry.protocols.consul.writing.definitions import without_definition
 from registry.protocols.consul.writing.ids import Chosen, Client
 from registry.protocols.consul.writing.services import Service
 from registry.protocols.scope import annotations_for
@@ -41,6 +42,7 @@ _OF_NODE = (
     annotations.NODE_ADDRESS,
     annotations.NODE_META,
     annotations.FOLLOWS_NODE,
+    annotations.SPELLING,
 )
 _OF_CLIENTS = (annotations.ORIGIN, annotations.FORMER_ORIGINS)
 
@@ -138,13 +140,18 @@ def with_statuses(
     """As ``merged``, for the checks of ``catalog/register``, which have only a status.
 
     Such a check never replaces a check with a TTL or a probe. A new status alone
-    changes nothing here: the writer reports it afterwards.
+    changes nothing here: the writer reports it afterwards. A check without a
+    ``Definition`` keeps the former one, because most reads leave that out.
     """
     by_id = {check.id: check for check in former}
     for check in new:
         before = by_id.setdefault(check.id, check)
         if before.is_reported and not before.ttl_seconds:
-            by_id[check.id] = replace(check, initial_state=before.initial_state)
+            by_id[check.id] = replace(
+                check,
+                initial_state=before.initial_state,
+                headers=check.headers or before.headers,
+            )
     return tuple(by_id.values())
 
 
@@ -281,6 +288,9 @@ def bounded(request: RegistrationRequest) -> RegistrationRequest:
     if len(request.checks) > limits.MAX_CHECKS:
         raise invalid("Checks", f"of one {owner} may be at most {limits.MAX_CHECKS}")
     if len(msgspec.msgpack.encode(request.checks)) > limits.MAX_CHECKS_BYTES:
+        # A definition is only shown, so it must not keep a service from registering.
+        if (bare := tuple(map(without_definition, request.checks))) != request.checks:
+            return bounded(replace(request, checks=bare))
         rule = f"of one {owner} may have at most {limits.MAX_CHECKS_BYTES} bytes"
         raise invalid("Checks", rule)
     if len(msgspec.msgpack.encode(request.annotations)) > limits.MAX_ANNOTATIONS_BYTES:

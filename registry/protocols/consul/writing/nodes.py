@@ -30,6 +30,8 @@ def described(
     else:
         if node.address and addresses[:1] != [node.address]:
             addresses = [node.address]
+        if node.address:
+            pairs[annotations.SPELLING] = annotations.spelling_of(node.address)
         pairs[annotations.NODE_TAGGED_ADDRESSES] = node.tagged_addresses
         if node.id:
             pairs[annotations.NODE_ID] = node.id

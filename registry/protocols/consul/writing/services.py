@@ -16,6 +16,7 @@ from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import CheckFinding, MetadataValue, NamedCheck, RegistrationRequest
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
+from registry.protocols.consul.writing.definitions import with_definition
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import by_our_rule, labels_in
@@ -101,7 +102,7 @@ def of_catalog(body: Document, known_address: str = "") -> CatalogEntry:
         definition.skip_if("Type", "ttl")
         found[consul_id, check_id] = CatalogCheck(
             consul_id,
-            checks.status_only(definition, check_id),
+            with_definition(checks.status_only(definition, check_id), definition),
             checks.finding(definition, check_id),
         )
     sent = body.child("Service")
@@ -175,6 +176,7 @@ def _on_node(sent: Document, node: Node, known_address: str) -> Service:
         annotations.NODE_ADDRESS: "" if node_address == request.host else node_address,
         annotations.NODE_META: _json(node.metadata),
         annotations.FOLLOWS_NODE: "" if own_host else "true",
+        annotations.SPELLING: annotations.spelling_of(own_host),
     }
     pairs = request.annotations + tuple(pair for pair in more.items() if pair[1])
     return Service(service.consul_id, replace(request, annotations=pairs))

@@ -54,13 +54,14 @@ _SERVICE = _Fields(
 _WEIGHTS = _Fields(read="Passing Warning")
 _CHECK = _Fields(
     read="""
-        AliasNode AliasService Args Body CheckID DeregisterCriticalServiceAfter
-        DockerContainerID FailuresBeforeCritical GRPC GRPCUseTLS H2PING HTTP Header ID
-        Interval Method Name Notes OSService Output Script ScriptArgs ServiceID Status
-        SuccessBeforePassing TCP TCPUseTLS TLSServerName TLSSkipVerify TTL Timeout UDP
+        AliasNode AliasService Args Body CheckID Definition
+        DeregisterCriticalServiceAfter DockerContainerID FailuresBeforeCritical GRPC
+        GRPCUseTLS H2PING HTTP Header ID Interval Method Name Notes OSService Output
+        Script ScriptArgs ServiceID Status SuccessBeforePassing TCP TCPUseTLS
+        TLSServerName TLSSkipVerify TTL Timeout UDP
     """,
     ignored="""
-        Definition DisableRedirects ExposedPort FailuresBeforeWarning H2PingUseTLS Node
+        DisableRedirects ExposedPort FailuresBeforeWarning H2PingUseTLS Node
         OutputMaxSize ProxyGRPC ProxyHTTP ServiceName ServiceTags Shell Type
     """,
 )

@@ -6,6 +6,11 @@ $(CLIENTS)/opentofu/.installed:
 	@$(call INSTALL_WITH,micromamba); \
 	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --override-channels --channel conda-forge opentofu=1.11.5 && touch $@
 
+install-slow-clients: $(CLIENTS)/terraform-provider/.installed
+$(CLIENTS)/terraform-provider/.installed:
+	@$(call INSTALL_WITH,micromamba); \
+	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --override-channels --channel conda-forge terraform-provider-consul=2.23.0 && touch $@
+
 # Neither Debian nor conda-forge has it.
 $(CLIENTS)/consul-template/.installed:
 	@$(call INSTALL_WITH,go); \
