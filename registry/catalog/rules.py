@@ -88,6 +88,10 @@ class SchemaRules:
 
         # A machine that leaves, or is removed, ends its sessions without a TTL.
         self.sessions_end_with_machine: Final = schema >= 13
+        # A claim that can change the bars of stand-ins raises their service's index.
+        self.index_follows_bars: Final = schema >= 13
+        # A lead ends when its registration moves to another address.
+        self.lead_stays_at_address: Final = schema >= 13
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -186,8 +186,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     "DNS, where it is served": {
         "registry_dns_questions_total": (COUNTER, "DNS queries answered", "rcode"),
         "registry_dns_truncated_total": (COUNTER, "Truncated DNS answers"),
-        "registry_dns_malformed_total": (COUNTER, "Dropped packets that were not DNS"
-            " queries"),
+        "registry_dns_malformed_total": (COUNTER,
+            "Packets that were dropped, or got FORMERR"),
         "registry_dns_connections": (GAUGE, "Open TCP connections for DNS"),
         "registry_dns_connections_cut_off_total": (COUNTER, "TCP connections closed"
             " when idle, or to make room"),
@@ -224,6 +224,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_commit_index": (GAUGE, "Last committed index"),
         "registry_raft_last_index": (GAUGE, "Last index in the log"),
         "registry_raft_peer_up": (GAUGE, "1 if this replica reaches the peer", "peer"),
+        "registry_tokens_differ": (GAUGE, "1 if the peer has other tokens or rights",
+            "peer"),
         "registry_raft_peer_lag": (GAUGE, "Entries that the peer has not applied yet",
             "peer"),
         "registry_raft_elections_won_total": (COUNTER, "Elections won by this replica"),
