@@ -416,7 +416,6 @@ def test_definitions_come_back_with_durations_as_go_writes_them(server: Server) 
     shown |= {f"{ns}ns": duration(ns / 1e9) for ns in sent}
     entry = {"Node": "timed", "Address": "192.0.2.9", "Service": {"Service": "timed"}}
     server.put("catalog/register", entry)
-    assert server.get("health/checks/timed") == []
     for text, wanted in shown.items():
         definition = {"TCP": "db:1", "Interval": text}
         check = {"CheckID": "t", "ServiceID": "timed", "Definition": definition}

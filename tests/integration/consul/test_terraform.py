@@ -29,7 +29,8 @@ def entry(*definitions, name="shop", port=80):
         {"CheckID": f"{name}{n}", "ServiceID": name, "Definition": definition}
         for n, definition in enumerate(definitions)
     ]
-    return NODE | {"Service": {"Service": name, "Port": port}, "Checks": checks}
+    service = {"Service": name, "Port": port, "Meta": {"external-source": "terraform"}}
+    return NODE | {"Service": service, "Checks": checks}
 
 
 async def definitions(consul):

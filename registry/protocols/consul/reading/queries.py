@@ -210,11 +210,16 @@ def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
 def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
     """Terraform compares this list with the checks that it has sent to the catalog.
 
-    So the list leaves out `service:ID` while that passes. Fabio needs that check, but
-    reads `health/state`.
+    So for the services that it marks as its own, the list leaves out `service:ID` while
+    that passes. Fabio needs that check, but reads `health/state`.
     """
     own = entry.instance.registration
-    is_bare = annotations.is_of_catalog(own) and not (own.checks or own.datacenter)
+    is_terraforms = own.metadata.get("external-source") == "terraform"
+    is_bare = (
+        is_terraforms
+        and annotations.is_of_catalog(own)
+        and not (own.checks or own.datacenter)
+    )
     is_passing = entry.is_listed and entry.maintenance is None
     return [] if is_bare and is_passing else _checks(query, entry)
 
