@@ -185,6 +185,20 @@ def test_every_fast_route_answers_and_audits_as_in_aiohttp(client):
     in_virtual_time(scenario, has_tokens=not client.startswith("open"))
 
 
+@pytest.mark.parametrize("header", ["Authorization: Bearer", "X-Consul-Token:"])
+def test_only_the_first_of_two_tokens_counts(header):
+    async def scenario(sides):
+        for names, status in (
+            (("admin", "unknown"), b"200"),
+            (("unknown", "admin"), b"403"),
+        ):
+            lines = [f"{header} {TOKENS[name][0]}" for name in names]
+            told = await sides.agree([get("/v1/health/service/web", *lines)], fast=0)
+            assert told.answers[9:12] == status
+
+    in_virtual_time(scenario)
+
+
 @pytest.mark.parametrize("client", ["team", "certificate", "socket", "in the URL"])
 def test_a_cached_read_is_only_for_the_client_that_may_send_it(client):
     headers, option, peer = CLIENTS[client]
