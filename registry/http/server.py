@@ -13,7 +13,7 @@ import structlog
 from aiohttp import web
 
 from registry.http.app import create_app, refusing_as_problems
-from registry.http.connections.aiohttp_private import missing_names, tls_protocol
+from registry.http.connections.aiohttp_private import tls_protocol
 from registry.http.connections.connection import (
     ConnectionSettings,
 )
@@ -101,9 +101,6 @@ class ApiServer:
             log.warning("Few clients can be connected", most=limit, hint=hint)
         self._mounts = Mounts(mounts)
         self._context = context
-        if not plain and (missing := missing_names()):
-            log.warning("No fast path with this aiohttp", missing=missing)
-            plain = True
         guard = Guard(context)
         self._fast_path = FastPath(context, () if plain else self._mounts.all, guard)
         self._runner = web.AppRunner(

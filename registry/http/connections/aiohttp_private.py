@@ -1,20 +1,26 @@
-"""Private names of other libraries, and what happens without them.
+"""The private names of other libraries that a replica uses.
 
-The fast path needs some of aiohttp's. They are checked when the server starts: if a
-release lacks one, aiohttp answers every request, and a log message says so.
+Without aiohttp's, connections would not end in order, and a probe would read an answer
+of any length. So a replica refuses to start if one is missing.
 """
 
 import asyncio
 from asyncio.sslproto import SSLProtocol
 from collections.abc import Callable
+from inspect import isfunction
 from typing import cast
 
+import aiohttp
 import uvloop
 from aiohttp import web
 
-NEEDED = (
+# The release in the lock file. The extra `server` allows only its minor release.
+TESTED_VERSION = "3.14.5"
+# ``ApiProtocol`` uses these attributes of ``RequestHandler``.
+OF_HANDLER = (
     "_buffer_paused",
     "_current_request",
+    "_loop",
     "_message_tail",
     "_messages",
     "_next_keepalive_close_time",
@@ -25,12 +31,36 @@ NEEDED = (
     "_task_handler",
     "_waiter",
 )
+NEEDED: dict[type, tuple[str, ...]] = {
+    web.RequestHandler: OF_HANDLER,
+    # The HTTP probe replaces it.
+    aiohttp.TCPConnector: ("_factory",),
+    # Large answers and streams use these.
+    aiohttp.Payload: ("_size", "_value"),
+}
 
 
-def missing_names() -> list[str]:
-    """Return the names that the fast path needs and this aiohttp does not have."""
-    slots = {s for c in web.RequestHandler.__mro__ for s in getattr(c, "__slots__", ())}
-    return [name for name in NEEDED if name not in slots]
+def check_aiohttp() -> None:
+    """Raise ValueError, which names a release that works, if a name is missing."""
+    missing = [
+        f"{owner.__name__}.{name}"
+        for owner, names in NEEDED.items()
+        for name in names
+        if not _has(owner, name)
+    ]
+    if missing:
+        raise ValueError(
+            f"aiohttp {aiohttp.__version__} lacks {', '.join(missing)}:"
+            f" install aiohttp=={TESTED_VERSION}"
+        )
+
+
+def _has(owner: type, name: str) -> bool:
+    """True if the class has an attribute, or one of its constructors sets it."""
+    constructors = filter(isfunction, (vars(c).get("__init__") for c in owner.__mro__))
+    return hasattr(owner, name) or any(
+        name in each.__code__.co_names for each in constructors
+    )
 
 
 def tls_protocol(

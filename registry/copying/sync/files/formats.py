@@ -137,7 +137,7 @@ def _hcl(text: str, *, marks: bool = False) -> object:
 def _shaped(value: object, key: str = "", depth: int = 0) -> object:
     """Let the key decide between an object and a list of one object, at any depth.
 
-    A block of HCL stands for both, and Consul takes both in JSON, too.
+    A block of HCL stands for both. In JSON, too, Consul takes such a list as an object.
     """
     if depth > MAX_DEPTH:  # ``_plain`` refuses it.
         return value
