@@ -45,6 +45,7 @@ from registry.locks.limits import (
     MAX_TTL_S,
     MIN_TTL_S,
 )
+from registry.texts.enumerations import listed
 
 if TYPE_CHECKING:
     from registry.client.locking.contender import Contender
@@ -54,6 +55,8 @@ FENCE_SETTING = "SERVICE_REGISTRY_LOCK_FENCE"
 # EX_TEMPFAIL of sysexits.h.
 HELD = 75
 MAX_TIME_S = 86_400
+# How many processes a message names.
+MAX_NAMED = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,7 +252,7 @@ async def _run(
         return program.ended.result()
     if os.isatty(0) and os.isatty(1):  # In a pipeline, a pager may need the terminal.
         program.lend_terminal()
-    await _first_of(_until_gone(program), lost.wait())
+    await _first_of(_until_gone(program, held.name), lost.wait())
     if why := why_lost(held):
         program.terminate()
         tell(f"{why}; stopping {program.command[0]}")
@@ -265,13 +268,18 @@ async def _run(
     return code
 
 
-async def _until_gone(program: GuardedProgram) -> None:
+async def _until_gone(program: GuardedProgram, name: str) -> None:
     await asyncio.shield(program.ended)
     with suppress(TimeoutError):
         async with asyncio.timeout(1.0):
             return await program.gone()
-    if _has_reader():
-        tell(f"{program.command[0]} has exited; waiting for the processes it has left")
+    # Cron should mail this line: a server that stays would hold the lock for ever.
+    if program.has_processes():
+        tell(
+            f"{program.command[0]} has exited; waiting for the processes it has left:"
+            f" {listed(program.processes(), MAX_NAMED)}. The lock {name} stays held"
+            " until they end. Start a server with `setsid`, if it needs no lock"
+        )
     return await program.gone()
 
 

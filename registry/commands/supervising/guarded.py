@@ -5,7 +5,7 @@
 
 The program has a process group of its own, so that signals reach its children. Without
 a terminal it has a session of its own, too. A watchdog sends the SIGKILL if this
-process is killed, stopped or hung.
+process is killed, stopped or hung. If both are killed, ``tripwires`` send it.
 
 Ctrl-Z is refused, as a stopped supervisor renews nothing. The program gets the terminal
 when it asks for it, which stops it with SIGTTIN or SIGTTOU.
@@ -31,7 +31,14 @@ from registry.commands.failures import CommandFailed
 from registry.commands.supervising import watchdog
 from registry.commands.supervising.program import STOP_SIGNALS, Program, exit_code, tell
 from registry.commands.supervising.terminal import Terminal
-from registry.commands.supervising.watchdog import groups_of, now_s, signal_all
+from registry.commands.supervising.tripwires import Tripwire, follow_groups
+from registry.commands.supervising.watchdog import (
+    groups_of,
+    names_of,
+    now_s,
+    signal_all,
+)
+from registry.texts.visible import visible
 
 # The exit code after a loss. It follows the code of a lock that is held.
 LOST = 76
@@ -40,6 +47,8 @@ KILL_SHARE = 5 / 6
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
 FIRST_LOOK_S, LOOK_S = 0.005, 0.25
+# How often it looks for groups that the program has made, to give them tripwires.
+NEW_GROUPS_S = 0.5
 ENDING_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
 _BY_CTRL_C = exit_code(-signal.SIGINT)
 _PR_SET_PDEATHSIG = 1
@@ -92,6 +101,7 @@ class GuardedProgram(Program):
         self._is_terminated = False
         self._kill_at_s = math.inf
         self._watchdog: subprocess.Popen[bytes] | None = None
+        self._wires: dict[int, Tripwire] = {}
 
     async def __aenter__(self) -> Self:
         logging.getLogger("registry.client").addFilter(_is_not_about_a_loss)
@@ -123,6 +133,8 @@ class GuardedProgram(Program):
         signal.signal(signal.SIGTTIN, signal.SIG_IGN)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)
         self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
+        if self._terminal is None:  # Only its own session shows its other groups.
+            self._wire_groups(FIRST_LOOK_S)
         return True
 
     def lend_terminal(self) -> bool:
@@ -153,6 +165,12 @@ class GuardedProgram(Program):
             self._forget_group()
         return bool(self._group)
 
+    def processes(self) -> list[str]:
+        """Describe what is left of the program. Arguments could hold secrets."""
+        names = names_of(self._group) if self._group else {}
+        found = [f"{visible(name)} (pid {pid})" for pid, name in names.items()]
+        return found or [f"the process group {self._group}"]
+
     def terminate(self) -> None:
         """Send SIGTERM to all processes of the program, but only once."""
         if not self._is_terminated:
@@ -181,6 +199,8 @@ class GuardedProgram(Program):
 
     def _spawn(self, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
         die_with_parent = _parent_death_signal()
+        # Its group has no id yet. If the start fails, ``_forget_group`` removes it.
+        wire = self._wires[0] = Tripwire()
 
         def prepare() -> None:
             # In the child, so that the watchdog knows it before it can do anything.
@@ -188,6 +208,7 @@ class GuardedProgram(Program):
             signal.signal(signal.SIGPIPE, signal.SIG_IGN)
             self._tell_watchdog(f"program {os.getpid()}")
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+            wire.arm(os.getpid())
             die_with_parent()
 
         process = subprocess.Popen(
@@ -199,12 +220,20 @@ class GuardedProgram(Program):
             preexec_fn=prepare,
         )
         self._group = process.pid
+        self._wires = {self._group: wire}
         return process
+
+    def _wire_groups(self, pause_s: float) -> None:
+        if self._group:
+            follow_groups(self._wires, {self._group, *groups_of(self._group)})
+            next_s = min(NEW_GROUPS_S, pause_s * 2)
+            self._loop.call_later(pause_s, self._wire_groups, next_s)
 
     def _forget_group(self) -> None:
         """The system may give the group's id to another process."""
         self._group = 0
         self._tell_watchdog("program 0")
+        follow_groups(self._wires, set())
 
     # -- signals
 
@@ -306,7 +335,7 @@ class GuardedProgram(Program):
 
 
 def _parent_death_signal() -> Callable[[], object]:
-    """Return what makes Linux kill a child with us, should the watchdog die, too."""
+    """Return what makes Linux kill a child with us, even if it leaves its group."""
     with suppress(ImportError, OSError, AttributeError):
         import ctypes
 

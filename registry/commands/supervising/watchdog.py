@@ -38,15 +38,16 @@ def groups_of(pid: int) -> set[int]:
     shells make new ones. Zombies do not count, as not every process 1 collects them.
     """
     living, dead = set[int](), set[int]()
-    for name in _processes():
-        with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
-            fields = file.read().rpartition(b")")[2].split()
-            group, session, threads = int(fields[2]), int(fields[3]), int(fields[17])
-            if pid in (group, session):
-                (dead if fields[0] == b"Z" and threads < 2 else living).add(group)
+    for _, _, group, is_alive in _members(pid):
+        (living if is_alive else dead).add(group)
     if pid not in dead and _has_processes(pid):
         living.add(pid)
     return living
+
+
+def names_of(pid: int) -> dict[int, str]:
+    """Return the name of each living process of a program; only Linux shows them."""
+    return {one: name for one, name, _, is_alive in _members(pid) if is_alive}
 
 
 def signal_all(pid: int, number: int) -> None:
@@ -56,11 +57,28 @@ def signal_all(pid: int, number: int) -> None:
         _signal_group(group, number)
 
 
-def _processes() -> list[str]:
+def _members(pid: int) -> list[tuple[int, str, int, bool]]:
+    """Return the id, name and group of a program's processes, and if each is alive."""
+    found = []
+    for one in _processes():
+        with suppress(OSError, IndexError):
+            # These calls cost far less than reading the file of every process.
+            if pid not in (os.getpgid(one), os.getsid(one)):
+                continue
+            with open(f"/proc/{one}/stat", "rb") as file:
+                head, _, rest = file.read().rpartition(b")")
+            name, fields = os.fsdecode(head.partition(b"(")[2]), rest.split()
+            is_alive = fields[0] != b"Z" or int(fields[17]) > 1
+            if pid in (int(fields[2]), int(fields[3])):
+                found.append((one, name, int(fields[2]), is_alive))
+    return found
+
+
+def _processes() -> list[int]:
     """Return none if /proc is missing, or is that of another namespace."""
     with suppress(OSError):
         if sys.platform == "linux" and os.readlink("/proc/self") == str(os.getpid()):
-            return [name for name in os.listdir("/proc") if name.isdigit()]
+            return [int(name) for name in os.listdir("/proc") if name.isdigit()]
     return []
 
 

@@ -7,7 +7,7 @@ import signal
 import sys
 from asyncio.subprocess import Process
 from collections.abc import Iterator
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
 
 import pytest
@@ -56,13 +56,10 @@ async def take(api: Harness) -> object:
 
 
 async def test_the_lock_lasts_until_a_background_child_has_ended() -> None:
-    child = "while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo alone; sleep 900"
-    script = (
-        f"echo $SERVICE_REGISTRY_LOCK_NAME $SERVICE_REGISTRY_LOCK_FENCE; ({child}) &"
-    )
-    async with running() as api, locked(api, f"{script} exit 9") as process:
-        told = await line(process)
-        assert await line(process) == "alone"
+    script = "sleep 900 & echo $SERVICE_REGISTRY_LOCK_NAME $SERVICE_REGISTRY_LOCK_FENCE"
+    async with running() as api, locked(api, f"{script} $!; exit 9") as process:
+        told, _, pid = (await line(process)).rpartition(" ")
+        assert f"(pid {pid}). The lock job stays held" in await line(process)
         held = (await api.get("/locks/job")).json
         assert (told, held["state"]) == (f"job {held['fence']}", "held")
 
@@ -87,6 +84,27 @@ async def test_all_processes_die_with_a_killed_supervisor() -> None:
         assert await line(process) == "running"
 
         process.kill()
+
+        assert await result(process) == (-signal.SIGKILL, "")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has tripwires")
+async def test_all_processes_die_if_the_watchdog_is_killed_too() -> None:
+    async with running() as api, locked(api, STUBBORN) as process:
+        assert await line(process) == "running"
+        own = Path(f"/proc/{process.pid}")
+
+        def armed_ends() -> int:
+            with suppress(FileNotFoundError):
+                flags = [one.read_text().split()[3] for one in own.glob("fdinfo/*")]
+                return sum(bool(int(one, 8) & os.O_ASYNC) for one in flags)
+            return 0
+
+        await until(lambda: armed_ends() == 4)  # It has found the group of `timeout`.
+        watchdog = int((own / f"task/{process.pid}/children").read_text().split()[0])
+        os.kill(watchdog, signal.SIGSTOP)
+        process.kill()
+        os.kill(watchdog, signal.SIGKILL)
 
         assert await result(process) == (-signal.SIGKILL, "")
 

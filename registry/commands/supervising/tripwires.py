@@ -1,0 +1,50 @@
+"""Has Linux kill process groups when this process ends, even without a watchdog.
+
+When one end of a pipe closes, the kernel signals the owner of the other end. This
+process holds both ends, a process group owns both, and the signal is SIGKILL. So the
+order in which they close does not matter, and the program inherits nothing that it
+could close.
+"""
+
+import fcntl
+import os
+import signal
+import sys
+from contextlib import suppress
+
+# Each takes two file descriptors. The watchdog also reaches further groups.
+MAX_GROUPS = 100
+
+
+class Tripwire:
+    """Kills one process group. It has no effect on other systems."""
+
+    def __init__(self) -> None:
+        """Raises OSError."""
+        self._ends = os.pipe()
+
+    def arm(self, group: int) -> None:
+        """A forked child may call this, too, as it shares the open files."""
+        if sys.platform == "linux":
+            for end in self._ends:
+                with suppress(OSError):  # The group may have ended.
+                    fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+                    fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+                    fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+
+    def remove(self) -> None:
+        """Close the pipe without a signal."""
+        for end in self._ends:
+            fcntl.fcntl(end, fcntl.F_SETFL, 0)
+        for end in self._ends:
+            os.close(end)
+
+
+def follow_groups(wires: dict[int, Tripwire], groups: set[int]) -> None:
+    """Make ``wires`` hold a tripwire for each of these groups, and no others."""
+    for group in wires.keys() - groups:
+        wires.pop(group).remove()
+    for group in sorted(groups - wires.keys())[: MAX_GROUPS - len(wires)]:
+        with suppress(OSError):  # Without a free descriptor, the next call tries again.
+            wires[group] = Tripwire()
+            wires[group].arm(group)
