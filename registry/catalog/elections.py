@@ -10,6 +10,8 @@ shows its holder, with the tag ``leader``.
 3. An election claims the DNS name of the tag, and no other name. The token of its
    leader may be barred from that name, as if it had registered the tag.
 4. The leader speaks for its address, so that lists and events show the tag.
+5. Since schema 13, a lead ends when its id registers at another address. The holder
+   may still work at the former one, and the process at the new one has no lock.
 """
 
 from enum import StrEnum, auto

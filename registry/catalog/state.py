@@ -205,6 +205,8 @@ class State:
         self.changed_separately: list[InstanceKey] = []
         self.changed_policies: list[ServiceName] = []
         self.changed_outputs: list[InstanceKey] = []
+        # The leads that the present command ends by a move: see ``elections``.
+        self.moved_leads: list[tuple[ServiceName, When]] = []
         # Our own services, and those that are failed over.
         self.names = SortedNames()
         # The services of other datacenters, their addresses, and the healthy ones.
@@ -383,11 +385,21 @@ class State:
             if instance_key(former.registration) != own:
                 self._bring_back(former, when, ELSEWHERE)
                 self._leave(former.registration, when, ELSEWHERE)
+        if self.elections.entries and self.rules.lead_stays_at_address:
+            self._note_move(registration, when)
         if self.syncs.at and registration.copy is None:
             for copy in sorted(self.syncs.at.get(key, ())):
                 if self.rules.waiting_copies:
                     self.keep_waiting(self.leases[copy], when.position)
                 self.end_copy(copy, when, GAVE_WAY)
+
+    def _note_move(self, new: Registration, when: When) -> None:
+        election = self.elections.entries.get(new.name)
+        if election is None or not election.is_led_by((new.service_id,)):
+            return
+        host, _, port = election.address.rpartition(":")
+        if (canonical_host(host), int(port)) != (canonical_host(new.host), new.port):
+            self.moved_leads.append((new.name, when))
 
     def would_wait(self, former: Lease, new: InstanceDescription) -> bool:
         """True if a copy begins to wait because a registration takes its id."""
@@ -667,7 +679,7 @@ class State:
         election = replace(self.elections.entries[name], end=end, since_ms=when.at_ms)
         lease = self.leases.get(election.service_id)
         leader = lease and lease.registration.name == name and lease.registration
-        if leader:  # It may have moved.
+        if leader and not self.rules.lead_stays_at_address:  # It may have moved.
             election = replace(election, address=host_port(leader.host, leader.port))
         self.elections.put(name, election, when.position)
         if leader:

@@ -89,6 +89,14 @@ class LocksMachine(KeysMachine):
                 code = self._expire(When(position, command.at_ms), command)
         return outcomes.encode(Outcome(code))
 
+    def end_moved_leads(self) -> None:
+        """Call this after a command of the catalog that has moved a leader."""
+        moved = self._state().moved_leads
+        while moved:
+            service, when = moved.pop()
+            if held := self.store.sessions.get(ELECTION_PREFIX + service):
+                self._end(held, LockEnd.NOT_LISTED, when)
+
     def begin_cluster_at(self, position: int) -> None:
         """End all locks, and grant none until every former TTL has passed.
 

@@ -57,7 +57,10 @@ class ReplicatedCatalog(CatalogMachine):
             return self.keys.apply(position, command)
         if command.startswith(LOCKS_PREFIX, TYPE_OFFSET):
             return self.locks.apply(position, command)
-        return super().apply(position, command)
+        outcome = super().apply(position, command)
+        if self._state.moved_leads:
+            self.locks.end_moved_leads()
+        return outcome
 
     def applied(self, index: int) -> None:
         super().applied(index)

@@ -11,10 +11,12 @@ nothing between two pages, since the ``Cursor`` says where to go on:
    rights, or older than the changes that ``Watch`` remembers.
 3. No page goes back behind an earlier one, whichever replica answers.
 4. Nothing that comes from another datacenter is exported, so links form no loop.
+5. A page is not complete if one of its candidates has changed while it was made. It
+   may show a new leader, while the reader still has the tag on the former one.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from hashlib import sha256
 from itertools import groupby, islice
 from operator import itemgetter
@@ -155,8 +157,16 @@ class Export:
         else:
             cursor = replace(cursor, index=index, after=None)
         cursor = replace(cursor, seen=self._catalog.index)
-        is_complete = cursor.after is None
+        is_complete = cursor.after is None and not self._is_overtaken(found, index)
         return Page([*found.values()], cursor, is_first=False, is_complete=is_complete)
+
+    def _is_overtaken(self, found: Container[Key], index: int) -> bool:
+        """True if the page has an address of an election that has changed since."""
+        if index == self._catalog.index:
+            return False
+        if (later := self._watch.since(index)) is None:
+            return True
+        return any(key in found and self._catalog.election(key[0]) for _, key in later)
 
     def _cut_off(self, name: str) -> list[Key]:
         """Any change of a service can begin or end its panic, which lists these."""

@@ -123,6 +123,7 @@ class Locks:
         ttl_s: float,
         holder: str,
         service_id: str = "",
+        address: str = "",
         rights: tuple[str, ...] | None = None,
         deadline_s: float,
         is_abandoned: Callable[[], bool] = _never,
@@ -130,7 +131,8 @@ class Locks:
         """Take a lock, or renew it if the contender has it. It waits for no holder.
 
         An election needs a ``service_id``, and takes ``rights`` like a registration.
-        Its ``holder`` may be empty, and is then the address of the instance.
+        Its ``holder`` may be empty, and is then the address of the instance. With an
+        ``address``, the id must be registered there, as two processes may share an id.
         """
         name, clock = contender.lock, self._context.clock
         service = elected_service(name)
@@ -150,12 +152,16 @@ class Locks:
                 at_ms=clock.wall_ms(),
                 rights=rights and rights_that_matter(rights, claimant(service)),
             )
-            if (obstacle := self._obstacle(command, holder)) is None:
+            obstacle = self._obstacle(command, holder)
+            if obstacle is None and not self._elsewhere(service_id, address):
                 is_done = await self._propose_alone(command, deadline_s, is_abandoned)
                 held = self._held_by(contender)
+                is_done = is_done and not self._elsewhere(service_id, address)
                 if is_done and held and holder in ("", held.holder):
                     return held
             elif is_current:
+                if obstacle is None:
+                    raise NotListed(self._elsewhere(service_id, address))
                 raise self._refusal(obstacle, command)
             else:  # This replica may not know of a release yet.
                 await self._barriers.barrier(deadline_s)
@@ -227,6 +233,15 @@ class Locks:
     def _address(self, service_id: str) -> str:
         found = self._context.catalog.registration(service_id)
         return "" if found is None else host_port(found.host, found.port)
+
+    def _elsewhere(self, service_id: str, address: str) -> str:
+        """Return the refusal of a candidate whose id is at another address, if so."""
+        if not address or (listed := self._address(service_id)) == address:
+            return ""
+        return (
+            f"this service_id is registered at {listed}, so {address} cannot lead: give"
+            " each process its own id"
+        )
 
     def _held_by(self, contender: Contender) -> Lock | None:
         held = self._locks.store.sessions.get(contender.lock)

@@ -31,6 +31,7 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
+from registry.catalog.elections import LEADER, without_leader_tag
 from registry.catalog.name_claims import covers, rights_that_matter
 from registry.catalog.named_checks import failing_probes, is_repeated, status_by_results
 from registry.catalog.outcomes import Code
@@ -321,6 +322,8 @@ class Registrar:
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
         for a kind of check.
         """
+        if LEADER in request.tags:
+            request = self._without_elected_tag(request)
         command = self._command(request, may_replace, rights)
         service_id = command.service_id
         group, place = self._registrations.add(command, is_abandoned, deadline_s)
@@ -334,6 +337,16 @@ class Registrar:
         if self._catalog.shared_addresses:
             self._shared.warn_if_shared(command.host, command.port)
         return service_id, index
+
+    def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:
+        """A leader that writes back what it has read must not store the tag."""
+        election = self._catalog.election(request.name)
+        if election is None or not election.is_led_by((request.service_id or "",)):
+            return request
+        stored = self._catalog.registration(election.service_id)
+        if stored is None or LEADER in stored.tags:
+            return request
+        return msgspec.structs.replace(request, tags=without_leader_tag(request.tags))
 
     async def register_copy(
         self,

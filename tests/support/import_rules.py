@@ -109,6 +109,7 @@ CLIENT_LIBRARIES = (
     "registry.addresses",
     "registry.balancing",
     "registry.bounded_body",
+    "registry.catalog.elections",
     "registry.catalog.policy",
     "registry.catalog.records",
     "registry.client",

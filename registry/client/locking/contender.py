@@ -18,6 +18,7 @@ import uuid
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any
+from urllib.parse import quote
 
 from registry.client.asking.asker import TRY_S
 from registry.client.errors import (
@@ -41,6 +42,7 @@ from registry.client.locking.requests import (
     PAUSE_S,
     LockRequests,
     Reply,
+    is_not_held,
     path_of,
     pause,
 )
@@ -83,17 +85,20 @@ class Contender:
         ttl_s: float | None = TTL_S,
         holder: str = "",
         service_id: str = "",
+        address: Callable[[], str] = str,
         on_change: Callable[[Lock], None] = lambda _lock: None,
         groups: Sequence[Group] = (),
     ) -> None:
         """``on_change`` is called on the loop after each renewal, and at a loss.
 
-        If it raises, the lock is lost. Raises InvalidRequest.
+        If it raises, the lock is lost. If ``address`` returns one, a candidate leads
+        only while its id is registered there. Raises InvalidRequest.
         """
         _check_name(name, is_election=bool(service_id))
         self._requests = requests
         self._name = name
         self._service_id = service_id
+        self._address = address
         self._path = f"{path_of(name)}/{uuid.uuid4()}"
         self._ttl_s = _seconds(ttl_s, "ttl_s", default=TTL_S)
         if math.isinf(self._ttl_s):
@@ -212,9 +217,10 @@ class Contender:
         # An answer can be too late to rely on. The same request then renews the lock.
         for limit_s in (within_s, TRY_S):
             may_hold, self._may_hold = self._may_hold, True
+            query = f"?address={quote(own)}" if (own := self._address()) else ""
             try:
                 shown, self._url, sent_s = await self._requests.take(
-                    self._path, self._terms, within_s=limit_s
+                    self._path + query, self._terms, within_s=limit_s
                 )
             except (Refused, ClientClosed):
                 self._may_hold = may_hold
@@ -341,15 +347,13 @@ class Contender:
             self._over.set_result(None)
 
     async def _release(self) -> None:
-        """Try for a whole TTL, as the registry does not count the time of an outage."""
         is_released = not self._may_hold
         try:
             if not is_released:
-                async with asyncio.timeout(self._ttl_s):
-                    await self._insist("DELETE", lambda _failure: None)
+                await self._send_release()
                 is_released = True
         except (RegistryError, TimeoutError) as error:
-            is_released = isinstance(error, Refused)
+            is_released = isinstance(error, Refused) and is_not_held(error)
         except Exception:
             _log.exception("Releasing the lock %s failed unexpectedly", self._name)
         finally:
@@ -360,6 +364,16 @@ class Contender:
             for group in self._groups:
                 group.members.discard(self)
             self._set_over()
+
+    async def _send_release(self) -> None:
+        """A holder outlasts an outage, as the registry does not count that time."""
+        try:
+            async with asyncio.timeout(self._ttl_s):
+                await self._insist("DELETE", lambda _failure: None)
+        except TimeoutError:
+            if self._lock is None:  # An outage can leave any number of failed tries.
+                raise
+            await self._requests.release_late(self._path, self._ttl_s)
 
 
 class _Waiter:

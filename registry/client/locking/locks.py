@@ -29,6 +29,7 @@ class Locks:
         ttl_s: float,
         holder: str = "",
         service_id: str = "",
+        address: Callable[[], str] = str,
         on_change: Callable[[Lock], None],
         group: Group | None = None,
     ) -> Contender:
@@ -39,6 +40,7 @@ class Locks:
             ttl_s=ttl_s,
             holder=holder,
             service_id=service_id,
+            address=address,
             on_change=on_change,
             groups=[self._all] if group is None else [group, self._all],
         )

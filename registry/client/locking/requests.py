@@ -12,7 +12,7 @@ import asyncio
 import itertools
 import random
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import NamedTuple
 from urllib.parse import quote
 
@@ -31,6 +31,11 @@ MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
 PAUSE_S = 0.5
 # A replica gets this share of the TTL to answer before the next one is asked, too.
 HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
+# The releases of one client that go on after their TTL: how many wait, how many of them
+# ask at a time, and for how long. Any other lock ends by its TTL.
+MAX_LATE, MAX_LATE_ASKING, LATE_S = 1_000, 4, 86_400.0
+# These answers to a late release are no outage, so the TTL is passing.
+_DENIED = (401, 403, 405)
 
 
 class Shown(msgspec.Struct):
@@ -59,6 +64,8 @@ class LockRequests:
         # Only an operator can end that state, so the program is told at once.
         self._asker = asker.sibling(final_code="upgrade_pending")
         self._queues = weakref.WeakValueDictionary[tuple[str, str], asyncio.Lock]()
+        self._late = 0
+        self._late_turns = asyncio.Semaphore(MAX_LATE_ASKING)
 
     async def take(self, path: str, terms: object, *, within_s: float) -> Reply:
         """Ask for a lock, within the client's time limit. Raises RegistryError."""
@@ -83,11 +90,12 @@ class LockRequests:
         *,
         first_url: str,
         ttl_s: float,
-        on_failure: Callable[[str], None],
+        on_failure: Callable[[str], None] = lambda _failure: None,
+        final_statuses: Container[int] = (),
     ) -> Reply:
         """Renew or release until a replica answers; the caller sets the deadline.
 
-        Raises Refused if the lock is not held, or ClientClosed.
+        Raises Refused if the lock is not held or at a final status, or ClientClosed.
         """
 
         async def ask(url: str) -> Reply | RegistryError:
@@ -116,6 +124,8 @@ class LockRequests:
                         return result
                     if isinstance(result, ClientClosed) or is_not_held(result):
                         raise result
+                    if isinstance(result, Refused) and result.status in final_statuses:
+                        raise result
                     failure = str(result)
                 on_failure(failure)
                 if turn + 1 >= len(urls):  # All have been tried, so slow down.
@@ -123,6 +133,19 @@ class LockRequests:
         finally:
             for one in tries:
                 one.cancel()
+
+    async def release_late(self, path: str, ttl_s: float) -> None:
+        """Release a lock when an outage ends. Raises RegistryError or TimeoutError."""
+        if self._late >= MAX_LATE:
+            raise TimeoutError
+        self._late += 1
+        try:
+            async with asyncio.timeout(LATE_S), self._late_turns:
+                await self.insist(
+                    "DELETE", path, first_url="", ttl_s=ttl_s, final_statuses=_DENIED
+                )
+        finally:
+            self._late -= 1
 
     async def until(
         self, name: str, is_wanted: Callable[[Shown], bool], wait_s: float

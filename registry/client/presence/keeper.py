@@ -330,6 +330,7 @@ class Keeper:
                 f"{ELECTION_PREFIX}{name}",
                 ttl_s=ttl_s,
                 service_id=self.service_id,
+                address=self._candidate_address,
                 on_change=on_change,
                 group=self._candidates,
             )
@@ -337,6 +338,11 @@ class Keeper:
         return LockBlock(
             "leading()", lambda: self._locks, candidate, wait_s=wait_s, is_election=True
         )
+
+    def _candidate_address(self) -> str:
+        """Return its address if another process may have registered its id, too."""
+        is_needed = self.is_id_given and self.host
+        return host_port(_stored_host(self.host), self.port) if is_needed else ""
 
     def _takes_reports(self) -> bool:
         if self._status in (RegistrationStatus.LEFT, RegistrationStatus.OFF):
@@ -614,8 +620,18 @@ class Rivals:
 
 
 def _is_same(listed: _Instance, claim: Claim) -> bool:
-    # The registry also takes a URL as a host, and keeps only the host in it.
-    text = claim.host.strip()
-    in_url = urlsplit(text if "://" in text else f"//{text}").hostname or ""
-    own = (canonical_host(text), canonical_host(in_url))
-    return listed.port == claim.port and canonical_host(listed.host) in own
+    own = (_stored_host(claim.host), claim.port)
+    return (canonical_host(listed.host), listed.port) == own
+
+
+def _stored_host(given: str) -> str:
+    """The registry also takes a URL or ``host:port``, and keeps only the host in it.
+
+    >>> [*map(_stored_host, ("FD00::0a", "[fd00::a]:80", "http://Db:80/", " db:80"))]
+    ['fd00::a', 'fd00::a', 'db', 'db']
+    """
+    text = given.strip()
+    if "/" in text or "]:" in text or text.count(":") == 1:
+        with suppress(ValueError):
+            text = urlsplit(text if "://" in text else f"//{text}").hostname or ""
+    return canonical_host(text)

@@ -4,7 +4,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Self
 
 import msgspec
+from msgspec.structs import replace
 
+from registry.catalog.elections import without_leader_tag
 from registry.catalog.policy import DEFAULT, Policy
 from registry.client.instance import Instance
 from registry.model import CUT_OFF, BreakerState, Status
@@ -37,6 +39,14 @@ class Entry(msgspec.Struct, frozen=True):
         is_ready = self.instance.status == Status.HEALTHY and self.instance.weight > 0
         return is_ready and self.breaker == BreakerState.HALF_OPEN
 
+    def as_follower(self) -> "Entry":
+        """Return it without the tag ``leader``."""
+        first, *others = (
+            replace(one, tags=without_leader_tag(one.tags))
+            for one in (self.instance, *self.others)
+        )
+        return replace(self, instance=first, others=tuple(others), is_elected=False)
+
 
 class InstanceEvent(Instance, frozen=True, kw_only=True):
     """The data of the event ``instance``."""
@@ -68,9 +78,12 @@ class Listing(msgspec.Struct, frozen=True):
     policy: PolicyEvent = PolicyEvent()
 
     @classmethod
-    def of(cls, instances: Iterable[Instance], index: int = 0) -> Self:
-        """Return a plain list, without a policy."""
-        return cls([Entry(_lasting(instance)) for instance in instances], index)
+    def of(
+        cls, instances: Iterable[Instance], index: int = 0, elected: Sequence[str] = ()
+    ) -> Self:
+        """Return a plain list, without a policy. ``elected`` has its leader's id."""
+        each = map(_lasting, instances)
+        return cls([Entry(i, is_elected=i.service_id in elected) for i in each], index)
 
 
 class RoutingAnswer(PolicyEvent, frozen=True, kw_only=True):

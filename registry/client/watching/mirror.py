@@ -12,6 +12,7 @@ older replica sends none. Then the client has none, as it would miss their chang
 If the cluster loses its data and begins again, it has no instances until the services
 have registered again. An empty list would be wrong, as the services still run. So the
 former instances are shown for ``HELD_S``, unless an event says that they are gone.
+No lead outlasts its cluster, so their leader loses its tag.
 """
 
 import time
@@ -90,13 +91,19 @@ class Mirror:
 
     def entries(self, name: str) -> list[Entry]:
         """Return all addresses of a service, sorted, so that changes keep the order."""
-        shown = self._held.get(name, {}) | self._services.get(name, {})
+        shown = self._former(name) | self._services.get(name, {})
         in_order = sorted(shown)
         if name in self._respelled:
             # An address in its canonical form is the newer registration.
             in_order.sort(key=lambda one: (shown[one].listed, _place(one) == one))
             in_order = sorted({_place(one): one for one in in_order}.values())
         return [shown[address] for address in in_order]
+
+    def _former(self, name: str) -> Service:
+        held, present = self._held.get(name, {}), self._services.get(name, {})
+        if held and any(e.is_elected for e in (*held.values(), *present.values())):
+            return {address: entry.as_follower() for address, entry in held.items()}
+        return held
 
     def connecting(self) -> None:
         """Expect the first block of a stream."""

@@ -14,6 +14,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from registry.catalog.elections import LEADER
 from registry.client.asking.asker import TRY_S, Asker, decoded, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.asking.queries import service_path
@@ -72,7 +73,11 @@ async def listing_of(
                 raise
         else:
             return decoded(routing, RoutingAnswer).listing(routing.index)
-    return Listing.of(instances, answer.index)
+    elected = []
+    if any(LEADER in one.tags for one in instances):  # An Instance lacks that field.
+        shown = decoded(answer, RoutingAnswer).instances
+        elected = [one.service_id for one in shown if one.elected]
+    return Listing.of(instances, answer.index, elected)
 
 
 class Polling:

@@ -175,6 +175,10 @@ class MarkingAdapter(SourceAdapter[D], Protocol[D]):
         ``record`` was copied last. ``is_listed``: the source still has the instance.
         """
 
+    def has_leader_tag(self, record: Registrant[D]) -> bool:
+        """True if an instance has the tag ``leader``. Eureka has no tags."""
+        return False
+
     def export_key(self, record: Registrant[D]) -> Key:
         """Return the key that an instance of this registry gets at the source."""
 

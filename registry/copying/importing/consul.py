@@ -24,6 +24,7 @@ from urllib.parse import quote
 import msgspec
 
 from registry.addresses import canonical_host, is_wildcard
+from registry.catalog.elections import LEADER
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.named_checks import NOT_REPORTED, no_report_for
 from registry.client import Refused
@@ -177,6 +178,22 @@ class Consul(ApiAdapter[Details]):
                 details = replace(record.details, origin=_made_up_address(key))
                 records[key] = replace(record, details=details)
         return listing
+
+    async def read_source(self) -> InstanceList[Details]:
+        """Leave out the tag of an election. A copy outlasts the import and the lead."""
+        listing = await super().read_source()
+        if not self._last_id:  # Only a registry like ours holds elections.
+            return listing
+        tagged = [*filter(self.has_leader_tag, listing.records.values())]
+        names = {record.name for record in tagged}
+        by_hand = {name for name in names if await self.root.sets_leader_by_hand(name)}
+        for record in tagged:
+            if record.name not in by_hand:
+                record.details.service["Tags"].remove(LEADER)
+        return listing
+
+    def has_leader_tag(self, record: Registrant[Details]) -> bool:
+        return LEADER in record.details.service["Tags"]
 
     async def _list_here(self) -> InstanceList[Details]:
         listing = await _read(self.here, is_source=False)

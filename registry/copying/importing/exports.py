@@ -87,9 +87,13 @@ class Exports(Generic[D]):
             export.record, export.result, export.note = record, result, note
             export.due_s = self._now_s() + RENEW_EVERY_S
 
+        # A leader comes last, so that its predecessor has lost the tag by then.
+        leaders = {k for k, one in wanted.items() if self._adapter.has_leader_tag(one)}
+        others = [key for key in wanted if key not in leaders]
         with reporting(self._events, self._report):
-            await for_each(wanted, settle, at_once=CONCURRENT_QUESTIONS)
+            await for_each(others, settle, at_once=CONCURRENT_QUESTIONS)
             await self._withdraw([k for k in self._exports if k not in wanted])
+            await for_each(sorted(leaders), settle, at_once=CONCURRENT_QUESTIONS)
 
     async def withdraw_all(self) -> None:
         """Remove all exports, as the source would not notice when an instance dies."""

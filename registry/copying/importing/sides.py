@@ -13,6 +13,7 @@ import aiohttp
 import msgspec
 from yarl import URL
 
+from registry.catalog.elections import LEADER
 from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
 from registry.client.asking.reasons import reason
@@ -49,6 +50,10 @@ _CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
 
 class _Cluster(msgspec.Struct):
     cluster_id: str
+
+
+class _Tagged(msgspec.Struct):
+    instances: list[dict[str, object]]
 
 
 class _State(msgspec.Struct):
@@ -228,6 +233,15 @@ class Side:
         if reply.status == NOT_FOUND:
             return []
         return reply.decoded(list[str], "a service registry")[1:]
+
+    async def sets_leader_by_hand(self, name: str) -> bool:
+        """False if a registry like ours shows the tag ``leader`` only by election."""
+        path = f"/services/{quote(name, safe='')}?tag={LEADER}&status=all"
+        reply = await self.ask("GET", path, headers=self._bearer(), also=(NOT_FOUND,))
+        if reply.status == NOT_FOUND:
+            return False
+        tagged = reply.decoded(_Tagged, "a service registry").instances
+        return any(not one.get("elected") for one in tagged)
 
     def _bearer(self) -> dict[str, str]:
         """Our own API takes a token only in this header."""

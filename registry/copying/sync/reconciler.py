@@ -1,7 +1,8 @@
 """Makes the copies in the registry equal to the list of a source.
 
 1. It writes only while the source has a complete, current list.
-2. New copies are written before old ones end, so that a move leaves no gap.
+2. New copies are written before old ones end, so that a move leaves no gap. But a
+   former leader loses its tag first, so that there are never two.
 3. If the registry refuses a copy, those that it may have replaced stay, unless the
    source finds it unhealthy.
 4. It keeps no file. Each report is answered with a checksum of the copies, and it reads
@@ -169,6 +170,10 @@ class Reconciler:
             if (listing.only is not None and service_id not in listing.only)
             or (service_id in wanted and wanted[service_id].digest == refusal[0].digest)
         }
+        if not self._is_dry_run:
+            known_now = self._known_in(listing).values()
+            for batch in batches(source.deposed(listing, known_now)):
+                await self._put(batch)
         put = []
         for service_id, one in wanted.items():
             known = self.known.get(service_id)

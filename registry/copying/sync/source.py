@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
 from registry.copying.sync.reserving import Reserved
-from registry.copying.sync.source_listing import SourceListing
+from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.copying.sync.target_registry import Known, TargetRegistry
 
 NOT_READ = "the first list is not complete yet"
@@ -53,6 +53,10 @@ class Source(ABC):
     def partial_listing(self) -> SourceListing:
         """Like ``listing``, but it may leave out what the last listing has told."""
         return self.listing()
+
+    def deposed(self, listing: SourceListing, copies: Iterable[Known]) -> list[Wanted]:
+        """Return those of the copies that must lose the tag ``leader``, without it."""
+        return []
 
     def report_fields(self) -> dict[str, object]:
         """Return the fields that this source adds to each report, or replaces."""

@@ -9,6 +9,7 @@ from typing import Self
 import msgspec
 
 from registry.catalog import limits
+from registry.catalog.elections import is_leader_tag
 from registry.catalog.indexes import host_value
 from registry.texts.visible import visible
 
@@ -50,6 +51,12 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
         service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
         digest = digest_of(origin, body, health_problem)
         return cls(service_id, origin, body, health_problem, digest)
+
+    @property
+    def has_leader_tag(self) -> bool:
+        """The body is not checked yet, so its tags may be anything."""
+        tags = self.body.get("tags")
+        return isinstance(tags, list) and any(is_leader_tag(str(tag)) for tag in tags)
 
     def on(self, *machine: str) -> Self:
         """Return it as an instance on the sync's machine. Empty names are left out."""

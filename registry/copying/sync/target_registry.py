@@ -2,7 +2,7 @@
 
 import ssl
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -46,6 +46,8 @@ class Known(msgspec.Struct, frozen=True, gc=False):
     machine: tuple[str, ...] | None = None
     # True if its instance had registered itself when this was read or written.
     waiting: bool = False
+    # Only for a link's copy with the tag ``leader``: the fields that were written.
+    leader: dict[str, Any] | None = None
 
     @classmethod
     def of(cls, wanted: Wanted) -> "Known":
@@ -55,7 +57,10 @@ class Known(msgspec.Struct, frozen=True, gc=False):
             name = remote_name(str(name), datacenter)
         where = (str(name), str(host), scalars.whole_number(port) or 0)
         known = (wanted.service_id, wanted.origin, wanted.digest)
-        return cls(*known, *where, wanted.health_problem, wanted.machine)
+        leader = None
+        if datacenter and wanted.has_leader_tag:
+            leader = {"registration": wanted.body, **wanted.more}
+        return cls(*known, *where, wanted.health_problem, wanted.machine, leader=leader)
 
     def equals(self, wanted: Wanted) -> bool:
         """True if the copy need not be written again.

@@ -14,6 +14,7 @@ import orjson
 
 from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.catalog import commands, limits
+from registry.catalog.elections import LEADER
 from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import InvalidField
 from registry.fields import (
@@ -121,6 +122,9 @@ def _by_rules(
             "is missing: all fields belong directly into the body, not into an object"
         )
         raise invalid("host", rule)
+    if sent.get("elected") is True and isinstance(tags := sent.get("tags"), list):
+        # This is a leader as a read has shown it. A stored tag would outlast the lead.
+        sent = {**sent, "tags": [tag for tag in tags if tag != LEADER]}
     request = _KNOWN.read(sent, partial(_parse, warn, peer, terms, sent.keys()), warn)
     if request.checks:
         request = _with_first_status(request, terms.settings)

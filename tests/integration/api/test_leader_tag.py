@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import orjson
 import pytest
 
-from registry.client import AsyncRegistry
+from registry.client import AsyncRegistry, LockHeld
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.native.messages.short_lists import MAX_INSTANCES
@@ -190,6 +190,8 @@ async def test_events_never_show_two_leaders_even_one_by_one():
             await db.send("PUT", "/v1/agent/service/maintenance/b?enable=true")
             await db.send("PUT", "/v1/agent/service/maintenance/b?enable=false")
             await db.api.add("db", 1, port=81)
+            await db.resign()
+            await db.elect(A)
             await live.until(has_leader(A, 81))
             await db.resign()
             await db.elect(B)
@@ -256,3 +258,33 @@ async def test_consul_client_that_writes_back_what_it_read_keeps_the_own_tag(
 
         assert sorted((await db.get("/v1/agent/service/b"))["Tags"]) == ["blue", *own]
         assert tagged((await db.get("/services/db"))["instances"]) == [leader]
+
+
+@pytest.mark.parametrize("still_leads", [False, True])
+async def test_leader_that_writes_back_what_it_read_stores_no_tag(still_leads):
+    async with service() as db:
+        await db.elect(A)
+        (read,) = (await db.get("/services/db?tag=leader"))["instances"]
+        if still_leads:
+            del read["elected"]
+        else:
+            await db.resign()
+        await db.send("POST", "/register", read | {"name": "db"})
+
+        assert db.api.context.catalog.registration("db-1").tags == ()
+
+
+async def test_process_does_not_lead_for_another_one_with_its_id():
+    own = {"host": "http://DB-7", "port": 80, "service_id": "same", "drain_s": 0}
+    async with (
+        service() as db,
+        AsyncRegistry(db.api.url) as registry,
+        registry.registered("db", **own) as me,
+    ):
+        async with me.leading(wait_s=0):
+            pass
+        await db.api.add("db", 8, service_id="same")
+
+        with pytest.raises(LockHeld, match="so db-7:80 cannot lead"):
+            async with me.leading(wait_s=0):
+                pass

@@ -52,6 +52,7 @@ SERVICE, HOST = ServiceName("db"), "10.0.0.1"
 ELECTION = f"leader:{SERVICE}"
 LOCKS = ("nightly", "hourly", ELECTION)
 INSTANCES = {ServiceId(f"db-{port}"): port for port in (1, 2, 3)}
+OTHER_PORT = 9
 INSTANCE_TTL_S = 3.0
 # The share of requests that are repeated, and of turns that end in a crash.
 REPEATED, CRASHES = 0.15, 0.1
@@ -253,7 +254,9 @@ class LockWorkload(LeaseWorkload):
             if code is Code.UNKNOWN_SERVICE_ID:
                 return False
             instance = replica.catalog.instance(service_id)
-            return instance is not None and instance.status is not Status.UNHEALTHY
+            if instance is None or instance.registration.port == OTHER_PORT:
+                return False
+            return instance.status is not Status.UNHEALTHY
 
         while True:
             await asyncio.sleep(self._silent_until_s[service_id] - self.caller.now_s())
@@ -271,6 +274,9 @@ class LockWorkload(LeaseWorkload):
             return
         if self._random.random() < 0.2:
             self._silent_until_s[service_id] = self.caller.now_s() + 2 * INSTANCE_TTL_S
+            return
+        if self._random.random() < 0.15:  # Another machine registers the same id.
+            await self._write(node, _register(service_id, OTHER_PORT))
             return
         troubles: tuple[AnyCommand, ...] = (
             _drain(service_id, 1.0),
@@ -347,12 +353,12 @@ async def _propose(command: Proposable, replica: DutyReplica, until_s: float) ->
     await replica.proposals.propose(command, deadline_s=until_s)
 
 
-def _register(service_id: ServiceId) -> Register:
+def _register(service_id: ServiceId, port: int = 0) -> Register:
     return Register(
         service_id=service_id,
         name=SERVICE,
         host=HOST,
-        port=INSTANCES[service_id],
+        port=port or INSTANCES[service_id],
         ttl_seconds=INSTANCE_TTL_S,
         at_ms=0,
     )

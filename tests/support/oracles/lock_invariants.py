@@ -1,5 +1,6 @@
 """The locks agree with each other, and with the leaders that the catalog shows."""
 
+from registry.addresses import canonical_host
 from registry.catalog.elections import LockEnd
 from registry.locks.limits import elected_service
 from registry.locks.machine import EVERY_LOCK
@@ -24,6 +25,14 @@ def check(machine: ReplicatedCatalog) -> None:
         holders |= {tie.listed_in: tie.service_id for tie in held.terms.ties}
     elections = state.elections.entries.items()
     assert holders == {n: e.service_id for n, e in elections if e.end is None}
+    assert not state.moved_leads
+    for name, service_id in holders.items():
+        # No test moves a leader under schema 12 and then upgrades.
+        found = machine.catalog.registration(service_id)
+        if found and found.name == name and state.rules.lead_stays_at_address:
+            host, _, port = state.elections.entries[name].address.rpartition(":")
+            granted_at = canonical_host(host), int(port)
+            assert (canonical_host(found.host), found.port) == granted_at
 
     for name, delay in store.delays.items():
         if delay.former is None:

@@ -39,7 +39,7 @@ _REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND
 _MAX_REASON_CHARS = 300
 
 
-class Exported(msgspec.Struct, frozen=True):
+class Exported(msgspec.Struct, frozen=True, omit_defaults=True):
     """An instance of the source. Our registry checks its fields."""
 
     service_id: str
@@ -47,6 +47,9 @@ class Exported(msgspec.Struct, frozen=True):
     status: str
     trouble: str
     annotations: dict[str, str]
+    # Whether an election has given it the tag ``leader``. None: it lacks the tag, or
+    # the source has version 0.4.0.
+    elected: bool | None = None
 
 
 class Address(msgspec.Struct, frozen=True):

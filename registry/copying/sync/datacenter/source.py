@@ -8,13 +8,17 @@
    from a former cluster stay for ``GRACE_S``. Each digest begins with a mark of its
    cluster, by which a new process finds them, too; it begins the time again. These
    copies may as well be dead, so meanwhile the link reports the last order.
+5. A copy loses the tag of an election unless the source has its leader at that address,
+   even if the copy stays. A tag that was set by hand gives way to an elected leader.
 """
 
 import asyncio
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any
 
 from registry.catalog import limits
+from registry.catalog.elections import without_leader_tag
 from registry.copying.sync.datacenter.replicas import (
     Exported,
     Page,
@@ -28,6 +32,7 @@ from registry.copying.sync.source_listing import (
     digest_of,
     stored,
 )
+from registry.copying.sync.target_registry import Known
 from registry.remote_names import LINK_KIND, link_name, plain_name, remote_name
 from registry.texts.visible import visible
 
@@ -41,6 +46,8 @@ GATHER_S, RETRY_S = 0.05, 0.5
 GRACE_S = 600.0
 MAX_LOGGED = 100
 _MARK_CHARS = 6
+# The digest of a copy ends with this if its tag ``leader`` was set by hand.
+_OWN_TAG = "-own"
 
 Key = tuple[str, str, int]
 
@@ -193,7 +200,7 @@ class DatacenterSource(Source):
             stored(f"{one.service_id} in the datacenter {self._datacenter}"),
             one.registration,
             stored(one.trouble),
-            self._mark + digest_of(one),
+            self._mark + digest_of(one) + (_OWN_TAG if one.elected is False else ""),
             more={"status": one.status, "annotations": one.annotations},
         )
 
@@ -237,6 +244,18 @@ class DatacenterSource(Source):
             self._grace_ends_s = self._now_s() + self._grace_s
         return kept if self._now_s() < self._grace_ends_s else ()
 
+    def deposed(self, listing: SourceListing, copies: Iterable[Known]) -> list[Wanted]:
+        """See rule 5. A partial listing has all copies at each of its addresses."""
+        tagged = [Known.of(one) for one in listing.wanted if one.has_leader_tag]
+        addresses = {(one.service_name, one.host, one.port) for one in tagged}
+        electing = {one.service_name for one in tagged if _is_elected(one)}
+        return [
+            _as_follower(one, one.leader)
+            for one in copies
+            if one.leader and (one.service_name, one.host, one.port) not in addresses
+            if _is_elected(one) or one.service_name in electing
+        ]
+
     def report_fields(self) -> dict[str, object]:
         """The registry counts the age on, since a standby's own says nothing of it."""
         return {
@@ -245,3 +264,17 @@ class DatacenterSource(Source):
             "source_name": self._source_name,
             "source_age_seconds": self._age_s if self.error else 0.0,
         }
+
+
+def _is_elected(tagged: Known) -> bool:
+    return not tagged.digest.endswith(_OWN_TAG)
+
+
+def _as_follower(copy: Known, written: dict[str, Any]) -> Wanted:
+    more = dict(written)
+    body = dict(more.pop("registration"))
+    body["tags"] = without_leader_tag(tuple(map(str, body["tags"])))
+    # It keeps the mark of its cluster, and differs from all that the source has.
+    digest = copy.digest[:_MARK_CHARS]
+    trouble = copy.trouble or ""
+    return Wanted(copy.service_id, copy.origin, body, trouble, digest, more=more)

@@ -31,6 +31,7 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import locks, options, parameters
 from registry.services.barred_names import barred_warnings
 from registry.services.discovery import CONSISTENT
+from registry.services.hidden_names import token_name_for
 from registry.services.keys.watches import ALL_SESSIONS, Kind, Subject
 from registry.services.locks import Contender, Lock
 
@@ -73,6 +74,7 @@ class LocksApi(Endpoints):
             ttl_s=wanted.ttl_seconds,
             holder=holder,
             service_id=service_id,
+            address=locks.candidate_address(request.query) if service else "",
             rights=rights,
             deadline_s=context.deadline_s(),
             # Other contenders would wait a whole TTL for a client that has gone.
@@ -114,7 +116,7 @@ class LocksApi(Endpoints):
         headers = await self._reach(request)
         changed_at = self._context.lock_watches.changed_at(name)
         return self._held(request, (Kind.SESSION, name), changed_at) or json_response(
-            _encode(self._context.lock_service.describe(name)), headers
+            _encode(self._shown(request, name)), headers
         )
 
     @handles("GET /locks")
@@ -130,10 +132,10 @@ class LocksApi(Endpoints):
         names: list[str] = []
         lane = context.pacer.lane("locks")
         async for some in lane.slices([*store.sessions, *store.delays]):
-            matching = (n for n in some if not search or self._has(n, search))
+            matching = (n for n in some if not search or self._has(request, n, search))
             names += [n for n in matching if n > after and _sees(request, n)]
             names = sorted(names)[: limit + 1]
-        found = map(context.lock_service.describe, names[:limit])
+        found = map(partial(self._shown, request), names[:limit])
         page = LockList(
             locks=[lock for lock in found if lock.state != "free"],
             all_delayed=EVERY_LOCK in store.delays,
@@ -141,8 +143,18 @@ class LocksApi(Endpoints):
         )
         return json_response(_encode(page), headers)
 
-    def _has(self, name: str, search: str) -> bool:
+    def _shown(self, request: web.Request, name: str) -> Lock:
+        """Only an election has readers that neither contend nor discover everything."""
         lock = self._context.lock_service.describe(name)
+        if not lock.client or not (service := elected_service(name)):
+            return lock
+        sees = partial(may, request, Right.DISCOVER)
+        may_lead = may(request, Right.REGISTER, service)
+        client = token_name_for(lock.client, sees, shares_right=may_lead)
+        return msgspec.structs.replace(lock, client=client)
+
+    def _has(self, request: web.Request, name: str, search: str) -> bool:
+        lock = self._shown(request, name)
         texts = filter(None, (name, lock.holder, lock.client))
         return any(search in text.lower() for text in texts)
 

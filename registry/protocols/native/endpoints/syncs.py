@@ -30,7 +30,7 @@ from registry.model import RegistrationRequest, ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.hidden_values import is_written_back
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import options, parameters, syncs
+from registry.protocols.native.messages import export, options, parameters, syncs
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, with_secrets
 from registry.remote_names import datacenter_of, is_remote
@@ -145,6 +145,7 @@ class SyncsApi(Endpoints):
                 "trouble": r.copy.trouble,
                 "machine": r.machine,
                 "waiting": r.service_id in catalog.syncs.waiting.leases,
+                **export.leader_fields(r),
             }
             for r in map(catalog.copy, ids)
             if r and r.copy

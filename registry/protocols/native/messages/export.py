@@ -1,6 +1,7 @@
 """The options and the answer of `GET /export`."""
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
@@ -8,14 +9,16 @@ import orjson
 
 from registry.catalog import limits
 from registry.catalog.commands import Key
+from registry.catalog.elections import is_leader_tag
 from registry.catalog.name_claims import SPELLING, WHOLE, WITH_PORT
 from registry.catalog.views import Catalog, is_listed
 from registry.fields import FLAG, Kind, invalid, list_schema, text
 from registry.labels import labels_of
-from registry.model import Instance, Status
+from registry.model import Instance, Registration, Status
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN
 from registry.protocols.registrations import shared_annotations
+from registry.remote_names import plain_name
 from registry.services.export import Cursor
 
 # A link notices a dead line soon after this time.
@@ -78,16 +81,36 @@ def _instance(instance: Instance, *, is_panic: bool) -> dict[str, object] | None
     trouble = ""
     if not is_listed(instance, is_panic=is_panic):
         trouble = _CUT_OFF if instance.status is Status.HEALTHY else instance.cause
-    body = {"name": r.name, "host": r.host, "port": r.port, "weight": r.weight}
     tags = [tag for tag in r.tags if tag.lower() not in barred]
-    more = {"tags": tags, "metadata": r.metadata, **labels_of(r)}
-    return {
+    fields: dict[str, object] = {
         "service_id": r.service_id,
-        "registration": body | {name: value for name, value in more.items() if value},
+        "registration": _registration(r, tags),
         "status": instance.status,
         "trouble": trouble,
         "annotations": shared_annotations.exported(instance),
     }
+    if any(map(is_leader_tag, tags)):
+        fields["elected"] = instance.is_elected
+    return fields
+
+
+def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
+    name = plain_name(r.name)
+    body = {"name": name, "host": r.host, "port": r.port, "weight": r.weight}
+    more = {"tags": tags, "metadata": r.metadata, **labels_of(r)}
+    return body | {name: value for name, value in more.items() if value}
+
+
+def leader_fields(copy: Registration) -> dict[str, object]:
+    """Return what a link needs to take the tag ``leader`` from a copy that has it."""
+    if not copy.datacenter or not any(map(is_leader_tag, copy.tags)):
+        return {}
+    written = {
+        "registration": _registration(copy, copy.tags),
+        "status": copy.initial_status,
+        "annotations": dict(copy.annotations),
+    }
+    return {"leader": written}
 
 
 def body(fields: dict[str, object], addresses: list[bytes]) -> bytes:

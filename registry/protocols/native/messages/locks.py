@@ -4,6 +4,7 @@ import re
 from itertools import islice
 from typing import NamedTuple
 
+from registry.addresses import canonical_host, host_port, split_host_port
 from registry.catalog import limits
 from registry.fields import (
     NAME,
@@ -53,6 +54,12 @@ FENCE = Option(
     "The fence of the grant to break",
     is_required=True,
 )
+# It is not in the body, where replicas of 0.4.0 refuse an unknown field.
+ADDRESS = Option(
+    "address",
+    text(2 * limits.MAX_HOST_LENGTH),
+    "Only for an election: lead only if `service_id` is registered at this `host:port`",
+)
 
 _TERMS: Table = (
     Field(
@@ -91,6 +98,15 @@ def fence_to_break(query: Query) -> int:
         rule = "name the grant to break. To release a lock, add your id to the path"
         raise invalid("fence", f"is missing: {rule}")
     return fence
+
+
+def candidate_address(query: Query) -> str:
+    """Return the address that a candidate names, as the catalog spells it; or empty."""
+    if not (given := ADDRESS.read(query)):
+        return ""
+    if (found := split_host_port(given)) is None:
+        raise invalid("address", "must be host:port")
+    return host_port(canonical_host(found[0]), found[1])
 
 
 def check_renewal(query: Query, body: bytes) -> None:

@@ -625,6 +625,7 @@ class Member(Struct):
     `secured_by` is what authenticates the connection, and `ip_address` is where the
     connection leads. `greeted` says whether the member has contacted this replica since
     its start. `sync_p99_ms` is the 99th percentile of its fsyncs in the last 5 minutes.
+    `same_tokens` says whether another member has this replica's tokens and rights. It,
     `version`, `sync_p99_ms` and `degraded` are empty or null while the member is
     silent, or if it is too old to send them.
     """
@@ -645,6 +646,7 @@ class Member(Struct):
     version: str
     sync_p99_ms: float | None
     degraded: list[str] | None
+    same_tokens: bool | None
 
 
 class Cluster(Struct):
@@ -875,7 +877,8 @@ class ExportedInstance(Struct):
     """An instance. `registration` is like the body of `POST /register`, without checks.
 
     `trouble` says why it is not listed; it is empty if it is. `annotations` hold what
-    the clients of Consul and Eureka get back.
+    the clients of Consul and Eureka get back. With the tag `leader`, `elected` says
+    whether an election has given it.
     """
 
     service_id: str
@@ -883,6 +886,7 @@ class ExportedInstance(Struct):
     status: Status
     trouble: str
     annotations: dict[str, str]
+    elected: bool | UnsetType = UNSET
 
 
 class ExportedAddress(Struct):
@@ -965,7 +969,11 @@ class SyncRemoved(Struct):
 
 
 class Copy(Struct):
-    """A registration that a sync keeps."""
+    """A registration that a sync keeps.
+
+    If a link's copy has the tag `leader`, that field has its `registration`, `status`
+    and `annotations`.
+    """
 
     service_id: str
     service_name: str
@@ -976,6 +984,7 @@ class Copy(Struct):
     trouble: str
     machine: list[str]
     waiting: bool
+    leader: dict[str, Any] | UnsetType = UNSET
 
 
 class Copies(Struct):
@@ -986,7 +995,7 @@ class Copies(Struct):
 
 
 class CopyRemark(Struct):
-    """A copy with a `code` was refused. The others were accepted.
+    """A copy with a `code` was refused, unless it is `waiting`.
 
     One that is `waiting` is not listed while its instance has registered itself.
     """

@@ -380,6 +380,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 NotListed,
                 TooManyLocks,
             ),
+            takes=(locks.ADDRESS,),
             body=locks.TERMS_SCHEMA,
             is_body_needed=False,
             example={"ttl_seconds": 15, "holder": "billing on host-7"},

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from registry.cache import Cache
+from registry.catalog.elections import LEADER
 from registry.catalog.policy import Policy
 from registry.catalog.records import key_of
 from registry.catalog.views import is_listed
@@ -81,7 +82,8 @@ class EventSource:
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
-        instances.sort(key=lambda each: each[1] is not None and each[1].is_elected)
+        # The tag decides, as a link's copy of a leader is not elected here.
+        instances.sort(key=lambda e: bool(e[1] and LEADER in e[1].registration.tags))
         policies = {name: discovery.policy(name) for name in service_index}
         crowds = {key: discovery.crowd(key) for key in newest}
         events: Events = {name: [] for name in service_index}

@@ -77,8 +77,25 @@ def test_own_tags_stay_hidden_when_all_instances_expire_and_are_revived():
     assert (len(d.instances("db")), d.leaders()) == (2, [])
 
 
-def test_tag_follows_a_leader_that_registers_again_moves_or_is_renewed():
+@pytest.mark.parametrize("leaves_first", [False, True])
+def test_lead_ends_when_its_id_registers_at_another_address(leaves_first):
     d = Driver()
+    d.add("a", 1)
+    d.elect("a")
+    d.add("a", 1, "again")
+    assert d.leaders() == ["a"]
+    if leaves_first:
+        d.deregister("a")
+    d.add("a", 2)
+
+    assert (d.leaders(), d.catalog.election("db").address) == ([], "10.0.0.1:1")
+    assert d.machine.locks.delay_of("leader:db").cause == "not_listed"
+    d.resign()
+    d.elect("a")
+
+
+def test_tag_follows_a_leader_that_registers_again_or_moves_under_schema_12():
+    d = Driver(schema=12)
     d.add("a", 1)
     d.add("b", 2)
     d.elect("a")

@@ -237,6 +237,24 @@ async def test_release_goes_on_after_a_cancellation_and_an_outage() -> None:
     assert not site.grants
 
 
+@pytest.mark.parametrize("is_denied", [False, True])
+@virtually
+async def test_release_outlasts_a_long_outage_but_no_refusal(is_denied) -> None:
+    site = Site()
+    denial = (403, {"code": "not_permitted"})
+    later(1, site.fail_all, denial if is_denied else ConnectionError())
+    with pytest.raises(LockLost):
+        await hold(site.lock())
+    await asyncio.sleep(5 * TTL_S)
+
+    site.grants["job"].until_s = now_s() + TTL_S
+    site.faults.clear()
+    await asyncio.sleep(1.5)
+
+    assert bool(site.grants) == is_denied
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
 @virtually
 async def test_close_releases_only_after_the_work_has_stopped() -> None:
     site, held = Site(), []

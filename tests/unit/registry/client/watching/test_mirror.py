@@ -103,6 +103,24 @@ def test_former_instances_stay_for_a_while_after_a_new_cluster() -> None:
     assert ports(mirror) == [2]
 
 
+@pytest.mark.parametrize("is_elected", [False, True])
+def test_no_lead_outlasts_its_cluster(*, is_elected: bool) -> None:
+    def leader(port: int, *, elected: bool) -> Told:
+        kind, data = instance("web", port)
+        return kind, data | {"tags": ["leader"], "elected": elected}
+
+    def tags() -> list[tuple[str, ...]]:
+        return [one.tags for one in listed_in(mirror.entries("web"))]
+
+    mirror = following()
+    tell(mirror, reset(), leader(1, elected=is_elected), at="old-50")
+    tell(mirror, reset("other_history"), at="new-2")
+    assert tags() == [() if is_elected else ("leader",)]
+
+    tell(mirror, leader(2, elected=True), at="new-3")
+    assert tags() == [(), ("leader",)]
+
+
 def test_instances_kept_by_queries_are_released_together() -> None:
     mirror = following("web", "api")
     assert mirror.hold("web", 100.0)

@@ -107,11 +107,7 @@ ENDS = {
         lambda d: (d.deregister("a"), d.register("a", "other", HOST, 1))
     ],
     "drain": [lambda d: d.drain(OTHER), lambda d: d.drain(OWN)],
-    "drain after a move": [
-        lambda d: d.register("a", "db", HOST, 2),
-        lambda d: d.drain(OWN),
-        lambda d: d.drain(("db", HOST, 2)),
-    ],
+    "move": [lambda d: d.register("a", "db", HOST, 2)],
     "drain of an address with separate instances": [
         lambda d: d.register("a", *OWN, is_separate=True),
         lambda d: d.register("c", *OWN, is_separate=True),
