@@ -1,4 +1,4 @@
-"""Keeps the names of services and tokens out of the causes that other tokens read."""
+"""Keeps the names of services and tokens out of the answers that other tokens read."""
 
 import msgspec
 
@@ -9,7 +9,7 @@ from registry.model import (
 )
 from registry.services.machines import Sees
 
-HIDDEN_AUTHOR = "another client"
+HIDDEN_TOKEN = "another client"
 
 
 def sees_all(_name: str) -> bool:
@@ -26,20 +26,21 @@ def cause_for(cause: str, sees: Sees) -> str:
     return cause if sees(name) else cause_texts.replaced(address, "another service")
 
 
-def author_for(name: str, sees: Sees, *, may_set_policy: bool) -> str:
-    """Return who has changed a policy, or a substitute if the client may not know.
+def token_name_for(name: str, sees: Sees, *, shares_right: bool) -> str:
+    """Return the name of a token, or a substitute if the client may not know it.
 
-    A token is often named after its service. Those who share a policy know each other.
+    A token is often named after its service. Those who share a policy, a lock or a key
+    know each other: ``shares_right`` says that the client may do what the token did.
     """
-    return name if may_set_policy or sees(name) else HIDDEN_AUTHOR
+    return name if not name or shares_right or sees(name) else HIDDEN_TOKEN
 
 
 def line_for(
     line: Transition, sees: Sees, *, may_set_policy: bool = False
 ) -> Transition:
-    """Return a line of the history, as ``cause_for`` and ``author_for`` show it."""
+    """Return a line of the history, as ``cause_for`` and ``token_name_for`` show it."""
     cause = cause_for(line.cause, sees)
     if (name := cause_kinds.author_in(cause)) is not None:
-        shown = author_for(name, sees, may_set_policy=may_set_policy)
+        shown = token_name_for(name, sees, shares_right=may_set_policy)
         cause = cause.replace(by_author(name), by_author(shown), 1)
     return msgspec.structs.replace(line, cause=cause)

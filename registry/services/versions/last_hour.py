@@ -9,7 +9,7 @@ A version takes about 360 bytes, and 1,250 more if it has calls.
 
 import asyncio
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from itertools import chain
 from math import inf
@@ -259,8 +259,8 @@ class LastHour(Listener):
         async for name in self._lane.paced(self._outages.names()):
             self._outages.forget(name, last_minute * MINUTE_MS)
 
-    async def of(self, name: str) -> TrafficHistory:
-        """Return the last hour of a service."""
+    async def of(self, name: str, author: Callable[[str], str]) -> TrafficHistory:
+        """Return the last hour of a service. ``author`` may hide a token's name."""
         present = await self._present(name)
         await self._add_waiting()
         now_ms = self._clock.wall_ms()
@@ -275,7 +275,7 @@ class LastHour(Listener):
             if place < room or label == canary:
                 versions[label] = _Version()
         series, marks = [], self._outages.marks(name, since_ms, now_ms)
-        marks += policy_marks(self._catalog, name, since_ms)
+        marks += policy_marks(self._catalog, name, since_ms, author)
         for label, version in sorted(versions.items()):
             now = present.get(label) or _Present(0, 0)
             listed = [

@@ -1,6 +1,6 @@
 """The marks in the charts of a service: new versions, new policies, and outages."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from typing import Literal
 
@@ -57,12 +57,14 @@ def version_mark(version: str, at_ms: int) -> ChartMark:
     return ChartMark(time_of(at_ms), "version", f"new version {version}")
 
 
-def policy_marks(catalog: Catalog, name: str, since_ms: int) -> Iterator[ChartMark]:
+def policy_marks(
+    catalog: Catalog, name: str, since_ms: int, author: Callable[[str], str]
+) -> Iterator[ChartMark]:
     """Yield the changes of a policy that people made, as far as they are kept."""
     before = None
     for change in catalog.policy_history.entries.get(ServiceName(name), ()):
         if change.at_ms >= since_ms and not change.is_automatic:
-            by = f" by {change.by}" if change.by else ""
+            by = f" by {author(change.by)}" if change.by else ""
             yield ChartMark(time_of(change.at_ms), "policy", _did(change, before) + by)
         before = change
 

@@ -6,6 +6,7 @@ need them while there is no leader. So they take no barrier unless the client as
 
 from bisect import bisect_right
 from collections.abc import Sequence
+from functools import partial
 from heapq import nsmallest
 from itertools import islice
 from operator import attrgetter
@@ -21,6 +22,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import timestamp
+from registry.services.hidden_names import token_name_for
 from registry.services.keys.folders import Folders
 
 # The default limit of a page.
@@ -112,17 +114,22 @@ class KeysApi(Endpoints):
             async for key in self._lane.paced(held)
             if may(request, Right.READ_KEYS, key)
         ]
+        grant, sees = judged_grant(request), partial(may, request, Right.DISCOVER)
+        named = nsmallest(MAX_NAMED_KEYS, seen)
+        shares_right = (grant is not None and grant.name == terms.owner) or any(
+            may(request, Right.WRITE_KEYS, key) for key in (EVERY, *named)
+        )
         return {
             "id": session.id,
             "name": terms.name,
             "node": terms.node,
-            "owner": terms.owner,
+            "owner": token_name_for(terms.owner, sees, shares_right=shares_right),
             "ttl": terms.ttl_text if terms.lasts_s else "",
             "checks": list(dict.fromkeys(checks)),
             "endless": not session.can_end,
             "deletes_keys": terms.deletes_keys,
             "created": timestamp(session.created_ms),
-            "keys": nsmallest(MAX_NAMED_KEYS, seen),
+            "keys": named,
             "key_count": len(held),
         }
 

@@ -37,6 +37,7 @@ from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policy_conditions import (
     author_of,
+    authors_for,
     etag,
     expected_of,
 )
@@ -48,7 +49,6 @@ from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
 from registry.routing.policies.preview import Previewer
 from registry.services.discovery import CONSISTENT
-from registry.services.hidden_names import author_for
 from registry.texts.spelling import Names
 
 # Fields that an answer has in addition to the policy.
@@ -167,12 +167,7 @@ class PolicyApi(Endpoints):
     def _history(
         self, request: web.Request, name: ServiceName, headers: Mapping[str, str]
     ) -> web.Response:
-        author = partial(
-            author_for,
-            sees=partial(may, request, Right.DISCOVER),
-            may_set_policy=may(request, Right.POLICY, name),
-        )
-        catalog = self._context.catalog
+        catalog, author = self._context.catalog, authors_for(request, name)
         body = msgspec.json.encode(history_of(catalog, name, author))
         return json_response(body, {**headers, INDEX_HEADER: str(catalog.index)})
 

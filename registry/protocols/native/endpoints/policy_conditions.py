@@ -1,19 +1,23 @@
 """What a request that changes a policy says: which one it replaces, and its author."""
 
 import re
+from collections.abc import Callable
+from functools import partial
 
 from aiohttp import web
 
 from registry.errors import InvalidField, PolicyChanged
 from registry.fields import STRING, Kind, one_of, pattern_schema
 from registry.http.access.gate import LOCAL
+from registry.http.access.grants import Right
 from registry.http.answers import without_encoding
-from registry.http.guard import judged_grant
+from registry.http.guard import judged_grant, may
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages.parameters import Header
 from registry.routing.policies.policies import NONE, WHATEVER
 from registry.services.discovery import CONSISTENT
+from registry.services.hidden_names import token_name_for
 
 # The name of a service account comes from its issuer, and may be longer.
 MAX_AUTHOR_LENGTH = 100
@@ -99,3 +103,10 @@ def author_of(request: web.Request) -> str:
     if grant is None or grant is LOCAL:
         return request.remote or "admin socket"
     return grant.name[:MAX_AUTHOR_LENGTH].replace('"', "'")
+
+
+def authors_for(request: web.Request, service: str) -> Callable[[str], str]:
+    """Return a function that shows an author of a policy as the client may see it."""
+    sees = partial(may, request, Right.DISCOVER)
+    shares_right = may(request, Right.POLICY, service)
+    return partial(token_name_for, sees=sees, shares_right=shares_right)

@@ -12,7 +12,10 @@ from registry.http.guard import may
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.endpoints.policy_conditions import present_etag
+from registry.protocols.native.endpoints.policy_conditions import (
+    authors_for,
+    present_etag,
+)
 from registry.protocols.native.messages import options, parameters
 from registry.services.callers.dependencies import Dependencies
 from registry.services.versions.answers import ServiceTraffic
@@ -38,7 +41,8 @@ class TrafficApi(Endpoints):
     async def history(self, request: web.Request) -> web.Response:
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
-        found = await self._context.versions.last_hour.of(name)
+        author = authors_for(request, name)
+        found = await self._context.versions.last_hour.of(name, author)
         return json_response(_encode(found), headers)
 
     async def _reach(self, request: web.Request) -> dict[str, str]:

@@ -47,7 +47,7 @@ class Replica:
         return self.reports.report(reports, reporter="r", add_traffic=lambda *_: None)
 
     async def hour(self, name="shop"):
-        return await self.versions.last_hour.of(name)
+        return await self.versions.last_hour.of(name, str)
 
     async def instances(self, name="shop", limit=5_000):
         return await self.versions.last_minute.of_instances(name, limit)
