@@ -55,15 +55,28 @@ def follow(state: State, marks: Marks, when: When) -> None:
         if former is not None:
             _update(state, former, changed.get(name, ()), when)
             if name in policies:
-                _announce(state, former, former.addresses, when)
+                _announce(state, former, former.addresses, when.index)
         there = _datacenter_for(state, name, former)
         if there != (former.datacenter if former else ""):
             _switch(state, name, there, when)
 
 
+def follow_claims(state: State) -> None:
+    """After an entry, announce the stand-ins whose bars it may have changed."""
+    claims, failovers = state.claims, state.failovers
+    names: set[ServiceName] = set()
+    for lower in claims.changed if failovers.entries else ():
+        names.update(failovers.spelled(lower), claims.of_copies.get(lower, ()))
+    claims.changed.clear()
+    for failover in filter(None, map(failovers.entries.get, sorted(names))):
+        failover.forget_all()
+        index = state.index if state.rules.index_follows_bars else None
+        _announce(state, failover, failover.addresses, index)
+
+
 def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
     """Add a failover, and derive its stand-ins. No listener is told."""
-    failover = state.failovers.entries[name] = Failover(name, stored)
+    failover = state.failovers.entries[name] = Failover(name, stored, state.claims)
     own, source = state.services.get(name), state.services.get(failover.source)
     if source is None:
         raise ValueError("a snapshot holds a failover without its copies")
@@ -137,26 +150,26 @@ def _update(
         now = _is_free(state, failover.source, here)
         (addresses.add if now else addresses.discard)(here)
         if key[0] == name:
-            _announce(state, failover, (here,) if was != now else (), when)
+            _announce(state, failover, (here,) if was != now else (), when.index)
         elif len(key) == 4:  # All copies are separate.
             failover.forget(key[3])
             if was or now:
                 state.changed.append(here)
                 state.changed_separately.append((*here, key[3]))
-                _touch(state, failover, when)
+                _touch(state, failover, when.index)
 
 
 def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
     """End the failover of a service, begin one, or both."""
     if (former := state.failovers.entries.pop(name, None)) is not None:
-        _announce(state, former, former.addresses, when)
+        _announce(state, former, former.addresses, when.index)
         if name not in state.services:
             state.names.remove(name)
             state.removal_index = when.index
     if there:
         since_ms = former.since_ms if former else when.at_ms
         begun = load(state, name, StoredFailover(there, since_ms, when.index))
-        _announce(state, begun, begun.addresses, when)
+        _announce(state, begun, begun.addresses, when.index)
         cause = cause_texts.failed_over(there)
     else:
         assert former is not None
@@ -167,7 +180,7 @@ def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
 
 
 def _announce(
-    state: State, failover: Failover, addresses: Iterable[Key], when: When
+    state: State, failover: Failover, addresses: Iterable[Key], index: int | None
 ) -> None:
     """Have the listeners told that all stand-ins at some addresses have changed."""
     source = state.services.get(failover.source)
@@ -175,10 +188,12 @@ def _announce(
         state.changed.append(key)
         for copy in copies_at(source, key) if source else ():
             state.changed_separately.append((*key, copy.registration.service_id))
-    _touch(state, failover, when)
+    _touch(state, failover, index)
 
 
-def _touch(state: State, failover: Failover, when: When) -> None:
+def _touch(state: State, failover: Failover, index: int | None) -> None:
+    """Drop the service's view. Without an ``index``, the service keeps its own."""
     for service in (failover.empty, state.services.get(failover.empty.name)):
         if service is not None:
-            service.index, service.view = when.index, None
+            service.index = service.index if index is None else index
+            service.view = None

@@ -14,6 +14,7 @@ name. These *stand-ins* are derived, and never stored.
    address would reach the instance that has failed here, or is drained.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
 5. A change of the stand-ins raises the service's index, and listeners get their keys.
+6. Stand-ins are barred from the names of other services here: see ``name_claims``.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -24,6 +25,7 @@ from msgspec.structs import replace
 from registry.catalog.commands import Key
 from registry.catalog.elections import without_leader_tag
 from registry.catalog.machines import matches
+from registry.catalog.name_claims import NameClaims
 from registry.catalog.records import Service
 from registry.catalog.syncs import GONE_S, TAKE_OVER_S, SyncRecord
 from registry.model import Instance, ServiceId, ServiceName, Status
@@ -46,9 +48,14 @@ class StoredFailover(
 class Failover:
     """One service that is failed over."""
 
-    __slots__ = ("_renamed", "addresses", "datacenter", "empty", "since_ms", "source")
+    __slots__ = (
+        "_claims", "_renamed", "addresses", "datacenter", "empty", "since_ms", "source",
+    )  # fmt: skip
 
-    def __init__(self, name: ServiceName, stored: StoredFailover) -> None:
+    def __init__(
+        self, name: ServiceName, stored: StoredFailover, claims: NameClaims
+    ) -> None:
+        self._claims = claims
         self.datacenter = stored.datacenter
         # Wall time at which it has begun, for people.
         self.since_ms = stored.since_ms
@@ -71,7 +78,8 @@ class Failover:
         known = self._renamed.get(registration.service_id)
         if known is None or known[0] is not copy:
             tags = without_leader_tag(registration.tags)
-            renamed = replace(registration, name=self.empty.name, tags=tags)
+            bars = self._claims.stand_in_bars(self.empty.name, registration)
+            renamed = replace(registration, name=self.empty.name, tags=tags, bars=bars)
             known = copy, replace(copy, registration=renamed)
             self._renamed[registration.service_id] = known
         return known[1]
@@ -79,6 +87,10 @@ class Failover:
     def forget(self, service_id: ServiceId) -> None:
         """Drop the stand-in of a copy that has changed or ended."""
         self._renamed.pop(service_id, None)
+
+    def forget_all(self) -> None:
+        """Drop all stand-ins, as their bars may have changed."""
+        self._renamed.clear()
 
     def at(self, source: Service, key: Key) -> list[Instance]:
         """Return all stand-ins at one of ``addresses``, oldest first."""

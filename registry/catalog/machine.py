@@ -290,6 +290,8 @@ class CatalogMachine:
         """Make ``index`` the catalog's index: its entry is applied completely."""
         state = self._state
         state.index = index
+        if state.claims.changed:
+            failing_over.follow_claims(state)
         if state.changed_policies:
             for name in state.changed_policies:
                 for listener in self.listeners:

@@ -16,7 +16,9 @@ Our own API tells all services apart, but other protocols do not:
    bar is part of the registration, so it lasts until the client registers again.
 4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
    tag that moves to another instance, would hand the name to the next service.
-5. The copies of another datacenter claim nothing.
+5. The copies of another datacenter claim nothing. In a failover, they are barred from
+   each name that only a rival has here, as their token is not known. These bars are
+   derived, so they begin and end with the claims.
 """
 
 import re
@@ -36,7 +38,7 @@ from registry.model import (
     Registration,
     ServiceName,
 )
-from registry.remote_names import is_remote
+from registry.remote_names import is_remote, plain_name
 
 K = TypeVar("K")
 # A service's name, and either a tag in lower case, SPELLING, WHOLE or WITH_PORT.
@@ -94,6 +96,11 @@ class NameClaims:
         self._capitalized: dict[str, set[ServiceName]] = {}
         # How many registrations of each service have a bar, if any has.
         self.barred: Counter[str] = Counter()
+        # For each of the ``_other_names``, how many copies of each service have it.
+        self.of_copies: dict[str, Counter[ServiceName]] = {}
+        # The names, in lower case, on which a claim that matters to ``stand_in_bars``
+        # has begun or ended within this entry.
+        self.changed: set[str] = set()
 
     def is_registered(self, name: str, tag: str) -> bool:
         """True if a present registration has this claim."""
@@ -134,6 +141,22 @@ class NameClaims:
                 found.append(Bar(name, tag, min(seniors, key=self._seniority)[0]))
         return tuple(found)
 
+    def stand_in_bars(
+        self, name: ServiceName, copy: Registration | None = None
+    ) -> tuple[Bar, ...]:
+        """Return the bars of one stand-in of a service, or those that all have.
+
+        DNS names with a dot have a stricter rule: ``is_free_for``.
+        """
+        words = _eureka_names(copy) if copy and copy.annotations else ""
+        return tuple(
+            Bar(*claim, seniors[0])
+            for claim in _wanted(name, (), words)
+            if claim[1] != WHOLE
+            and (seniors := self.seniors_of(*claim))
+            and name not in seniors
+        )
+
     def would_compete(self, registration: Registration) -> bool:
         """True if a registration would begin a claim that has a rival."""
         return any(self.seniors_of(*claim) for claim in claims_of(registration))
@@ -142,7 +165,12 @@ class NameClaims:
         """Count the claims of a registration."""
         if registration.bars:
             self.barred[registration.name] += 1
-        self.add_claims(claims_of(registration), position)
+        if claims := claims_of(registration):
+            self.add_claims(claims, position)
+            return
+        for other in _other_names(registration):
+            services = self.of_copies.setdefault(other, Counter())
+            services[plain_name(registration.name)] += 1
 
     def add_claims(self, claims: Iterable[Claim], position: int) -> None:
         """Count claims, which need not be those of a registration."""
@@ -153,6 +181,8 @@ class NameClaims:
                 is_contested = (name.lower(), tag) in self._contested
                 if position and (is_contested or self._rivals(name, tag)):
                     self.note_later((name, tag), position)
+                if position and tag in (SPELLING, WITH_PORT):
+                    self.changed.add(name.lower())
                 count = 0
             elif not count:
                 self._drop_left((name, tag))
@@ -178,7 +208,13 @@ class NameClaims:
         """Take back the claims of a registration that was added."""
         if registration.bars:
             _count_down(self.barred, registration.name)
-        self.remove_claims(claims_of(registration), position)
+        if claims := claims_of(registration):
+            self.remove_claims(claims, position)
+            return
+        for other in _other_names(registration):
+            _count_down(self.of_copies[other], plain_name(registration.name))
+            if not self.of_copies[other]:
+                del self.of_copies[other]
 
     def remove_claims(self, claims: Iterable[Claim], position: int) -> None:
         """Take back claims that were added."""
@@ -226,7 +262,7 @@ class NameClaims:
     def discard(self, count: int) -> None:
         """Free about ``count`` entries; see ``indexes``."""
         derived = (self._left_tags, self._contested, self._capitalized, self.barred)
-        for entries in (self.counts, self.since, self.left, *derived):
+        for entries in (self.counts, self.since, self.left, self.of_copies, *derived):
             for _ in range(min(count, len(entries))):
                 entries.popitem()
 
@@ -256,6 +292,8 @@ class NameClaims:
     def _end(self, claim: Claim) -> None:
         name, tag = claim
         self._drop_left(claim)
+        if tag in (SPELLING, WITH_PORT):
+            self.changed.add(name.lower())
         if self.since.pop(claim, 0):
             for reading in _readings(name, tag):
                 _count_down(self._contested, reading)
@@ -316,6 +354,16 @@ def _readings(name: str, tag: str) -> list[tuple[str, str]]:
 def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
     words = _eureka_names(described) if described.annotations else ""
     return _wanted(described.name, described.tags, words)
+
+
+def _other_names(copy: Registration) -> set[str]:
+    """Return the names, beside its own, whose claims can bar a remote copy."""
+    if not is_remote(copy.name):
+        return set()
+    name = plain_name(copy.name).lower()
+    words = _eureka_names(copy).split(",") if copy.annotations else ()
+    found = {word.strip().lower() for word in words if word.isascii()}
+    return {PORT.sub("", name), *found} - {name, ""}
 
 
 def _eureka_names(described: InstanceDescription) -> str:

@@ -612,7 +612,13 @@ class Catalog:
         return self._state.claims
 
     def senior_of(self, name: str, tag: str = SPELLING) -> str:
-        """Return the service that bars all instances from a claim; empty: none does."""
+        """Return the service that bars all instances from a claim; empty: none does.
+
+        In a failover only the stand-ins count, as no other instance is listed.
+        """
+        if name in self._state.failovers.entries:
+            bars = self._state.claims.stand_in_bars(ServiceName(name))
+            return next((bar.senior for bar in bars if bar.tag in (SPELLING, tag)), "")
         service = self._state.services.get(ServiceName(name))
         if service is None or self._state.claims.is_registered(name, tag):
             return ""

@@ -1,6 +1,6 @@
 """Explains why a name does not reach a registration; see ``catalog.name_claims``."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 
 from registry.catalog.name_claims import SPELLING, WHOLE, WITH_PORT, dns_name
@@ -42,6 +42,23 @@ def barred_findings(
     return tuple(found)
 
 
+def stand_in_findings(
+    catalog: Catalog, name: str, sees: Callable[[str], bool]
+) -> Iterator[Finding]:
+    """Yield the first few bars on the stand-ins of a service that is failed over."""
+    view = catalog.service(name)
+    every = (one.registration for one in (view.every() if view else ()))
+    bars = (bar for r in every if r.bars and r.datacenter for bar in _deciding(r))
+    # An instance of Eureka is also barred from its own name in lower case.
+    for bar in islice({b.name.lower(): b for b in bars}.values(), MAX_FINDINGS):
+        text = _meaning(bar, bar.senior if sees(bar.senior) else _UNNAMED)
+        yield Finding(
+            "failover_barred",
+            f"{text}: the failover of {name} gets none of its calls",
+            "if both are one service, give it the same name in both datacenters",
+        )
+
+
 def _deciding(registration: Registration) -> list[Bar]:
     """A bar on a spelling makes the other bars of that name needless."""
     bars = registration.bars
@@ -50,6 +67,11 @@ def _deciding(registration: Registration) -> list[Bar]:
 
 
 def _text(bar: Bar, service: str, senior: str) -> str:
+    why = f"the token that registered {service} may not register that service"
+    return f"{_meaning(bar, senior)}: {why}"
+
+
+def _meaning(bar: Bar, senior: str) -> str:
     if bar.tag == SPELLING:
         where = f"in DNS, Consul, Eureka and xDS, the name {bar.name}"
     elif bar.tag == WITH_PORT:
@@ -58,7 +80,4 @@ def _text(bar: Bar, service: str, senior: str) -> str:
         where = f"in DNS, the name {dns_name(bar.name, bar.tag)}.service"
         if bar.tag == WHOLE:
             senior = f"a tag of {senior}"
-    return (
-        f"{where} keeps meaning {senior}, which had it first: the token that"
-        f" registered {service} may not register that service"
-    )
+    return f"{where} keeps meaning {senior}, which had it first"

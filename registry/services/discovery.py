@@ -297,8 +297,8 @@ class Discovery:
     def _count(self, name: str) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)
         barred = self._catalog.barred(name)
-        senior = self._catalog.senior_of_target(name) if barred else ""
         failover = self._catalog.failover(name)
+        senior = self._catalog.senior_of_target(name) if barred or failover else ""
         there = "" if failover is None else failover.datacenter
         return ServiceCounts(name, instances, healthy, senior, barred, there)
 

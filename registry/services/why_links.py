@@ -17,6 +17,7 @@ from registry.model import Registration
 from registry.pacer import Lane
 from registry.remote_names import datacenter_of, link_name, plain_name, remote_name
 from registry.services.advice import Finding, finding
+from registry.services.barred_names import stand_in_findings
 from registry.services.findings import time_of
 from registry.services.machines import Sees
 from registry.services.syncs import SyncState, age_s, state_of
@@ -69,6 +70,7 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
         since = time_of(failover.since_ms)
         text = f"{name} is failed over to {failover.datacenter} since {since}"
         yield Finding("failed_over", f"{text}: it lists no instance of its own")
+        yield from stand_in_findings(catalog, name, sees)
     elif own is None or not own.lists_any:
         for there in links_of(catalog, name):
             yield _not_failed_over(catalog, name, there, sees)

@@ -18,7 +18,12 @@ LINK_LIMITS = dataclasses.replace(
 )
 DATACENTERS = ("west", "north", "south")
 # No command of ours registers the last one.
-REMOTE_NAMES = ("web", "web", "db", "db", "Web", "web-admin", "far")
+REMOTE_NAMES = ("web", "web", "db", "db", "Web", "DB", "db:80", "web-admin", "far")
+ANNOTATIONS = (
+    (),
+    (("consul.node", "Node"), (STANDS_FOR, "id-1")),
+    (("eureka", '{"app": "WEB", "vip_address": "far, db"}'),),
+)
 FAILOVERS = (("*",), ("*",), ("*",), ("web*", "far"), ("db", "Web"), ())
 
 
@@ -106,7 +111,7 @@ class WithLinks(RandomCommands):
             port=port,
             status=pick((*[Status.HEALTHY] * 5, *Status)),
             tags=pick(((), ("Leader", "a"), ("leader",))),
-            annotations=pick(((), (("consul.node", "Node"), (STANDS_FOR, "id-1")))),
+            annotations=pick(ANNOTATIONS),
             rights=pick((None, ())),
         )
 

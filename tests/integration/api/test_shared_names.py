@@ -21,6 +21,7 @@ from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ALL_ROUTES, Client, ResourceType
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import running
+from tests.support.api.links import Link
 from tests.support.dns_bed import DnsBed
 from tests.support.processes.replica import environment
 
@@ -65,6 +66,14 @@ class Platform:
     async def end(self, name, host):
         answer = await self.send(name, "DELETE", f"/deregister/{name}-{host}")
         assert answer.status == 200
+
+    async def link(self):
+        headers = {"Authorization": f"Bearer {TOKENS['ops'][0]}"}
+        return await Link(self.api, headers=headers).report(failover=["*"])
+
+    async def by_library(self, name):
+        async with AsyncRegistry(self.api.url, token=TOKENS["db"][0]) as client:
+            return (await client.calls.find(url_name(name))).name
 
     async def by_consul(self, name, token="ops"):
         listed = await self.get(f"/v1/health/service/{name}", token)
@@ -115,10 +124,11 @@ async def platform():
     protocols = [ConsulFrontend, EurekaFrontend, XdsFrontend]
     async with running(gate=gate, protocols=protocols) as api:
         made = Platform(api)
-        following = asyncio.create_task(made.xds.run())
+        tasks = [asyncio.create_task(one.run()) for one in (made.xds, *api.frontends)]
         async with made.dns.running():
             yield made
-        following.cancel()
+        for task in tasks:
+            task.cancel()
 
 
 @pytest.mark.parametrize(("first", "second"), [("shop", "Shop"), ("Shop", "shop")])
@@ -388,3 +398,67 @@ async def test_election_does_not_take_the_name_of_a_senior_service():
 
         assert p.by_dns("leader.db") == []
         assert await p.by_consul("db?tag=leader") == [FIRST]
+
+
+@pytest.mark.parametrize("schema", [12, 13])
+@pytest.mark.parametrize(("ours", "theirs"), [("shop", "Shop"), ("Shop", "shop")])
+async def test_another_spelling_gets_no_calls_by_a_failover(ours, theirs, schema):
+    async with platform() as p:
+        p.api.cases.machine.agreed(schema)
+        await p.add(ours, FIRST, "blue")
+        west = await p.link()
+        await west.put(SECOND, name=theirs, tags=["blue"])
+        assert await p.called(ours) == [FIRST]
+
+        await p.end(ours, FIRST)
+
+        assert await p.called(ours) == await p.called(theirs) == []
+        assert p.by_dns("blue.shop") == p.by_dns("_shop._tcp") == []
+        assert await p.by_xds(theirs) == await p.by_envoy("shop") == ours
+        assert await p.by_library("shop") == ours
+        own = await p.get(f"/services/{theirs}")
+        assert [each["host"] for each in own["instances"]] == [SECOND]
+        assert f"keeps meaning {ours}" in str(await p.get(f"/why?q={theirs}"))
+
+        await west.put("10.0.0.3", name=ours)
+        assert await p.called(ours) == ["10.0.0.3"]
+        assert await p.by_library("shop") == ours
+
+
+@pytest.mark.parametrize("schema", [12, 13])
+async def test_the_bar_of_a_failover_begins_and_ends_with_the_name_here(schema):
+    async with platform() as p:
+        p.api.cases.machine.agreed(schema)
+        await (await p.link()).put(SECOND, name="Shop")
+        assert await p.called("shop") == [SECOND]
+        assert await p.by_xds("shop") == await p.by_envoy("shop") == "Shop"
+
+        await p.add("shop", FIRST, status="starting")
+        await p.end("shop", FIRST)
+        assert await p.called("shop") == []
+        assert await p.by_xds("shop") == await p.by_envoy("shop") == "shop"
+
+        p.api.cases.machine.agreed(13)
+        await p.api.context.propose(Forget(before=2**60, at_ms=0))
+        assert await p.called("shop") == [SECOND]
+        assert await p.by_xds("shop") == await p.by_envoy("shop") == "Shop"
+
+
+async def test_a_port_a_dot_or_a_vip_gets_no_calls_by_a_failover():
+    async with platform() as p:
+        west = await p.link()
+        for name in ("shop:80", "blue.shop", "_shop._tcp"):
+            await west.put(SECOND, name=name)
+        said = {"app": "CART", "instance_id": "1", "host_name": SECOND, "port": 80}
+        eureka = orjson.dumps(said | {"vip_address": "cart,shop"}).decode()
+        await west.put(SECOND, name="cart", item={"annotations": {"eureka": eureka}})
+        assert SECOND in str(await p.get("/eureka/vips/shop"))
+        await p.add("Shop", FIRST, "blue")
+        assert await p.by_library("shop:80") == "Shop"
+
+        await p.end("Shop", FIRST)
+
+        assert await p.by_xds("shop:80") == await p.by_library("shop:80") == "Shop"
+        assert p.by_dns("blue.shop") == p.by_dns("_shop._tcp") == []
+        assert SECOND not in str(await p.get("/eureka/vips/shop"))
+        assert SECOND in str(await p.get("/eureka/vips/cart"))

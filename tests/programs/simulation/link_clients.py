@@ -48,6 +48,8 @@ class LinkJudge(LeaseJudge):
             catalog_invariants.check(state)
         except catalog_invariants.InvariantError as error:
             violated(f"after {command}: {error}")
+        if state.claims.changed:
+            return  # The bars of stand-ins follow at the end of the entry.
         if keys := naive_failovers.misread(machine.catalog, state):
             violated(f"after {command}, readers get other stand-ins at {keys}")
         former, self._failovers = self._failovers, naive_failovers.failovers(state)

@@ -387,7 +387,7 @@ def _check_services(state: State) -> None:
                 for each, (slot, instance) in members.items():
                     _compare(service, slot, instance, instances[each])
         _check_index(state, service)
-        _check_view(service, (*speakers, *more), crowds | more_crowds)
+        _check_view(state, service, (*speakers, *more), crowds | more_crowds)
     remote = {name for name in state.services if "@" in name}
     names = tuple(sorted({*state.services, *state.failovers.entries} - remote))
     _demand(state.names.all() == names, "names differ", state.names.all(), names)
@@ -452,7 +452,7 @@ def _check_failovers(state: State) -> None:
         _demand(failover.addresses == right.keys(), "other stand-ins", name)
         if name not in state.services:
             speakers, crowds = _stand_ins(state, name)
-            _check_view(failover.empty, tuple(speakers), crowds)
+            _check_view(state, failover.empty, tuple(speakers), crowds)
     sources: dict[str, set[ServiceName]] = {}
     for name in state.remote_names.all():
         sources.setdefault(name.partition("@")[0].lower(), set()).add(name)
@@ -488,12 +488,15 @@ def _check_index(state: State, service: Service) -> None:
 
 
 def _check_view(
+    state: State,
     service: Service,
     instances: tuple[Instance, ...],
     crowds: dict[Key, tuple[Instance, ...]],
 ) -> None:
     view = service.view
-    if view is None:
+    # The bars of stand-ins follow the claims only at the end of an entry.
+    is_due = state.claims.changed and service.name in state.failovers.entries
+    if view is None or is_due:
         return
     healthy = tuple(i for i in instances if i.status is Status.HEALTHY)
     _demand(view.name == service.name, "view of another service", service.name)

@@ -1,5 +1,6 @@
 """The rules of ``registry.catalog.failovers``, worked out from the stored instances."""
 
+import json
 from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
@@ -8,7 +9,7 @@ from registry.catalog.commands import EndCopies, EndSync, Key, Register
 from registry.catalog.state import State
 from registry.catalog.syncs import GONE_S, TAKE_OVER_S
 from registry.catalog.views import Catalog
-from registry.model import BreakerState, Instance, Status
+from registry.model import Bar, BreakerState, Instance, Registration, Status
 
 
 def _instances(state: State, name: str) -> list[Instance]:
@@ -35,6 +36,25 @@ def _is_barred(state: State, name: str) -> bool:
     )
 
 
+def _bars(state: State, name: str, copy: Registration) -> tuple[Bar, ...]:
+    counts, since = state.claims.counts, state.claims.since
+    # Each claim that the copy would want, with the name that its rivals have.
+    wanted = {(name, ""): name}
+    if name.partition(":")[2].isdigit():
+        wanted[name, "PORT"] = name.partition(":")[0]
+    said = json.loads(dict(copy.annotations).get("eureka", "{}"))
+    for field in ("app", "vip_address", "secure_vip_address"):
+        for word in said.get(field, "").lower().split(","):
+            wanted[word.strip(), ""] = word.strip()
+    bars = []
+    for (word, tag), meant in wanted.items():
+        have = [n for n in counts if n.lower() == meant.lower() and "" in counts[n]]
+        if have and name not in have and tag not in counts.get(word, ()):
+            senior = min(have, key=lambda n: (since.get((n, ""), 0), n))
+            bars.append(Bar(word, tag, senior))
+    return tuple(bars)
+
+
 def stand_ins(state: State, name: str, datacenter: str) -> dict[Key, list[Instance]]:
     """Return what a service lists, by address, if it is failed over to a datacenter."""
     own = {(i.registration.host, i.registration.port) for i in _instances(state, name)}
@@ -43,7 +63,8 @@ def stand_ins(state: State, name: str, datacenter: str) -> dict[Key, list[Instan
         r = copy.registration
         if copy.status is Status.HEALTHY and (r.host, r.port) not in own:
             tags = tuple(tag for tag in r.tags if tag.lower() != "leader")
-            renamed = replace(copy, registration=replace(r, name=name, tags=tags))
+            shown = replace(r, name=name, tags=tags, bars=_bars(state, name, r))
+            renamed = replace(copy, registration=shown)
             found.setdefault((name, r.host, r.port), []).append(renamed)
     return found
 

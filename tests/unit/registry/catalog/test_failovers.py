@@ -277,3 +277,24 @@ def test_the_own_view_of_a_service_has_no_stand_ins(east):
     own = east.catalog.own_service("web")
     assert [one.registration.host for one in own.instances] == ["web-1"]
     assert (own.listed, list(own.crowds)) == ((), [KEY])
+
+
+@pytest.mark.parametrize("schema", [12, 13])
+def test_a_new_bar_raises_the_index_only_once_all_replicas_do_that(east, schema):
+    east.machine.agreed(schema)
+    east.put("a@west", name="Web")
+    before = east.catalog.service("Web").index
+
+    east.register("own", initial_status=Status.STARTING)
+
+    view = east.catalog.service("Web")
+    assert view.listed[0].registration.bars[0].senior == "web"
+    assert view.index == (east.index if schema == 13 else before)
+
+
+def test_a_spelling_that_shares_the_name_here_fails_over_without_a_bar(east):
+    east.register("own", initial_status=Status.STARTING)
+    east.register("other", "Web", initial_status=Status.STARTING)
+    east.put("a@west", name="Web")
+
+    assert (east.listed("Web"), east.catalog.senior_of("Web")) == (["a@west"], "")
