@@ -1,6 +1,6 @@
 """A replica's status, as immutable values for users, probes and metrics."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -61,7 +61,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """What a replica says of itself. Peers only display it."""
+    """What a replica says of itself. No decision of Raft depends on it."""
 
     # Empty while unknown.
     version: str = ""
@@ -69,6 +69,9 @@ class Condition:
     sync_p99_s: float | None = None
     # Codes of what is wrong with it.
     degraded: tuple[str, ...] = ()
+    # Equal at replicas that admit the same clients; empty from an older version. Only
+    # peers may know it, as it could confirm a guess of a weak token.
+    access_digest: str = field(default="", repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,6 +56,8 @@ class Vitals:
     # This setting must be the same at all replicas.
     consul_agent_per_machine: bool = False
     has_tokens: bool = False
+    # Whether each peer has our tokens, by id. Silent and older peers are missing.
+    same_tokens: Mapping[str, bool] = field(default_factory=dict)
 
 
 class Consensus(Protocol):

@@ -384,7 +384,8 @@ class Gateway:
 
     def _on_condition(self, peer: str, message: wire.Condition) -> None:
         sync_p99_s = message.sync_p99_us / 1e6 or None
-        said = Condition(message.version, sync_p99_s, tuple(message.degraded))
+        degraded = tuple(message.degraded)
+        said = Condition(message.version, sync_p99_s, degraded, message.access_digest)
         self.peers.said(peer, said, is_near=message.is_near)
 
     # -- sending
@@ -444,6 +445,7 @@ class Gateway:
             round((condition.sync_p99_s or 0) * 1e6),
             [code[: wire.MAX_WORD] for code in condition.degraded[: wire.MAX_CODES]],
             is_near=self._node.nearness.is_near(),
+            access_digest=condition.access_digest[: wire.MAX_WORD],
         )
         for peer in sorted(knowing):
             self.put(peer, message)

@@ -198,6 +198,8 @@ class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=Fa
     degraded: Annotated[list[Word], msgspec.Meta(max_length=MAX_CODES)]
     # True if the sender leads, or is near the leader's index. Since 0.4.0.
     is_near: bool = False
+    # See ``cluster.status.Condition``. Since 0.5.0.
+    access_digest: Word = ""
 
 
 class IndexQuery(Message, frozen=True, gc=False, tag=20):

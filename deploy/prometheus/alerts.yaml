@@ -89,6 +89,17 @@ groups:
           summary: "{{ $labels.instance }} has a problem: {{ $labels.code }}"
           try: "`registry doctor` says what that means, and what to do."
           runbook: docs/operations/on-call.md#a-replica-has-a-problem
+      - alert: RegistryTokensDiffer
+        # Each replica compares itself with the peers that it hears, except those before 0.5.0. Only the replicas that differ
+        # from most of them alert. A new file needs some minutes to reach all.
+        expr: avg without (peer) (registry_tokens_differ{job="service-registry"}) > 0.5
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The tokens of {{ $labels.instance }} differ from those of other replicas, so a revoked token may still work"
+          try: Copy the right tokens file to every replica.
+          runbook: docs/operations/on-call.md#the-tokens-of-the-replicas-differ
       - alert: RegistryReplicaNotWatched
         # Where targets are discovered, as in Kubernetes, a lost replica has no `up` any more.
         expr: count by (job) (up{job="service-registry"}) < max by (job) (count by (job, instance) (registry_raft_peer_up{job="service-registry"})) + 1

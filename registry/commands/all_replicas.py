@@ -88,6 +88,8 @@ class MemberStatus(msgspec.Struct, frozen=True):
     # The address at which the answering replica is connected to the member.
     ip_address: str = ""
     votes: bool = True
+    # Whether it has the tokens of the answering replica; None if that is not known.
+    same_tokens: bool | None = None
 
     @property
     def place(self) -> Place:

@@ -204,6 +204,7 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     security.certificates,
     reachability.links,
     condition.complaints,
+    security.tokens,
     reachability.duplicates,
     condition.behind,
     condition.disks,

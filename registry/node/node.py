@@ -30,6 +30,7 @@ from registry.config.table import in_force
 from registry.health.probes import KINDS
 from registry.health.probes.prober import available
 from registry.health.supervise import supervise
+from registry.http.connections.aiohttp_private import check_aiohttp
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
 from registry.kubernetes.pod import Pod
@@ -193,8 +194,9 @@ class RegistryNode:
         self._shipper = shipper
         self._background: asyncio.Task[None] | None = None
 
-        # Files that can be wrong come first, while nothing has to be closed yet.
+        # Libraries and files can be wrong. They come first, while nothing is open.
         try:
+            check_aiohttp()
             check_tls = health_checks.tls_of(config.health_check)
             self.protection = Protection(config)
         except ValueError as error:
@@ -267,6 +269,7 @@ class RegistryNode:
         self.frontends = [make(self._context) for make in PROTOCOLS]
         self._add_metrics()
         self.api = self._make_api()
+        self.replication.access_digest = self.protection.gate.digest
         self.replication.degraded = lambda: all_degraded(
             self.consensus.view(), self._problems(), self._metrics
         )

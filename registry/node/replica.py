@@ -125,6 +125,8 @@ class Replication:
         self.syncs = SyncTimes(loop.time)
         # Returns the codes of what is wrong with this replica, for the others to show.
         self.degraded: Callable[[], Sequence[str]] = tuple
+        # Returns the digest of its tokens, for the others to compare.
+        self.access_digest: Callable[[], str] = str
         surroundings = Surroundings(
             files=DirectoryFiles(directory),
             log_worker=ThreadWorker(loop, name="log"),
@@ -158,7 +160,8 @@ class Replication:
             self.removal.set_result(reason)
 
     def _condition(self) -> Condition:
-        return Condition(VERSION, self.syncs.p99_s(), tuple(self.degraded()))
+        degraded = tuple(self.degraded())
+        return Condition(VERSION, self.syncs.p99_s(), degraded, self.access_digest())
 
     def counters(self) -> dict[str, float]:
         """Return the metrics by name."""

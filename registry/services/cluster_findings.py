@@ -48,6 +48,7 @@ def cluster_findings(
             continue  # Its complaint says it.
         if behind := rules.behind(member.node_id, view.lag_of(member)):
             yield from _about(member.node_id, behind)
+    yield from _about("", *rules.other_tokens(me, vitals.same_tokens))
     yield from _about(
         me,
         *rules.complaints(me, degraded, vitals.reasons),

@@ -10,6 +10,7 @@ The command line loads this module, so it imports nothing of the server.
 from collections.abc import Collection, Iterator, Mapping
 
 from registry.services.advice import COMPLAINTS, Finding, finding
+from registry.texts.enumerations import listed
 
 OTHER_HISTORY = "other_history"
 LAGGING = "lagging"
@@ -75,6 +76,18 @@ def slow_disk(node_id: str, sync_p99_ms: float | None) -> Iterator[Finding]:
     if sync_p99_ms is not None and sync_p99_ms > SLOW_SYNC_MS:
         text = f"{node_id}: the disk is slow, a sync takes up to {sync_p99_ms:.0f} ms"
         yield finding("slow_disk", text)
+
+
+def other_tokens(node_id: str, peers: Mapping[str, bool | None]) -> Iterator[Finding]:
+    """``peers`` says whether each has the same tokens as this replica."""
+    if others := sorted(peer for peer, is_same in peers.items() if is_same is False):
+        alike = sorted({node_id, *filter(peers.get, peers)})
+        few, many = sorted((alike, others), key=lambda ids: (len(ids), ids))
+        yield finding(
+            "tokens_differ",
+            f"the replicas' tokens differ: those of {listed(few)} are not those of"
+            f" {listed(many)}. So a revoked token may still work, or a new one fail",
+        )
 
 
 def behind(node_id: str, lag: int | None) -> Finding | None:

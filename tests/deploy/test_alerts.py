@@ -15,6 +15,7 @@ PROMETHEUS = frozenset({"up"})  # Prometheus makes these itself.
 SAME_ADVICE = {
     "RegistryReplicaLags": "lagging",
     "RegistryReplicaAlone": "leader_silent",
+    "RegistryTokensDiffer": "tokens_differ",
     "RegistryDiskSlow": "slow_disk",
     "RegistryDiskNearlyFull": "disk_low",
     "RegistryCertificateEnds": "http_certificate_ends",

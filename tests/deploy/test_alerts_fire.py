@@ -1,6 +1,7 @@
 """promtool plays the alerts: each fires when it should, and none when all is well."""
 
 from collections.abc import Mapping
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -61,6 +62,7 @@ WELL: Series = {
     'registry_proposals_total{result="outcome_unknown"}': _for_ever("0"),
     'registry_raft_peer_up{peer="first"}': _for_ever("1"),
     'registry_raft_peer_up{peer="second"}': _for_ever("1"),
+    'registry_tokens_differ{peer="first"}': _for_ever("0"),
     "registry_raft_slow_syncs_total": _for_ever("0"),
     'registry_sync_age_seconds{sync="vm"}': _for_ever("5"),
     'registry_sync_age_seconds{sync="@west"}': _for_ever("5"),
@@ -122,6 +124,10 @@ SILENT = {
 DOWN = _lately("1", "0")
 TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "all is well": ({}, set()),
+    "a replica has missed the tokens": (
+        {'registry_tokens_differ{peer="first"}@c': _for_ever("1")},
+        {"RegistryTokensDiffer"},
+    ),
     "no leader": (
         {
             "registry_raft_is_leader@a": DOWN,
@@ -456,6 +462,40 @@ def test_missing_backups_are_reported_until_there_is_one(tmp_path: Path) -> None
         ],
     }
     play([test], tmp_path, interval="10m", only="BackedUp")
+
+
+@pytest.mark.slow
+def test_only_a_lasting_difference_of_tokens_alerts(tmp_path: Path) -> None:
+    # These clusters share one job. A replica has a letter for its file in each minute,
+    # or a dash while it is down or too old to compare.
+    clusters = {
+        "missed": ("n" * 20, "n" * 20, "o" * 20),
+        "rotated": ("n" * 20, "o" * 5 + "n" * 15, "o" * 9 + "n" * 11),
+        "upgraded": ("x" * 20, "-" * 5 + "x" * 15, "-" * 20),
+        "split": ("n" * 20, "o" * 20, "-" * 20),
+    }
+    series = [
+        {
+            "series": 'registry_tokens_differ{job="service-registry",'
+            f' instance="{name}-{one}", peer="{peer}"}}',
+            "values": " ".join(
+                "_" if "-" in pair else str(len({*pair}) - 1)
+                for pair in zip(files[one], files[peer], strict=True)
+            ),
+        }
+        for name, files in clusters.items()
+        for one, peer in permutations(range(3), 2)
+    ]
+    ever = {
+        "expr": 'count by (instance) (max_over_time(ALERTS{alertstate="firing"}[1h]))',
+        "eval_time": "19m",
+        "exp_samples": [
+            {"labels": f'{{instance="{instance}"}}', "value": 1}
+            for instance in ("missed-2", "split-0", "split-1")
+        ],
+    }
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [ever]}
+    play([test], tmp_path, interval="1m", only="Tokens")
 
 
 def test_each_alert_is_tested() -> None:

@@ -85,8 +85,8 @@ def test_messages_are_sent_as_released_versions_send_them() -> None:
     samples = json.loads(SAMPLES.read_text())
     del samples["Hello"], samples["FullHello"], samples["ComparingHello"]
     del samples["TellingHello"], samples["AnsweringHello"]
-    # Since 0.4.0 it has a fifth field, `is_near`, which released versions pass over.
-    samples["Condition"] = samples["Condition"].replace("9413", "9513", 1) + "c2"
+    # Earlier versions pass over its new fields, `is_near` and `access_digest`.
+    samples["Condition"] = samples["Condition"].replace("9413", "9613", 1) + "c2a0"
 
     assert frames() == samples
 

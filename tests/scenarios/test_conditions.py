@@ -7,7 +7,7 @@ from cluster.raft.peers import CONDITION_COUNTS_S
 from cluster.status import Condition
 from tests.scenarios.support_stage import Stage
 
-SLOW = Condition("1.2.3", 0.25, ("disk_low",))
+SLOW = Condition("1.2.3", 0.25, ("disk_low",), "digest")
 
 
 def shown(stage: Stage, name: str, peer: str) -> Condition | None:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from registry.commands.all_replicas import ClusterState, MemberStatus, ask_each
 from registry.commands.replicas import authorization_for
 from registry.services.advice import Finding, finding
+from registry.services.replica_rules import other_tokens
 from registry.texts.enumerations import listed
 
 # How a replica authenticates others, in ``raft_security`` and ``secured_by``.
@@ -106,6 +107,15 @@ def raft_security(state: ClusterState) -> Iterator[Finding]:
     if is_over and with_key and {how for _, _, how in links} <= {CERTIFICATE}:
         text = "all replicas use certificates among themselves, and still accept the"
         yield finding("raft_key_left", f"{text} shared Raft key: {listed(with_key)}")
+
+
+def tokens(state: ClusterState) -> Iterator[Finding]:
+    """Tokens that differ. Its peers also tell of a replica that refuses our token."""
+    found: list[Finding] = []
+    for status in state.statuses:
+        peers = {member.node_id: member.same_tokens for member in status.members}
+        found += other_tokens(status.node_id, peers)
+    yield from dict.fromkeys(found)
 
 
 def open_http(state: ClusterState) -> Iterator[Finding]:

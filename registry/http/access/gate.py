@@ -92,6 +92,10 @@ class Gate:
         """Return True if clients need no token."""
         return self.tokens is None
 
+    def digest(self) -> str:
+        """Return the ``Tokens.digest`` in force; without tokens, a word of its own."""
+        return "open" if self.tokens is None else self.tokens.digest
+
     def admit(self, caller: Caller, authorization: str | None) -> Grant | None:
         """Return what the client may do; None: only what needs no token.
 

@@ -168,6 +168,8 @@ class Tokens:
     account_index: AccountIndex
     # Only those that an entry needs.
     issuers: tuple[Issuer, ...]
+    # Equal for files that differ only in form. No client may see it.
+    digest: str
 
     def __len__(self) -> int:
         return len(self.by_digest) + len(self.by_certificate) + len(self.by_account)
@@ -293,14 +295,51 @@ def _tokens(entries: Sequence[_TokenEntry], issuers: Mapping[str, Issuer]) -> To
         for entry in others
         if entry.accounts
     )
+    by_sha256 = {entry.sha256: grant(entry) for entry in others if entry.sha256}
+    by_name = {name: grant(entry) for name, entry in by_certificate.items()}
     return Tokens(
-        {bytes.fromhex(entry.sha256): grant(entry) for entry in others if entry.sha256},
-        {name: grant(entry) for name, entry in by_certificate.items()},
+        {bytes.fromhex(sha256): one for sha256, one in by_sha256.items()},
+        by_name,
         has_backup,
         by_account,
         AccountIndex(by_account),
         tuple(dict.fromkeys(issuers[entry.issuer] for entry in by_account)),
+        _digest(by_sha256, by_name, by_account, issuers),
     )
+
+
+def _digest(
+    by_sha256: Mapping[str, Grant],
+    by_certificate: Mapping[str, Grant],
+    by_account: Iterable[AccountEntry],
+    issuers: Mapping[str, Issuer],
+) -> str:
+    """Return a digest of who may do what, without the paths of this machine.
+
+    Replicas of different versions compare it, so a file's digest must never change.
+    """
+    clients = {
+        _digest_row(kind, known_by, grant.name, _permitted(grant))
+        for kind, grants in (("sha256", by_sha256), ("certificate", by_certificate))
+        for known_by, grant in grants.items()
+    }
+    for entry in by_account:
+        issuer, permitted = issuers[entry.issuer], _permitted(entry.grant)
+        kind = "service_account" if entry.is_for_service_accounts else "subject"
+        trusted = issuer.name, issuer.url, issuer.audience
+        clients |= {_digest_row(kind, p, trusted, permitted) for p in entry.patterns}
+    return hashlib.sha256(b"".join(sorted(clients))).hexdigest()[:32]
+
+
+def _permitted(grant: Grant) -> bytes:
+    rights = {(r.value, name) for r, names in grant.services.items() for name in names}
+    limit = grant.rate_limit and grant.rate_limit.per_second
+    flags = grant.is_admin, grant.backs_up_by_discover
+    return _digest_row(sorted(rights), limit, flags)
+
+
+def _digest_row(*values: object) -> bytes:
+    return hashlib.sha256(msgspec.msgpack.encode(values)).digest()
 
 
 def _tables(text: str) -> dict[str, list[dict[str, object]]]:

@@ -250,6 +250,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
         "version": "1.0.0",
         "sync_p99_ms": 250.0,
         "degraded": ["disk_low"],
+        "same_tokens": None,
     }
     own = {"version": "1.2.3", "sync_p99_ms": 1.2, "degraded": []}
     assert members[0] | own == members[0]

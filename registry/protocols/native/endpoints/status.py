@@ -85,7 +85,8 @@ class StatusApi(Endpoints):
     async def cluster(self, request: web.Request) -> web.Response:
         """The members as seen from here, and this replica's state."""
         view, vitals = self._context.view(), self._context.vitals()
-        vitals = replace(vitals, has_tokens=not self._context.gate.is_open)
+        has_tokens, same = not self._context.gate.is_open, self._same_tokens(view)
+        vitals = replace(vitals, has_tokens=has_tokens, same_tokens=same)
         if not (sees_all := may(request, Right.DISCOVER, EVERY)):
             vitals = replace(vitals, partly_reachable=(), ip_addresses={}, reasons={})
         key_store = None
@@ -123,10 +124,21 @@ class StatusApi(Endpoints):
     def _degraded(self, view: ClusterView) -> list[str]:
         return all_degraded(view, self._context.problems(), self._context.metrics)
 
-    def _complaints(self) -> Mapping[str, Mapping[str, float]]:
-        """Return the same codes as a metric, so that each can raise an alert."""
+    def _same_tokens(self, view: ClusterView) -> dict[str, bool]:
+        ours = self._context.gate.digest()
         return {
-            "registry_degraded": dict.fromkeys(self._degraded(self._context.view()), 1)
+            member.node_id: member.condition.access_digest == ours
+            for member in view.members
+            if member.condition and member.condition.access_digest
+        }
+
+    def _complaints(self) -> Mapping[str, Mapping[str, float]]:
+        """Return the same problems as metrics, so that each can raise an alert."""
+        view = self._context.view()
+        peers = self._same_tokens(view).items()
+        return {
+            "registry_degraded": dict.fromkeys(self._degraded(view), 1),
+            "registry_tokens_differ": {peer: not is_same for peer, is_same in peers},
         }
 
 

@@ -281,6 +281,7 @@ def _member_fields(
         "version": known.version,
         "sync_p99_ms": _rounded_ms(known.sync_p99_s),
         "degraded": None if condition is None else condition.degraded,
+        "same_tokens": vitals.same_tokens.get(member.node_id),
     }
 
 

@@ -742,5 +742,6 @@ def test_every_finding_has_a_row_here() -> None:
         "restores_differ",
         "slow_answer",
         "stray_address",
+        "tokens_differ",
     }
     assert len(CHECKS) > 10

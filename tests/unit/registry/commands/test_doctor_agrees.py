@@ -3,6 +3,7 @@
 import json
 import re
 from dataclasses import replace
+from itertools import product
 
 import msgspec
 import pytest
@@ -136,3 +137,17 @@ def test_the_doctor_judges_older_releases_that_send_no_findings() -> None:
     older = {name: value for name, value in told.items() if name not in later}
 
     assert by_doctor(a=older) == by_server(told) != []
+
+
+def test_tokens_differ_exactly_if_two_replicas_are_known_to_have_other_ones() -> None:
+    for kinds in product(("old", "new", "third", None), repeat=3):
+        files = {n: kind for n, kind in zip("abc", kinds, strict=True) if kind}
+        told = {}
+        for node_id, own in files.items():
+            same = {n: kind == own for n, kind in files.items() if n != node_id}
+            told[node_id] = document(node_id, vitals=replace(VITALS, same_tokens=same))
+
+        found = by_doctor(**told)
+
+        assert len(found) == (0, 0, 1, 3)[len({*files.values()})]
+        assert {*found} == {one for each in told.values() for one in by_server(each)}

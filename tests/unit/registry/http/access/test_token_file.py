@@ -214,3 +214,60 @@ def test_certificate_may_be_there_in_two_spellings(first: str) -> None:
     assert grant.name == "ops.example.com"
     with pytest.raises(ValueError, match="same sha256 or certificate"):
         token_file.read(entry.format(first) * 2)
+
+
+EACH_KIND = f"""{BILLING % ("ab" * 32)}
+[[token]]
+name = "ops"
+certificate = "ops.example.com"
+admin = true
+per_second = 100
+
+[[token]]
+name = "pods"
+service_account = ["shop/*", "pay/*"]
+write_keys = ["a/*"]
+
+[[issuer]]
+url = "https://issuer.invalid"
+ca_file = "/etc/ca.pem"
+"""
+# Replicas of two versions compare their digests, so this value must never change.
+DIGEST = "86d68ec06483a2f9764aebd4a07ee461"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_same"),
+    [
+        ("\n", "  # A comment.\r\n", True),
+        ('["billing", "billing-*"]', '"billing-*, billing, billing"', True),
+        ("abab", "ABAB", True),
+        ("ops.example.com", "DNS:Ops.Example.com.", True),
+        ("= 100", "= 100.0\nlock = []\nbackup = false", True),
+        ('["*"]', '["*"]\nreport = ["*"]', True),
+        ('"shop/*", "pay/*"', '"pay/*", "shop/*"', True),
+        ("/etc/ca.pem", "/srv/ca.pem", True),
+        ("abab", "cdcd", False),
+        ('"ops"', '"root"', False),
+        ("ops.example", "dev.example", False),
+        ("true", "false", False),
+        ("= 100", "= 101", False),
+        ('["*"]', '["*"]\nreport = []', False),
+        ('["*"]', '["*"]\nbackup = true', False),
+        ("register", "policy", False),
+        ("write_keys", "read_keys", False),
+        (', "pay/*"', "", False),
+        ("issuer.invalid", "other.invalid", False),
+        ("[[issuer]]", '[[issuer]]\naudience = "other"', False),
+    ],
+)
+def test_the_digest_ignores_only_the_form(old: str, new: str, is_same: bool) -> None:
+    assert old in EACH_KIND
+    assert (token_file.read(EACH_KIND.replace(old, new)).digest == DIGEST) is is_same
+
+
+def test_the_digest_of_a_folder_is_that_of_one_file(tmp_path: Path) -> None:
+    for number, table in enumerate(reversed(EACH_KIND.split("\n\n"))):
+        (tmp_path / f"{number}.toml").write_text(table)
+
+    assert token_file.read_tokens(tmp_path).digest == DIGEST
