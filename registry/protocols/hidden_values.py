@@ -65,6 +65,15 @@ def formers_of(
     return [one for one in found if one and (one.name == sent.name or covers(one.name))]
 
 
+def checks_at_address(
+    sent: RegistrationRequest, formers: Sequence[Registration]
+) -> tuple[NamedCheck, ...]:
+    """Return the stored checks that would keep their targets in ``sent``."""
+    address = canonical_host(sent.host), sent.port
+    here = [one for one in formers if (canonical_host(one.host), one.port) == address]
+    return tuple(check for one in here for check in one.checks)
+
+
 def restored(
     sent: RegistrationRequest, formers: Sequence[Registration], warn: Warn
 ) -> RegistrationRequest:

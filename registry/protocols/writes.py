@@ -113,10 +113,16 @@ async def with_secrets(
     deadline_s: float,
 ) -> RegistrationRequest:
     """Return a registration that ``is_written_back``, with the stored secrets."""
-    # The client may have read it at a replica that is ahead of this one.
-    await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
-    formers = hidden_values.formers_of(sent, context.catalog, rights.covers)
+    formers = await current_formers(sent, context, rights, deadline_s)
     return hidden_values.restored(sent, formers, warn)
+
+
+async def current_formers(
+    sent: RegistrationRequest, context: Context, rights: Rights, deadline_s: float
+) -> list[Registration]:
+    """Return what the client may have read, even at a replica that is ahead of ours."""
+    await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
+    return hidden_values.formers_of(sent, context.catalog, rights.covers)
 
 
 class BaseWriter:

@@ -41,7 +41,7 @@ resource "consul_service" "checked" {
   check {
     check_id        = "service:shop-db"
     name            = "Is it up?"
-    notes           = "See the runbook"
+    notes           = "See the runbook:\\n\\tstep 1\\n"
     status          = var.n == 1 ? "warning" : "passing"
     http            = "https://localhost:1/up?full=${var.n}"
     method          = "PUT"

@@ -28,12 +28,16 @@ def test_a_released_sync_says_so_and_its_edited_copy_returns(
 
         def run(tag: str) -> str:
             (folder / "db.json").write_text(json.dumps(DB | {"tags": [tag]}))
-            command = (*sync, "--url", replica.url)
-            return subprocess.check_output(command, text=True, timeout=60)
+            command = (*sync, "--name", "db", "--url", replica.url)
+            return subprocess.check_output(
+                command, stderr=subprocess.STDOUT, text=True, timeout=60
+            )
 
         ask(replica.url, "/register", method="POST", body=DB | {"service_id": "own"})
         assert run("old").startswith("= db 127.0.0.1:5432")
-        assert "0 removed" in run("new")
+        edited = run("new")
+        assert "0 removed" in edited
+        assert "has registered itself" in edited
 
         ask(replica.url, "/deregister/own", method="DELETE")
         assert [one["tags"] for one in instances(replica.url, "db")] == [["new"]]

@@ -4,9 +4,13 @@ People also send the lists of Consul or Docker under this name, and earlier vers
 ignored the field. So a list counts only if it is in our form: each check has a ``kind``
 or a ``path``, and no field that is unknown. Any other is ignored with a warning. In our
 form a time or a threshold is brought within its limits, with a warning.
+
+A read shows only the result of each check. If a client writes that result back, it
+stands for the stored check.
 """
 
 import re
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -57,6 +61,7 @@ _TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _METHOD = re.compile(r"[A-Za-z][A-Za-z_-]{0,15}")
 # The probe frames its request itself.
 _FRAMING = frozenset(("content-length", "transfer-encoding", "trailer"))
+_RESULT_FIELDS = frozenset(("id", "name", "kind", "state", "output", "since"))
 
 
 def _method(value: object, field: str, reading: Reading) -> str:
@@ -206,22 +211,30 @@ class _OtherForm(Exception):
     """The list is not ours. The text says what shows that."""
 
 
+def may_have_results(body: bytes) -> bool:
+    """True if parsing this registration may need the stored checks."""
+    return b'"checks"' in body and b'"state"' in body
+
+
 def parse_checks(
-    value: object, own: checks.Checked, warn: Warn
+    value: object, own: checks.Checked, warn: Warn, stored: Sequence[NamedCheck] = ()
 ) -> tuple[NamedCheck, ...]:
     """Parse the field; empty if it is not in our form. Raises InvalidField."""
     try:
         if not isinstance(value, list):
             raise _OtherForm("it is no list")
-        sent = [_in_our_form(one, f"checks[{n}]") for n, one in enumerate(value)]
+        sent = [
+            _check_of_result(one, stored) or _in_our_form(one, f"checks[{n}]")
+            for n, one in enumerate(value)
+        ]
     except _OtherForm as why:
         warn(f"checks does not count, as {why}. Its form is {EXAMPLE}")
         return ()
     if len(sent) > limits.MAX_CHECKS:
         raise invalid("checks", f"may hold at most {limits.MAX_CHECKS}")
     found: dict[str, NamedCheck] = {}
-    for place, fields in enumerate(sent):
-        check = _parse(fields, place, own, warn)
+    for place, one in enumerate(sent):
+        check = one if isinstance(one, NamedCheck) else _parse(one, place, own, warn)
         if found.setdefault(check.id, check) is not check:
             raise invalid(f"checks[{place}].id", "is already used by another check")
     parsed = tuple(found.values())
@@ -229,6 +242,14 @@ def parse_checks(
         rule = f"may have at most {limits.MAX_CHECKS_BYTES} bytes together"
         raise invalid("checks", rule)
     return parsed
+
+
+def _check_of_result(sent: object, stored: Sequence[NamedCheck]) -> NamedCheck | None:
+    if isinstance(sent, dict) and "state" in sent and sent.keys() <= _RESULT_FIELDS:
+        for check in stored:
+            if (check.id, check.kind) == (sent.get("id"), sent.get("kind")):
+                return check
+    return None
 
 
 def _in_our_form(sent: object, field: str) -> Fields:

@@ -86,6 +86,8 @@ class Terms(msgspec.Struct, frozen=True, gc=False):
     rules: SchemaRules = rules_of(commands.SCHEMA)
     # Whether the client may end the registrations of other services.
     may_replace: bool = True
+    # The checks whose results the client may have read, and may write back.
+    stored_checks: tuple[NamedCheck, ...] = ()
 
 
 _ANY_TERMS = Terms()
@@ -386,7 +388,9 @@ def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck
         return ()
     own = checks.Checked(reading.parsed["host"], reading.parsed["port"], "")
     try:
-        return check_list.parse_checks(value, own, reading.warn)
+        return check_list.parse_checks(
+            value, own, reading.warn, reading.terms.stored_checks
+        )
     except InvalidField as error:  # Earlier versions accepted any value.
         reading.warn(f"{field} does not count: {error.detail}")
         return ()

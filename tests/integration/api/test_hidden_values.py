@@ -85,15 +85,60 @@ async def test_a_sync_can_write_back_its_copy():
         assert probes(bed) == [("http", 80, PATH)]
 
 
-@pytest.mark.parametrize("what", ["service", "check"])
-async def test_consuls_definition_can_be_written_back(what):
-    service = {"ID": "one", "Name": "shop", "Address": "10.0.0.1", "Port": 80}
-    check = {"HTTP": f"http://me:pw@localhost:80{PATH}", "Interval": "9s", "Name": "up"}
+@pytest.mark.parametrize(
+    ("change", "is_kept"),
+    [
+        ({}, True),
+        ({"service_id": None}, True),
+        ({"host": "b"}, False),
+        ({"port": 81}, False),
+    ],
+)
+async def test_results_stand_for_their_checks_only_at_the_same_address(change, is_kept):
+    checks = [
+        {"path": PATH, "headers": {"A": "b"}},
+        {"kind": "reported", "ttl_seconds": 9},
+    ]
     async with registry() as bed:
-        ask, body = bed.api.request, service | {"Check": check | {"Body": "secret"}}
+        await write(bed, checks=checks)
+        before = bed.catalog.registration("one").checks
+        (shown,) = (await bed.api.get("/services/shop")).json["instances"]
+        shown["checks"].append({"id": "new", "kind": "tcp"})
+
+        answer = (await write(bed, **shown | change)).json
+
+        after = bed.catalog.registration(answer["service_id"]).checks
+        assert after == ((*before, NamedCheck(id="new", kind="tcp")) if is_kept else ())
+        assert ("checks does not count" in str(answer)) != is_kept
+
+
+@pytest.mark.parametrize(("path", "exposed"), [(PATH, ["shop"]), ("/health", [])])
+async def test_the_doctor_learns_of_a_secret_in_a_lenient_check(path, exposed):
+    async with registry() as bed:
+        await write(bed, check={"http": f"http://10.0.0.1:90{path}"})
+
+        assert (await bed.api.get("/access/snapshot")).json["exposed"] == exposed
+
+
+@pytest.mark.parametrize("what", ["service", "check"])
+@pytest.mark.parametrize(
+    "secret",
+    [
+        {"HTTP": f"http://me:hunter2@localhost:80{PATH}", "Body": "hunter2"},
+        {"HTTP": "http://me:hunter2@localhost:80/up"},
+        {"Header": {"Host": ["hunter2"], "X-Key": ["a", "hunter2"]}},
+        {"Body": "hunter2", "Method": "POST"},
+    ],
+)
+async def test_consuls_definition_can_be_written_back(what, secret):
+    service = {"ID": "one", "Name": "shop", "Address": "10.0.0.1", "Port": 80}
+    check = {"HTTP": "http://10.0.0.1:80/up", "Interval": "9s", "Name": "up"}
+    async with registry() as bed:
+        ask, body = bed.api.request, service | {"Check": check | secret}
         await ask("PUT", "/v1/agent/service/register", body=body)
         (before,) = bed.catalog.registration("one").checks
         shown = (await ask("GET", "/v1/agent/checks")).json[before.id]["Definition"]
+        assert "hunter2" not in str(shown)
 
         shown |= {"Interval": "5s", "Name": "up", "ID": before.id, "ServiceID": "one"}
         body = service | {"Check": shown} if what == "service" else shown

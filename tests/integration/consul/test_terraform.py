@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 
+from registry.errors import NoLeader
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -92,6 +93,44 @@ async def test_unfit_definition_keeps_no_service_from_registering():
         for sent in (unfit, [{"TCP": "a" * 4000}] * 5):
             await consul.put("catalog/register", entry(*sent))
             assert await definitions(consul) == [{}] * len(sent)
+
+
+async def test_notes_keep_their_lines_but_no_other_control_characters():
+    async with reader() as consul:
+        for notes, is_kept in (
+            ("a\r\n\tb\n", True),
+            ("a\x1b", False),
+            ("a" * 513, False),
+        ):
+            sent = entry(None)
+            sent["Checks"][0]["Notes"] = notes
+            await consul.put("catalog/register", sent)
+            (check,) = await consul.json(CHECKS)
+            assert (check["Notes"] == notes) == is_kept
+
+
+async def test_only_the_providers_reads_wait_for_writes_and_they_need_no_leader():
+    paths, go = ("catalog/service/shop", "catalog/node/n", CHECKS), "Go-http-client/1.1"
+    reads = [
+        ("curl", "dc=dc1", 0),
+        (go, "", 0),
+        (go, "dc=dc1&stale", 0),
+        (go, "dc=dc1", 1),
+    ]
+    async with reader() as consul:
+        consensus = consul.api.consensus
+        await consul.put("catalog/register", entry(DEFINITION))
+        for refusal, path in itertools.product((None, None, NoLeader), paths):
+            consensus.refuses = refusal
+            for agent, options, barriers in reads:
+                consul.headers, before = {"User-Agent": agent}, consensus.barriers
+                assert await consul.json(f"{path}?{options}")
+                assert consensus.barriers == before + barriers
+
+        consensus.silent_leader(5.0)
+        before = consensus.barriers
+        assert await consul.json(f"{CHECKS}?dc=dc1")
+        assert consensus.barriers == before
 
 
 async def test_address_comes_back_as_it_was_spelled():

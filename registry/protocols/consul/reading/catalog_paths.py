@@ -1,5 +1,6 @@
 """`GET /v1/catalog/…` and `GET /v1/health/…`: the reads that can wait for a change."""
 
+import asyncio
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -49,6 +50,8 @@ from registry.services.discovery import Consistency
 
 # A share of the wait, so that clients that came together do not return together.
 JITTER = 1 / 16
+# A read that may follow its client's write waits so long for the leader's confirmation.
+READ_BACK_WAIT_S = 1.0
 
 
 def _named(request: Request) -> Iterable[str]:
@@ -71,6 +74,21 @@ _PATHS: dict[str, AnswerShape] = {
 }
 _NODE_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _STATES = {"any": "", PASSING: PASSING, WARNING: WARNING, CRITICAL: CRITICAL}
+_READ_BACK = (queries.CATALOG_SERVICE, queries.CHECKS, queries.NODE)
+
+
+def _may_read_back(request: Request, listing: AnswerShape) -> bool:
+    """True if Terraform's provider sends such a read right after its write.
+
+    Behind a balancer, the read may reach a replica that lacks the write, and the apply
+    would fail. The provider neither names itself nor asks for a consistent read.
+    """
+    return (
+        "dc" in request.query
+        and len(request.query) == 1
+        and listing in _READ_BACK
+        and request.headers.get("User-Agent", "").startswith("Go-http-client")
+    )
 
 
 class CatalogPaths:
@@ -114,6 +132,8 @@ class CatalogPaths:
             self._require_link(request)  # This refusal needs no leader.
         max_stale_s = options.duration_s(request, "max_stale") or inf
         is_consistent = await self._reach(request, max_stale_s)
+        if reads_back := _may_read_back(request, listing) and not query.is_remote:
+            await self._try_barrier()
         known = await self._confirmed(request, blocking.index)
         if query.is_remote:  # Only a replica that has caught up knows the links.
             self._require_link(request)
@@ -132,7 +152,7 @@ class CatalogPaths:
         # Nodes depend on the client's address, and on the members of the cluster.
         is_common = listing is not queries.NODES and not query.node
         is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
-        if is_common and is_local and blocking.index < answer.index:
+        if is_common and is_local and not reads_back and blocking.index < answer.index:
             render = partial(self._reply_now, live)
             version: Callable[[], object] = live.version
             if query.is_remote:
@@ -225,6 +245,13 @@ class CatalogPaths:
         wanted = Consistency(consistent=options.is_consistent(request) or is_too_old)
         await self._context.reach(wanted)
         return wanted.consistent
+
+    async def _try_barrier(self) -> None:
+        """Wait briefly for all acknowledged writes. Without a leader, reads go on."""
+        context = self._context
+        if context.discovery.is_fresh():
+            barrier = context.barriers.barrier(context.deadline_s())
+            await asyncio.wait([barrier], timeout=READ_BACK_WAIT_S)
 
     async def _confirmed(self, request: Request, index: int) -> int:
         """Catch up with a client's index. Return it, or 0 if the log never had it."""

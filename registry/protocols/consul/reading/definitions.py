@@ -1,14 +1,15 @@
 """A check's ``Definition``, for clients that may register it. Pure.
 
-The headers, body and query of a probe may hold secrets, so they are never shown.
+The headers, body and query of a probe may hold secrets, so `(hidden)` stands for them.
+A client that writes the definition back then keeps them: see ``hidden_values``.
 """
 
 from registry.addresses import host_port
-from registry.model import NamedCheck, Registration
+from registry.model import PROBE_HEADER, NamedCheck, Registration
 from registry.protocols.consul.durations import duration
 from registry.protocols.consul.reading.documents import Document
 from registry.protocols.consul.writing.definitions import stored_definition
-from registry.texts.redaction import redact_query
+from registry.texts.redaction import HIDDEN, redact_query
 
 
 def definition_of(check: NamedCheck, owner: Registration) -> Document:
@@ -40,4 +41,9 @@ def _target(check: NamedCheck, owner: Registration) -> Document:
         target = f"{address}/{check.path}" if check.path else address
         return {"GRPC": target, "GRPCUseTLS": check.uses_tls}
     url = check.path if "://" in check.path else f"http://{address}{check.path}"
-    return {"HTTP": redact_query(url), "Method": check.method or "GET"}
+    return {
+        "HTTP": redact_query(url),
+        "Method": check.method or "GET",
+        "Header": {name: [HIDDEN] for name, _ in check.headers if name != PROBE_HEADER},
+        "Body": check.body and HIDDEN,
+    }

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from registry.catalog import limits
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
+from registry.protocols.consul.writing.definitions import with_definition
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import (
     Address,
@@ -53,6 +54,7 @@ _NOT_OFFERED = {
     "H2PING": "the registry has no such probe",
 }
 _NOT_OFFERED_KEYS = key_set(_NOT_OFFERED)
+_LAYOUT = re.compile(r"\r?\n|\t")
 # A method or the name of a header (RFC 9110).
 _TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 # These headers are dropped: the probe frames its request itself, as Go does.
@@ -104,13 +106,23 @@ def finding(sent: Document, check_id: str) -> CheckFinding:
     return CheckFinding(check_id, _state(sent), output)
 
 
-def status_only(definition: Document, check_id: str) -> NamedCheck:
-    """Return a check that keeps its status until a client sets a new status."""
+def of_catalog(definition: Document, check_id: str) -> NamedCheck:
+    """Return a check that keeps its status until a client sets a new status.
+
+    Its notes keep their line breaks and tabs, because Terraform compares them.
+    """
+    notes = definition.free_text("Notes")
+    if len(notes) > MAX_NOTES_LENGTH or not _LAYOUT.sub("", notes).isprintable():
+        notes = definition.remark("Notes", MAX_NOTES_LENGTH)
+    return with_definition(_status_only(definition, check_id, notes), definition)
+
+
+def _status_only(definition: Document, check_id: str, notes: str) -> NamedCheck:
     return NamedCheck(
         kind=REPORTED_KIND,
         id=check_id,
         name=definition.text("Name", MAX_NAME_LENGTH),
-        notes=definition.remark("Notes", MAX_NOTES_LENGTH),
+        notes=notes,
         initial_state=_state(definition),
     )
 
@@ -123,7 +135,9 @@ def translated(definition: Document, check_id: str, address: Address) -> NamedCh
         raise definition.invalid(other, rule)
     longest_s = limits.MAX_TTL_SECONDS
     check = replace(
-        status_only(definition, check_id),
+        _status_only(
+            definition, check_id, definition.remark("Notes", MAX_NOTES_LENGTH)
+        ),
         ttl_seconds=definition.seconds("TTL", limits.MIN_TTL_SECONDS, longest_s),
         interval_seconds=definition.seconds("Interval", MIN_INTERVAL_S, INTERVAL_S[1]),
         remove_after_seconds=definition.seconds(

@@ -16,7 +16,6 @@ from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import CheckFinding, MetadataValue, NamedCheck, RegistrationRequest
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
-from registry.protocols.consul.writing.definitions import with_definition
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import by_our_rule, labels_in
@@ -102,7 +101,7 @@ def of_catalog(body: Document, known_address: str = "") -> CatalogEntry:
         definition.skip_if("Type", "ttl")
         found[consul_id, check_id] = CatalogCheck(
             consul_id,
-            with_definition(checks.status_only(definition, check_id), definition),
+            checks.of_catalog(definition, check_id),
             checks.finding(definition, check_id),
         )
     sent = body.child("Service")

@@ -34,8 +34,9 @@ from registry.http.reading.parse import SUBJECT
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
+from registry.model import NamedCheck
 from registry.protocols.frontend import Context
-from registry.protocols.hidden_values import is_written_back
+from registry.protocols.hidden_values import checks_at_address, is_written_back
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import (
     datacenters,
@@ -48,8 +49,9 @@ from registry.protocols.native.messages.render import written
 from registry.protocols.native.messages.service_lists import Body, ServiceBodies
 from registry.protocols.native.messages.short_lists import ShortList
 from registry.protocols.registrations import registration
+from registry.protocols.registrations.check_list import may_have_results
 from registry.protocols.registrations.registration import Terms
-from registry.protocols.writes import Rights, with_secrets
+from registry.protocols.writes import Rights, current_formers, with_secrets
 from registry.services.barred_names import barred_warnings
 from registry.services.callers.lookups import FOUND, READ, WATCH
 from registry.services.discovery import EVERY as EVERY_INSTANCE
@@ -74,9 +76,13 @@ class ServicesApi(Endpoints):
         context, registrar = self._context, self._context.registrar
         body, grant = await context.read_body(request), judged_grant(request)
         may_replace = grant is None or grant.allows(Right.REGISTER, EVERY)
+        deadline_s = context.deadline_s()
         wanted = registration.parse_typical(body)
         if wanted is None:
-            terms = Terms(registrar.settings, registrar.rules(), may_replace)
+            stored: tuple[NamedCheck, ...] = ()
+            if may_have_results(body):
+                stored = await self._stored_checks(request, body, deadline_s)
+            terms = Terms(registrar.settings, registrar.rules(), may_replace, stored)
             noted, peer = partial(warn, request), request.remote or ""
             wanted = registration.parse(body, noted, peer, terms)
         elif grant is not None:  # This spares the audit log a second parsing.
@@ -89,7 +95,6 @@ class ServicesApi(Endpoints):
             permit(request, Right.REGISTER, wanted.name)
             if wanted.service_id is not None:
                 permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
-        deadline_s = context.deadline_s()
         if wanted.has_any_check:
             own = Rights(request)
             if is_written_back(wanted):
@@ -113,6 +118,14 @@ class ServicesApi(Endpoints):
             for text in maintenance_warnings(context.catalog, made):
                 warn(request, text)
         return written(service_id, "registered", index)
+
+    async def _stored_checks(
+        self, request: Request, body: bytes, deadline_s: float
+    ) -> tuple[NamedCheck, ...]:
+        sent, rights = registration.parse(body), Rights(request)
+        permit(request, Right.REGISTER, sent.name)
+        formers = await current_formers(sent, self._context, rights, deadline_s)
+        return checks_at_address(sent, formers)
 
     @handles("DELETE /deregister/{service_id}")
     async def deregister(self, request: Request) -> Answer:

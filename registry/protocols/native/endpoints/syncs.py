@@ -25,7 +25,7 @@ from registry.fields import invalid
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant, permit
-from registry.http.warnings import warn
+from registry.http.warnings import Warn, warn
 from registry.model import RegistrationRequest, ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.hidden_values import is_written_back
@@ -217,8 +217,10 @@ class SyncsApi(Endpoints):
                 warnings += maintenance_warnings(context.catalog, made)
             except _OF_ONE as error:
                 return {"code": error.code, "detail": error.detail}
-            remark: Remark = {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
-            return remark | _waiting(request, item, is_new=is_new) if waits else remark
+            remark = _waiting(request, item, warnings.append, is_new) if waits else {}
+            if warnings:
+                remark["warnings"] = warnings[:MAX_WARNINGS]
+            return remark
 
         results = await asyncio.gather(*map(put, items), return_exceptions=True)
         remarks = []
@@ -298,17 +300,21 @@ class SyncsApi(Endpoints):
         return json_response(orjson.dumps(fields), headers)
 
 
-def _waiting(request: web.Request, item: syncs.Item, *, is_new: bool) -> Remark:
+def _waiting(
+    request: web.Request, item: syncs.Item, noted: Warn, is_new: bool
+) -> Remark:
     """Return the remark about a copy that waits.
 
-    Programs of 0.3.0 know only the code. But `registry sync` takes any code for a
-    refusal, and then ends the copy that it had, which could never return. So its 0.3.0
-    gets the code only for a new copy. Programs that send `machine` know `waiting`.
+    Programs of 0.3.0 know only the code `self_registered`. But every released `registry
+    sync` takes a code for a refusal, and removes the stored copy, which then could not
+    return. So a sync gets the code only if it needs it and has no copy to remove.
     """
-    would_end_it = not is_new and request.headers.get("User-Agent") == "registry-sync"
-    if item.machine is not None or would_end_it:
+    if item.machine is not None:  # Version 0.4.0 added both `machine` and `waiting`.
         return {"waiting": True}
     detail = "the instance has registered itself, and needs no copy"
+    if not is_new and request.headers.get("User-Agent") == "registry-sync":
+        noted(detail)
+        return {"waiting": True}
     return {"waiting": True, "code": SelfRegistered.code, "detail": detail}
 
 
