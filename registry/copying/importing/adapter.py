@@ -56,6 +56,8 @@ class Registrant(Generic[D]):
     heartbeat: int = 0
     # True for a copy that has a report from its service.
     is_claimed: bool = False
+    # True if an election at the source has given it the tag ``leader``.
+    is_elected: bool = False
 
     @property
     def place(self) -> Key:
@@ -178,6 +180,10 @@ class MarkingAdapter(SourceAdapter[D], Protocol[D]):
     def has_leader_tag(self, record: Registrant[D]) -> bool:
         """True if an instance has the tag ``leader``. Eureka has no tags."""
         return False
+
+    def as_follower(self, record: Registrant[D]) -> Registrant[D]:
+        """Return a record without the tag ``leader``."""
+        return record
 
     def export_key(self, record: Registrant[D]) -> Key:
         """Return the key that an instance of this registry gets at the source."""

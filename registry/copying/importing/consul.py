@@ -180,7 +180,7 @@ class Consul(ApiAdapter[Details]):
         return listing
 
     async def read_source(self) -> InstanceList[Details]:
-        """Leave out the tag of an election. A copy outlasts the import and the lead."""
+        """Also mark the elected leaders, which Consul's API does not tell apart."""
         listing = await super().read_source()
         if not self._last_id:  # Only a registry like ours holds elections.
             return listing
@@ -189,11 +189,17 @@ class Consul(ApiAdapter[Details]):
         by_hand = {name for name in names if await self.root.sets_leader_by_hand(name)}
         for record in tagged:
             if record.name not in by_hand:
-                record.details.service["Tags"].remove(LEADER)
+                listing.records[record.key] = replace(record, is_elected=True)
         return listing
 
     def has_leader_tag(self, record: Registrant[Details]) -> bool:
         return LEADER in record.details.service["Tags"]
+
+    def as_follower(self, record: Registrant[Details]) -> Registrant[Details]:
+        service = record.details.service
+        tags = [tag for tag in service["Tags"] if tag != LEADER]
+        details = replace(record.details, service=service | {"Tags": tags})
+        return replace(record, details=details, is_elected=False)
 
     async def _list_here(self) -> InstanceList[Details]:
         listing = await _read(self.here, is_source=False)
@@ -305,6 +311,8 @@ class Consul(ApiAdapter[Details]):
         if not found.is_claimed:  # Its service has registered from another address.
             await self.remove(found)
             return ""
+        if record.is_elected:
+            found = self.as_follower(found)
         checks = found.details.checks
         kept = [_definition(c) | {"Notes": ""} for c in checks if c.is_reported]
         body = found.details.service | {"Checks": kept}

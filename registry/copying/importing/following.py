@@ -110,12 +110,15 @@ class Run(Generic[D]):
             await self._exports.update(self._there, self._here)
 
     async def end(self) -> None:
-        """Say what becomes of the copies, and withdraw the exports."""
+        """Say what becomes of the copies, and withdraw exports and leaders' tags."""
         self._show_warnings()
         if outlook := self._mirror.outlook():
             self._warn(outlook)
-        if self._exports:
-            await self._exports.withdraw_all()
+        try:
+            if self._exports:
+                await self._exports.withdraw_all()
+        finally:
+            await self._try("removing the tag leader", self._mirror.drop_leader_tags)
 
     async def _copy_once(self) -> None:
         try:

@@ -153,6 +153,10 @@ class Mirror(ABC, Generic[D]):
         with reporting(self._events, self._report):
             await for_each(due, self._renew)
 
+    async def drop_leader_tags(self) -> None:
+        """Take the tags of elections off the copies, which outlast the command."""
+        return
+
     def outlook(self) -> str:
         """Return a warning about the copies when the command ends; may be empty."""
         return ""
@@ -202,6 +206,8 @@ class MarkedMirror(Mirror[D]):
 
     An answer of 200 does not prove that a copy is there: the next copy may end or hide
     it. So new copies are read back before they are reported, and a lost one is REFUSED.
+
+    A copy has the tag of an election only while this run follows the lead.
     """
 
     def __init__(
@@ -213,6 +219,14 @@ class MarkedMirror(Mirror[D]):
         self._shared: set[Key] = set()
         # The instances that got a new copy since the last reading back.
         self._unconfirmed: set[Key] = set()
+
+    async def drop_leader_tags(self) -> None:
+        async def drop(tracked: Tracked[D]) -> None:
+            tracked.record = self._adapter.as_follower(tracked.record)
+            await self._try_to_settle(tracked, None)
+
+        every = self._tracked.values()
+        await for_each([t for t in every if t.written and t.written.is_elected], drop)
 
     def outlook(self) -> str:
         leases_s = [
@@ -239,9 +253,12 @@ class MarkedMirror(Mirror[D]):
             (tracked, here.records.get(key) or own.get(tracked.record.address))
             for key, tracked in self._tracked.items()
         ]
-        work = (pair for pair in pairs if self._needs_work(*pair))
         with reporting(self._events, self._report):
-            await for_each(work, lambda pair: self._try_to_settle(*pair))
+            # A leader comes last, so that its predecessor has lost the tag by then.
+            for is_elected in (False, True):
+                some = [p for p in pairs if p[0].record.is_elected == is_elected]
+                work = (pair for pair in some if self._needs_work(*pair))
+                await for_each(work, lambda pair: self._try_to_settle(*pair))
             if self._unconfirmed:
                 here = await self._adapter.read_here()
             await self._read_back(here)
@@ -321,10 +338,13 @@ class MarkedMirror(Mirror[D]):
         for record in records:
             is_shared = record.place in shared
             self._track(self._adapter.sharing(record) if is_shared else record)
+        electing = {record.name for record in records if record.is_elected}
         for key, tracked in list(self._tracked.items()):
             tracked.is_listed = key in there.records
             if tracked.is_listed:
                 continue
+            if tracked.record.is_elected or tracked.record.name in electing:
+                tracked.record = self._adapter.as_follower(tracked.record)
             missing_s = time_s - tracked.seen_s
             if _sighted(tracked.record) in left or missing_s >= PATIENCE_S:
                 tracked.has_left = True
@@ -410,7 +430,7 @@ class MarkedMirror(Mirror[D]):
         elif self._may_remove(tracked):
             await self._adapter.remove(copy)
             self._forget(tracked)
-        elif tracked.has_left:
+        elif tracked.has_left and not self._is_deposed(tracked, copy):
             tracked.heartbeat = copy.heartbeat
             tracked.due_s = self._now_s() + copy.lease_s / RENEWALS_PER_LEASE
         elif (
@@ -419,6 +439,10 @@ class MarkedMirror(Mirror[D]):
             await self._write(tracked, copy)
         elif tracked.due_s <= self._now_s():
             self._renewed(tracked, await self._adapter.renew(tracked.record, copy))
+
+    def _is_deposed(self, tracked: Tracked[D], copy: Registrant[D]) -> bool:
+        has_tag = self._adapter.has_leader_tag
+        return has_tag(copy) and not has_tag(tracked.record)
 
     async def _settle_missing(self, tracked: Tracked[D]) -> None:
         written = tracked.written
