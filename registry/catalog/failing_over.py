@@ -76,7 +76,8 @@ def follow_claims(state: State) -> None:
 
 def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
     """Add a failover, and derive its stand-ins. No listener is told."""
-    failover = state.failovers.entries[name] = Failover(name, stored, state.claims)
+    failover = Failover(name, stored, state.claims, state.syncs.records)
+    state.failovers.entries[name] = failover
     own, source = state.services.get(name), state.services.get(failover.source)
     if source is None:
         raise ValueError("a snapshot holds a failover without its copies")

@@ -15,6 +15,7 @@ name. These *stand-ins* are derived, and never stored.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
 5. A change of the stand-ins raises the service's index, and listeners get their keys.
 6. Stand-ins are barred from the names of other services here: see ``name_claims``.
+   A cluster without tokens bars nothing. There, the link's report names no client.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -28,8 +29,14 @@ from registry.catalog.machines import matches
 from registry.catalog.name_claims import NameClaims
 from registry.catalog.records import Service
 from registry.catalog.syncs import GONE_S, TAKE_OVER_S, SyncRecord
-from registry.model import Instance, ServiceId, ServiceName, Status
-from registry.remote_names import datacenter_of, is_remote, plain_name, remote_name
+from registry.model import Bar, Instance, Registration, ServiceId, ServiceName, Status
+from registry.remote_names import (
+    datacenter_of,
+    is_remote,
+    link_name,
+    plain_name,
+    remote_name,
+)
 
 # In a service's history: whether it is failed over.
 FAILED_OVER, AT_HOME = "failover:on", "failover:off"
@@ -49,13 +56,18 @@ class Failover:
     """One service that is failed over."""
 
     __slots__ = (
-        "_claims", "_renamed", "addresses", "datacenter", "empty", "since_ms", "source",
+        "_claims", "_links", "_renamed", "addresses", "datacenter", "empty", "since_ms",
+        "source",
     )  # fmt: skip
 
     def __init__(
-        self, name: ServiceName, stored: StoredFailover, claims: NameClaims
+        self,
+        name: ServiceName,
+        stored: StoredFailover,
+        claims: NameClaims,
+        links: Mapping[str, SyncRecord],
     ) -> None:
-        self._claims = claims
+        self._claims, self._links = claims, links
         self.datacenter = stored.datacenter
         # Wall time at which it has begun, for people.
         self.since_ms = stored.since_ms
@@ -72,13 +84,19 @@ class Failover:
         """Return what a snapshot holds."""
         return StoredFailover(self.datacenter, self.since_ms, self.empty.index)
 
+    def bars(self, copy: Registration | None = None) -> tuple[Bar, ...]:
+        """Return the bars of one stand-in, or those that all have; see rule 6."""
+        if not self._links[link_name(self.datacenter)].report.client:
+            return ()
+        return self._claims.stand_in_bars(self.empty.name, copy)
+
     def stand_in(self, copy: Instance) -> Instance:
         """Return a healthy copy as an instance of this service."""
         registration = copy.registration
         known = self._renamed.get(registration.service_id)
         if known is None or known[0] is not copy:
             tags = without_leader_tag(registration.tags)
-            bars = self._claims.stand_in_bars(self.empty.name, registration)
+            bars = self.bars(registration)
             renamed = replace(registration, name=self.empty.name, tags=tags, bars=bars)
             known = copy, replace(copy, registration=renamed)
             self._renamed[registration.service_id] = known

@@ -98,8 +98,8 @@ class NameClaims:
         self.barred: Counter[str] = Counter()
         # For each of the ``_other_names``, how many copies of each service have it.
         self.of_copies: dict[str, Counter[ServiceName]] = {}
-        # The names, in lower case, on which a claim that matters to ``stand_in_bars``
-        # has begun or ended within this entry.
+        # The names, in lower case, for which this entry may have changed the bars of
+        # stand-ins.
         self.changed: set[str] = set()
 
     def is_registered(self, name: str, tag: str) -> bool:

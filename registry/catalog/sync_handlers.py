@@ -42,6 +42,9 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
     records[command.name] = SyncRecord(report, position, command.at_ms, term, step)
     if is_remote(command.name):
         state.failovers.relink(command.name, records[command.name])
+        if former is not None and bool(former.report.client) != bool(report.client):
+            # Tokens were turned on or off, so the bars of stand-ins begin or end.
+            state.claims.changed.update(map(str.lower, state.failovers.entries))
     return Outcome(Code.OK, term)
 
 

@@ -616,8 +616,8 @@ class Catalog:
 
         In a failover only the stand-ins count, as no other instance is listed.
         """
-        if name in self._state.failovers.entries:
-            bars = self._state.claims.stand_in_bars(ServiceName(name))
+        if (failover := self.failover(name)) is not None:
+            bars = failover.bars()
             return next((bar.senior for bar in bars if bar.tag in (SPELLING, tag)), "")
         service = self._state.services.get(ServiceName(name))
         if service is None or self._state.claims.is_registered(name, tag):

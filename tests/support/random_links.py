@@ -93,6 +93,7 @@ class WithLinks(RandomCommands):
         report = commands.SyncReport(
             kind="datacenter",
             holder="first",
+            client="link" if self._chance(0.8) else "",
             ttl_seconds=self.ttl_s,
             source_age_s=pick((0.0, 0.0, 14.0, 15.0)),
             failover=pick(FAILOVERS),

@@ -9,7 +9,6 @@ from envoy.extensions.filters.network.http_connection_manager.v3 import (
     http_connection_manager_pb2 as managers,
 )
 
-from registry.catalog.commands import Forget
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     REMOTE_SERVICES_KEY,
@@ -110,7 +109,6 @@ async def test_remote_name_with_a_port_takes_no_calls_from_our_service() -> None
         assert {each.routes[0].route.cluster for each in hosts} == {"shop"}
 
         await xds.api.request("DELETE", f"/deregister/{ours}")
-        await xds.api.context.propose(Forget(before=2**60, at_ms=0))
         assert routes_of_listeners(await stream.take()) == {"shop:80": "shop:80"}
 
 

@@ -37,6 +37,8 @@ def _is_barred(state: State, name: str) -> bool:
 
 
 def _bars(state: State, name: str, copy: Registration) -> tuple[Bar, ...]:
+    if not state.syncs.records[copy.copy.sync].report.client:
+        return ()
     counts, since = state.claims.counts, state.claims.since
     # Each claim that the copy would want, with the name that its rivals have.
     wanted = {(name, ""): name}

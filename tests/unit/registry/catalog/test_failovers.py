@@ -33,11 +33,12 @@ class Linked(CatalogDriver):
         return outcome
 
     def link(self, datacenter, *, at_ms=T0_MS, **fields):
-        name, fields = f"@{datacenter}", {"failover": ("*",)} | fields
+        name, fields = f"@{datacenter}", {"failover": ("*",), "client": "link"} | fields
         report = commands.SyncReport(
             kind="datacenter", holder="a", ttl_seconds=60.0, **fields
         )
-        expected = commands.SAME_CLIENT
+        former = self.catalog.syncs.records.get(name)
+        expected = former.position if former else 0
         self.apply(
             commands.ReportSync(
                 name=name, report=report, expected=expected, at_ms=at_ms
@@ -298,3 +299,15 @@ def test_a_spelling_that_shares_the_name_here_fails_over_without_a_bar(east):
     east.put("a@west", name="Web")
 
     assert (east.listed("Web"), east.catalog.senior_of("Web")) == (["a@west"], "")
+
+
+def test_a_stand_in_is_barred_only_while_its_link_needs_a_token(east):
+    east.register("own", initial_status=Status.STARTING)
+    east.put("a@west", name="Web")
+
+    for client, senior in (("", ""), ("link", "web"), ("", "")):
+        east.link("west", client=client)
+
+        view = east.catalog.service("Web")
+        assert bool(view.listed[0].registration.bars) == bool(senior)
+        assert (east.catalog.senior_of("Web"), view.index) == (senior, east.index)
