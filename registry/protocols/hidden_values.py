@@ -29,7 +29,13 @@ from registry.model import (
     Registration,
     RegistrationRequest,
 )
-from registry.texts.redaction import HIDDEN, has_hidden, restored_url
+from registry.texts.redaction import (
+    HIDDEN,
+    has_hidden,
+    is_secret_header,
+    redact_url,
+    restored_url,
+)
 
 P = TypeVar("P", Check, OtherProbe)
 
@@ -120,7 +126,7 @@ def without_moved_secrets(
     """
     if canonical_host(request.host) == canonical_host(before.host):
         return request
-    moved = {id(c) for c in before.checks if not c.host and may_hold_secret(c)}
+    moved = {id(c) for c in before.checks if not c.host and _names_secret(c)}
     checks = list(request.checks)
     for place, check in enumerate(checks):
         if id(check) in moved and not check.is_reported:
@@ -130,6 +136,12 @@ def without_moved_secrets(
                 " the port is checked: register the check again"
             )
     return replace(request, checks=tuple(checks))
+
+
+def _names_secret(check: NamedCheck) -> bool:
+    """A check with only `?full=1` or `Accept` must go on seeing its page's errors."""
+    has_header = any(is_secret_header(name) for name, _ in check.headers)
+    return has_header or bool(check.body) or redact_url(check.path) != check.path
 
 
 def _unnamed_probes(one: InstanceDescription, first: str = "") -> list[tuple[int, str]]:

@@ -70,6 +70,10 @@ class Rights:
         """True if the client may register every service."""
         return self.covers(EVERY)
 
+    def reads_secrets(self) -> bool:
+        """True if the client can read the secrets of all checks in a snapshot."""
+        return self._grant is None or self._grant.allows(Right.BACKUP, EVERY)
+
     def services(self) -> tuple[str, ...]:
         """Return the names, or prefixes with `*`, that the client may register."""
         grant = self._grant
@@ -165,7 +169,7 @@ class BaseWriter:
         if is_change and before and before.bars:
             # An operator's change does not vouch for the registration.
             request = replace(request, keeps_bars=True)
-        if before and before.host != request.host:
+        if before and before.host != request.host and not self.rights.reads_secrets():
             request = hidden_values.without_moved_secrets(request, before, self.warn)
         confined = self.rights.confined(request)
         if (

@@ -59,6 +59,10 @@ _NAMING_KEY = re.compile(
 _MARK = re.compile(r"(?<!/)(?:\(|%28)hidden(?:\)|%29)|(?:\(|%28)hidden(?:\)|%29)(?=@)")
 # One of these is in each of them. Most texts have none, and are done after this.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
+# Each vendor has its own headers for secrets, so a part of the name is enough.
+_SECRET_HEADER = re.compile(
+    "auth|bearer|cookie|cred|hmac|jwt|key|pass|pwd|secret|session|sig|token", re.I
+)
 
 
 def redact(text: str) -> str:
@@ -169,6 +173,11 @@ def _hide_before_last_at(address: str) -> str:
 def is_secret_name(name: str) -> bool:
     """Tell if a field with this name probably holds a secret."""
     return _SECRET_NAME.search(name) is not None
+
+
+def is_secret_header(name: str) -> bool:
+    """Tell if an HTTP header with this name probably holds a secret."""
+    return _SECRET_HEADER.search(name) is not None
 
 
 def redact_path(name: str) -> str:

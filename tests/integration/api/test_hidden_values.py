@@ -7,11 +7,13 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import Register
 from registry.health.plan import CheckSettings, plans_of
+from registry.http.access import token_file
+from registry.http.access.gate import Gate
 from registry.model import Check, NamedCheck, OtherProbe, RegistrationRequest
 from registry.protocols import hidden_values
 from registry.texts.redaction import HIDDEN, has_hidden, redact_url, restored_url
 from tests.support.api.syncs import pod, registry
-from tests.support.api.tokens import by, gate_of
+from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 from tests.support.registrations import registration
 
 SHOP = registration("shop", "10.0.0.1", 80, service_id="one")
@@ -148,23 +150,30 @@ async def test_consuls_definition_can_be_written_back(what, secret):
         assert after == replace(before, interval_seconds=5.0)
 
 
-@pytest.mark.parametrize("path", [PATH, "/health"])
-async def test_a_secret_does_not_follow_its_node_to_another_address(path):
+@pytest.mark.parametrize(
+    ("client", "path", "kind"),
+    [("shop", PATH, "tcp"), ("shop", "/health?full=1", "http"), ("ops", PATH, "http")],
+)
+async def test_only_a_client_that_may_read_a_secret_can_move_it(client, path, kind):
     node = {"Node": "web", "Address": "127.0.0.1"}
     service = {"Service": {"ID": "one", "Service": "shop", "Port": 80}}
     check = {"HTTP": f"http://127.0.0.1:80{path}", "Interval": "9s", "Name": "up"}
-    async with registry() as bed:
+    backup = token_file.entry("backup", {}, admin=False, backup=True)
+    entries = ENTRIES[client] % TOKENS[client][1] + backup % token_file.mint()[1]
+    async with registry(gate=Gate(token_file.read(entries))) as bed:
         for route, body in (
             ("catalog", node | service),
             ("agent/check", check | {"ServiceID": "one"}),
             ("catalog", node | {"Address": "10.0.0.2"}),
         ):
-            answer = await bed.api.request("PUT", f"/v1/{route}/register", body=body)
+            answer = await bed.api.request(
+                "PUT", f"/v1/{route}/register", body=body, headers=by(client)
+            )
             assert answer.status == 200, answer.body
 
         moved = bed.catalog.registration("one")
         assert moved.host == "10.0.0.2"
-        assert moved.checks[0].kind == ("tcp" if path == PATH else "http")
+        assert moved.checks[0].kind == kind
 
 
 @pytest.mark.parametrize(

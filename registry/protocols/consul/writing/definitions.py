@@ -7,7 +7,6 @@ The definition is JSON in a header of the check, like ``NamedCheck.alias``. A he
 needs no schema: older replicas store it, and never read the headers of such a check.
 """
 
-import re
 from collections.abc import Callable
 
 import orjson
@@ -17,17 +16,13 @@ from registry.errors import InvalidField
 from registry.model import PROBE_HEADER, NamedCheck
 from registry.protocols.consul.durations import duration
 from registry.protocols.consul.writing.document import Document
-from registry.texts.redaction import HIDDEN, redact, redact_url
+from registry.texts.redaction import HIDDEN, is_secret_header, redact, redact_url
 
 MAX_BYTES = 4_096
 # Go's longest duration.
 _LONGEST_S = 2**63 // 10**9
 # This text is stored in the log, so it never changes.
 _DEFINED_AS = "defined as "
-# Each vendor has its own headers for secrets, so a part of the name is enough.
-_SECRET_HEADER = re.compile(
-    "auth|bearer|cookie|cred|hmac|jwt|key|pass|pwd|secret|session|sig|token", re.I
-)
 
 
 def with_definition(check: NamedCheck, sent: Document) -> NamedCheck:
@@ -82,7 +77,7 @@ def _headers(definition: Document, key: str) -> dict[str, list[str]]:
     for name, values in definition.mapping(key).items():
         if not isinstance(values, list) or not all(isinstance(v, str) for v in values):
             raise definition.invalid(key, "must hold lists of strings")
-        is_secret = _SECRET_HEADER.search(name)
+        is_secret = is_secret_header(name)
         found[name] = [HIDDEN if is_secret else redact(value) for value in values]
     return found
 
