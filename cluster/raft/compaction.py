@@ -10,7 +10,6 @@ one snapshot after another.
 """
 
 import asyncio
-from collections import deque
 from collections.abc import Callable
 
 from msgspec import UNSET
@@ -23,7 +22,7 @@ from cluster.raft import library
 from cluster.raft.core import RaftCore
 from cluster.raft.disk_room import DiskRoom
 from cluster.raft.journal import RaftJournal
-from cluster.raft.recovery import Recovery, in_worker, restore_in_slices
+from cluster.raft.recovery import Recovery, restore_in_slices
 from cluster.storage.exhaustion import lacking
 from cluster.storage.snapshot_file import SnapshotMeta
 
@@ -242,11 +241,8 @@ class Compaction:
 
     async def _install(self, meta: SnapshotMeta) -> None:
         try:
-            chunks = await self._read(meta)
             if self._core.applied_index < meta.index:
-                # Each chunk is freed as the new state grows beside the old one.
-                taken = (chunks.popleft() for _ in range(len(chunks)))
-                await restore_in_slices(self._ledger, taken)
+                await self._restore(meta)
         except Exception as error:
             self._fatal(f"a received snapshot could not be installed: {error}")
         if self._core.applied_index < meta.index:
@@ -262,12 +258,13 @@ class Compaction:
         self._report("installed a snapshot", {"index": meta.index})
         self._installed(meta.index)
 
-    async def _read(self, meta: SnapshotMeta) -> deque[bytes]:
-        """Return a snapshot's chunks. Without a free descriptor, try again."""
+    async def _restore(self, meta: SnapshotMeta) -> None:
+        """Without a free descriptor for the file, try again."""
         while True:
+            chunks = self._store.chunks(meta)
             try:
-                return await in_worker(
-                    self._bulk_worker, lambda: deque(self._store.chunks(meta))
+                return await restore_in_slices(
+                    self._ledger, chunks, self._bulk_worker, self._limits
                 )
             except OSError as error:
                 if not lacking(error):

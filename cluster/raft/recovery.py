@@ -7,12 +7,13 @@ again at the snapshot.
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
-from cluster.config import ClusterConfig
+from cluster.config import ClusterConfig, Limits
 from cluster.entry import NO_OP, LogEntry
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import Identity, Standing
@@ -31,6 +32,8 @@ from cluster.storage.wal import Wal
 T = TypeVar("T")
 
 RESTORE_SLICE_S = 0.002
+# A restore reads ahead as much as so many pieces of a transfer have.
+READ_AHEAD_PIECES = 8
 # A file that exists while `offline` fills an empty directory.
 RESTORING = "restoring"
 
@@ -72,11 +75,32 @@ async def in_worker(worker: Worker, job: Callable[[], T]) -> T:
     return await future
 
 
-async def restore_in_slices(ledger: Ledger, chunks: Iterator[bytes]) -> None:
-    """Replace the state without blocking the event loop. Raises ValueError."""
+async def restore_in_slices(
+    ledger: Ledger, on_disk: Iterator[bytes], worker: Worker, limits: Limits
+) -> None:
+    """Replace the state without blocking the event loop. Raises ValueError.
+
+    The new state grows beside the old one, so the file is not held in memory as well:
+    the worker reads a few chunks ahead. It also raises what ``on_disk`` raises.
+    """
+    ahead: deque[bytes] = deque()
+
+    def read_ahead() -> None:
+        left_bytes = READ_AHEAD_PIECES * limits.snapshot_piece_bytes
+        while left_bytes > 0 and (chunk := next(on_disk, None)) is not None:
+            ahead.append(chunk)
+            left_bytes -= len(chunk)
+
+    def next_chunk() -> bytes | None:
+        # Only a step that takes many chunks has to read on the event loop.
+        return ahead.popleft() if ahead else next(on_disk, None)
+
     loop = asyncio.get_running_loop()
+    await in_worker(worker, read_ahead)
     began_s = loop.time()
-    for _ in ledger.restore(chunks):
+    for _ in ledger.restore(iter(next_chunk, None)):
+        if not ahead:
+            await in_worker(worker, read_ahead)
         if loop.time() - began_s > RESTORE_SLICE_S:
             await asyncio.sleep(0)
             began_s = loop.time()
@@ -103,10 +127,9 @@ async def recover(
         remembered, is_damaged = await _read_marks(surroundings, identity.cluster_id)
         check_peer_list(config, journal.member_lists.present)
         if newest is not None:
-            chunks = await in_worker(
-                surroundings.bulk_worker, lambda: list(store.chunks(newest))
+            await restore_in_slices(
+                ledger, store.chunks(newest), surroundings.bulk_worker, config.limits
             )
-            await restore_in_slices(ledger, iter(chunks))
     except OSError as error:
         raise StartRefused(f"the data directory cannot be used: {error}") from error
     except StartRefused:

@@ -1,14 +1,22 @@
 """Start: log and snapshot must agree, and the identity must be ours."""
 
+from itertools import islice
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 
-from cluster.config import ClusterConfig
+from cluster.config import ClusterConfig, Limits
 from cluster.entry import MEMBERS, NO_OP, LogEntry
 from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import Identity, Standing
 from cluster.members import Members, encode
-from cluster.raft.recovery import align, check_peer_list, identity_for
+from cluster.raft.recovery import (
+    align,
+    check_peer_list,
+    identity_for,
+    restore_in_slices,
+)
 from cluster.storage.records import Reset
 from cluster.storage.recovery import Recovered
 from cluster.storage.snapshot_file import SnapshotMeta
@@ -140,3 +148,27 @@ def test_the_newest_list_of_log_and_snapshot_counts() -> None:
         == newer.member_list
     )
     assert align(found(log(1, 11)), None, ME).member_lists.present == ME.member_list
+
+
+@pytest.mark.parametrize("in_one_step", [1, 3, 50])
+async def test_a_restore_holds_only_a_few_chunks_of_the_file(in_one_step) -> None:
+    chunks, taken = [b"%10d" % n for n in range(200)], []
+
+    def on_disk():
+        for number, chunk in enumerate(chunks):
+            assert number - len(taken) < 8 + in_one_step
+            yield chunk
+
+    def restore(given):
+        while some := list(islice(given, in_one_step)):
+            taken.extend(some)
+            yield
+
+    await restore_in_slices(
+        SimpleNamespace(restore=restore),
+        on_disk(),
+        SimpleNamespace(submit=lambda job, done, _: done(job())),
+        Limits(snapshot_piece_bytes=10),
+    )
+
+    assert taken == chunks
