@@ -1,7 +1,8 @@
 """The one cache for everything that the protocols render from the catalog.
 
 It accounts for sizes and evicts. Whether a value is still valid is its owner's
-business: each protocol has its own rule for that.
+business: each protocol has its own rule for that. Each cache has its own bound, and
+the replica's budget (``memory_budget``) evicts earlier when memory is short.
 """
 
 from collections import OrderedDict
@@ -9,11 +10,13 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Generic, TypeVar
 
+from registry.memory_budget import CACHES, Evictable
+
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 
-class Cache(Generic[K, V]):
+class Cache(Evictable, Generic[K, V]):
     """Bounded by the sum of its entries' sizes, which are usually bytes.
 
     When an entry grows beyond the bound, the oldest entries are evicted. ``put``,
@@ -29,12 +32,18 @@ class Cache(Generic[K, V]):
         overhead: int = 0,
         keeps_newest: bool = False,
         on_drop: Callable[[K, V], None] | None = None,
+        unit_bytes: int = 1,
+        extra_bytes: int = 0,
     ) -> None:
         """``overhead`` is added to the size of each entry.
 
         An entry that exceeds ``max_size`` by itself is dropped, unless the cache
         ``keeps_newest``. ``on_drop`` gets each entry that is evicted, dropped or
         replaced.
+
+        The budget counts ``unit_bytes`` for each unit of size, and ``extra_bytes`` for
+        each entry. With ``unit_bytes=0`` it evicts nothing: that is for small tables
+        whose entries cannot be rebuilt.
         """
         # A lower value takes effect when the next entry grows.
         self.max_size = max_size
@@ -50,9 +59,31 @@ class Cache(Generic[K, V]):
         # The dictionary's own methods: a hit on the fast path costs no Python call.
         self.get = self._values.get
         self.values = self._values.values
+        self._unit_bytes, self._extra_bytes = unit_bytes, extra_bytes
+        if unit_bytes:
+            CACHES.add(self)
 
     def __len__(self) -> int:
         return len(self._values)
+
+    @property
+    def memory_bytes(self) -> int:
+        """An estimate of the memory that the entries take."""
+        return self.size * self._unit_bytes + len(self._values) * self._extra_bytes
+
+    def evict(self) -> bool:
+        """Drop the oldest unused entry. Return False if there is none."""
+        if len(self._unused) <= (1 if self._keeps_newest else 0):
+            return False
+        self.drop(next(iter(self._unused)))
+        return True
+
+    def fits_budget(self) -> bool:
+        """False if the entries in use need more memory than the replica has left."""
+        while self.memory_bytes > self.max_used_bytes:
+            if not self.evict():
+                return False
+        return True
 
     def put(self, key: K, value: V, size: int) -> None:
         """Add an entry, or replace it."""
@@ -69,9 +100,8 @@ class Cache(Generic[K, V]):
         self.size += growth
         if size > self.max_size and key in self._unused and not self._keeps_newest:
             self.drop(key)
-        spared = 1 if self._keeps_newest else 0
-        while growth > 0 and self.size > self.max_size and len(self._unused) > spared:
-            self.drop(next(iter(self._unused)))
+        while growth > 0 and self.size > self.max_size and self.evict():
+            pass
 
     def touch(self, key: K) -> None:
         """Make an unused entry the newest one."""

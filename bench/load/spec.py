@@ -44,6 +44,6 @@ class Result(msgspec.Struct, frozen=True):
     wanted_s: float = 0.0
     # Percentiles of how long after its time a fleet got to a request.
     late_us: dict[str, float] = {}
-    # Of a fleet's errors, those that no time-out and no election explains.
+    # The number of a fleet's errors that no time-out and no election explains.
     wrong: int = 0
     beside: "tuple[Result, ...]" = ()

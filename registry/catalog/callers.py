@@ -19,6 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.commands import Dependency, DependencyKey
+from registry.catalog.interning import shared_dependency
 from registry.catalog.limits import Limits
 
 # In place of a service: the client fetches all services.
@@ -88,8 +89,9 @@ class Callers:
 
     def put(self, dependency: Dependency) -> None:
         """Store a dependency as the newest."""
+        if (former := self.entries.get(dependency.key)) is None:
+            dependency = shared_dependency(dependency)
         key, replica = dependency.key, dependency.steady_at
-        former = self.entries.get(key)
         self.entries[key] = dependency
         if former is None:
             self.of_service.setdefault(key[0], set()).add(key)

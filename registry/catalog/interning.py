@@ -17,8 +17,9 @@ from functools import lru_cache
 from typing import Any
 
 import msgspec
-from msgspec.structs import fields, force_setattr
+from msgspec.structs import fields, force_setattr, replace
 
+from registry.catalog.commands import Dependency
 from registry.catalog.records import Lease
 from registry.model import (
     Check,
@@ -35,6 +36,12 @@ Metadata = dict[str, MetadataValue]
 REMEMBERED = 4_096
 # Larger metadata, tags and checks are not shared, as they repeat less.
 MAX_SHARED_BYTES = 512
+
+# These versions never free an interned text, so each invented name would stay.
+_INTERNS_FOR_EVER = (3, 12) <= sys.version_info < (3, 12, 7)
+intern: Callable[[str], str] = (
+    lru_cache(4 * REMEMBERED)(str) if _INTERNS_FOR_EVER else sys.intern
+)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(dict[str, MetadataValue]).decode
@@ -57,12 +64,12 @@ def shared_tags(tags: tuple[str, ...]) -> tuple[str, ...]:
     """Return equal tags, which are shared."""
     if len(_encode(tags)) <= MAX_SHARED_BYTES:
         return _tags(tags)
-    return tuple(map(sys.intern, tags))
+    return tuple(map(intern, tags))
 
 
 @lru_cache(REMEMBERED)
 def _tags(tags: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(map(sys.intern, tags))
+    return tuple(map(intern, tags))
 
 
 def shared_check(check: Check) -> Check:
@@ -99,7 +106,7 @@ def _metadata(encoded: bytes) -> Metadata:
 # How the fields of an InstanceDescription are shared. Other texts are interned, and
 # numbers are not shared.
 _SHARED_BY: dict[str, Callable[[Any], Any]] = {
-    "name": sys.intern,
+    "name": intern,
     "host": shared_host,
     "origin": shared_host,
     "machine": lambda names: tuple(map(shared_host, names)),
@@ -108,7 +115,7 @@ _SHARED_BY: dict[str, Callable[[Any], Any]] = {
     "check": shared_check,
 }
 _SHARED_FIELDS = tuple(
-    (place, field.name, _SHARED_BY.get(field.name, sys.intern))
+    (place, field.name, _SHARED_BY.get(field.name, intern))
     for place, field in enumerate(fields(InstanceDescription))
     if field.name in _SHARED_BY or field.type is str
 )
@@ -168,7 +175,18 @@ def share_transition(transition: Transition, lease: Lease | None) -> Transition:
         service_id,
         host,
         transition.port,
-        sys.intern(transition.before),
-        sys.intern(transition.after),
-        sys.intern(transition.cause),
+        intern(transition.before),
+        intern(transition.after),
+        intern(transition.cause),
+    )
+
+
+def shared_dependency(dependency: Dependency) -> Dependency:
+    """Return an equal dependency whose texts are shared."""
+    service, named_by, caller = map(intern, dependency.key)
+    return replace(
+        dependency,
+        key=(service, named_by, caller),
+        address=shared_host(dependency.address),
+        ways=_tags(dependency.ways),
     )

@@ -317,8 +317,14 @@ class CatalogMachine:
         events, state.events.fresh = state.events.fresh, []
         for listener in self._on_applied:
             listener.applied(index, events)
+        if self._replaced:
+            self.free_some()
+
+    def free_some(self) -> bool:
+        """Free a part of the replaced states. Return True if more is left."""
         if self._replaced and self._replaced[0].discard(_FREED_AT_ONCE):
             self._replaced.popleft()
+        return bool(self._replaced)
 
     def _changed_by_panic(self, keys: list[Key]) -> list[Key]:
         """Return the cut-off instances of the services whose panic began or ended."""

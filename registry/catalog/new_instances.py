@@ -9,8 +9,6 @@ State and outcomes must be exactly those of ``handlers.register`` (I1), since re
 of other versions know only that way. Whatever is not plainly new is left to it.
 """
 
-from sys import intern
-
 import msgspec
 
 from registry.addresses import canonical_host
@@ -20,6 +18,7 @@ from registry.catalog.commands import OWN_CHECKS, SCHEMA, UNUSED_ID, Key
 from registry.catalog.indexes import host_value
 from registry.catalog.interning import (
     decoded_metadata,
+    intern,
     shared_check,
     shared_host,
     shared_seconds,

@@ -93,6 +93,7 @@ class Outages:
         }
         self._all: dict[str, Outage] = {}
         self.get = self._all.get
+        # Only the names with a capital letter are in this index.
         self._by_lower: dict[str, set[ServiceName]] = {}
         # Schema 12: from the last instance of a service. It ends with the record.
         self.contacts: dict[ServiceName, Contact] = {}
@@ -107,7 +108,9 @@ class Outages:
 
     def spelled(self, name: str) -> tuple[ServiceName, ...]:
         """Return the names of the records that have this name in any letter case."""
-        return tuple(sorted(self._by_lower.get(name.lower(), ())))
+        lower = ServiceName(name.lower())
+        plain = [lower] if lower in self._all else []
+        return tuple(sorted([*plain, *self._by_lower.get(lower, ())]))
 
     def put(self, name: ServiceName, outage: Outage) -> None:
         """Store a record as the newest of its state."""
@@ -117,7 +120,8 @@ class Outages:
             self.elections.pop(name, None)
         records = self._by_state[outage.state]
         records[name] = self._all[name] = outage
-        self._by_lower.setdefault(name.lower(), set()).add(name)
+        if (lower := name.lower()) != name:
+            self._by_lower.setdefault(lower, set()).add(name)
         if len(records) > self._max_each:
             self.drop(next(iter(records)))
 
@@ -127,10 +131,10 @@ class Outages:
             del self._by_state[former.state][name]
             self.contacts.pop(name, None)
             self.elections.pop(name, None)
-            spellings = self._by_lower[name.lower()]
-            spellings.remove(name)
-            if not spellings:
-                del self._by_lower[name.lower()]
+            if (lower := name.lower()) != name:
+                self._by_lower[lower].remove(name)
+                if not self._by_lower[lower]:
+                    del self._by_lower[lower]
 
     def follow(self, service: Service, line: Transition) -> None:
         """Update the record of a service after a transition of one of its instances."""

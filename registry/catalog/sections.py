@@ -4,7 +4,6 @@ Tags, the types of items and the order of the rows are a stored format. A new ro
 to the end. An empty section is not written, so a new row changes no existing snapshot.
 """
 
-import sys
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
@@ -36,7 +35,7 @@ from registry.catalog.declarations import Contact, Expectation
 from registry.catalog.elections import Election
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.failovers import StoredFailover
-from registry.catalog.interning import share, share_lease, share_transition
+from registry.catalog.interning import intern, share, share_lease, share_transition
 from registry.catalog.lapsing import Lapsing
 from registry.catalog.name_claims import Claim
 from registry.catalog.named_checks import MarkedResult
@@ -187,7 +186,7 @@ def _load_slot(state: State, slot: Slot) -> None:
         key,
         tuple(ids),
         slot.status,
-        sys.intern(slot.cause),
+        intern(slot.cause),
         at_ms if since_ms == at_ms else since_ms,
     )
     state.put_slot(shared)
@@ -217,7 +216,7 @@ def _load_election(state: State, item: tuple[ServiceName, Election]) -> None:
 def _load_transition(state: State, item: tuple[ServiceName, Transition]) -> None:
     name, transition = item
     shared = share_transition(transition, state.leases.get(transition.service_id))
-    state.history_of(name).add(ServiceName(sys.intern(name)), shared)
+    state.history_of(name).add(ServiceName(intern(name)), shared)
 
 
 SECTIONS: tuple[Section[Any], ...] = (

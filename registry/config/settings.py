@@ -161,6 +161,8 @@ class Config(msgspec.Struct, frozen=True):
     request_deadline_seconds: float = 5.0
     # Slightly more than 5 s: clients often use a connection each 5 s.
     connection_drain_seconds: float = 5.5
+    # With 0, only the limits that the kernel shows count.
+    memory_limit_mib: int = 0
     service_ttl_seconds: float = 300.0
     health_check: HealthCheckConfig = HealthCheckConfig()
     registration: RegistrationConfig = RegistrationConfig()

@@ -81,6 +81,13 @@ SETTINGS: tuple[Setting, ...] = (
         "how long a stopping replica waits for its clients to leave",
     ),
     Setting(
+        "memory_limit_mib",
+        "SERVICE_REGISTRY_MEMORY_LIMIT_MIB",
+        count(min_count=0, max_count=2**20),
+        "the replica's memory in MiB, if that is less than the kernel shows; 0 trusts"
+        " the kernel",
+    ),
+    Setting(
         "service_ttl_seconds",
         "SERVICE_TTL",
         seconds(min_s=MIN_TTL_SECONDS, max_s=MAX_TTL_SECONDS, zero="never"),

@@ -112,8 +112,14 @@ class KeysMachine:
             store.changed_sessions = []
             for listener in self._listeners:
                 listener.sessions_changed(session_ids)
+        if self._replaced is not None:
+            self.free_some()
+
+    def free_some(self) -> bool:
+        """Free a part of the replaced store. Return True if more is left."""
         if self._replaced is not None and self._replaced.discard(_FREED_AT_ONCE):
             self._replaced = None
+        return self._replaced is not None
 
     def adopt(self, store: Store) -> None:
         """Replace the store by that of a snapshot."""

@@ -12,6 +12,7 @@ from itertools import count
 from typing import TypeVar, cast
 
 import msgspec
+from msgspec.structs import replace
 
 from registry.keys.limits import KIB, KeyLimits
 from registry.keys.records import LockDelay, NodeSession, Pair, Session
@@ -108,9 +109,7 @@ def without_keys(chunks: Iterable[bytes]) -> Iterator[bytes]:
         if is_first(chunk):
             header = msgspec.msgpack.decode(chunk, type=_Header)
             yield _encode(
-                msgspec.structs.replace(
-                    header, counts=(0, 0, 0, 0), keys_left_out=header.counts[0]
-                )
+                replace(header, counts=(0, 0, 0, 0), keys_left_out=header.counts[0])
             )
             return
         yield chunk
@@ -133,7 +132,7 @@ def _chunks(
     yield from _cut(_Stamps, numbers, stamps, _encoded_bytes)
     yield from _cut(_sessions_chunk, numbers, iter(sessions), _encoded_bytes)
     parts = (
-        msgspec.structs.replace(delay, keys=delay.keys[at : at + ITEMS_PER_CHUNK])
+        replace(delay, keys=delay.keys[at : at + ITEMS_PER_CHUNK])
         for delay in delays
         for at in range(0, len(delay.keys), ITEMS_PER_CHUNK)
     )
@@ -185,8 +184,10 @@ def _cut(
 class Reader:
     """Builds a new store from chunks. Raises ValueError like the catalog's reader."""
 
-    def __init__(self, limits: KeyLimits) -> None:
+    def __init__(self, limits: KeyLimits, former: Store | None = None) -> None:
+        """The new store shares with ``former`` what is equal, as both must fit."""
         self._store = Store(limits)
+        self._former = former or self._store
         self._numbers = count()
         self._header: _Header | None = None
 
@@ -215,15 +216,30 @@ class Reader:
                 for pair in chunk.items:
                     if pair.key in store.pairs:
                         raise ValueError("a snapshot holds a key twice")
-                    store.load_pair(pair)
+                    store.load_pair(self._shared_pair(pair))
             case _Stamps():
                 for folder, position in chunk.items:
                     store.load_stamp(folder, position)
             case _Sessions():
-                store.sessions.update({each.id: each for each in _sessions_in(chunk)})
+                sessions = map(self._shared_session, _sessions_in(chunk))
+                store.sessions.update({each.id: each for each in sessions})
             case _Delays():
                 for part in chunk.items:
                     store.load_delay(part)
+
+    def _shared_pair(self, pair: Pair) -> Pair:
+        known = self._former.pairs.get(pair.key)
+        if known is None or known.value != pair.value:
+            return pair
+        return known if known == pair else replace(pair, value=known.value)
+
+    def _shared_session(self, session: Session) -> Session:
+        known = self._former.sessions.get(session.id)
+        if known is None:
+            return session
+        if known.renewed_at != session.renewed_at:
+            known = replace(known, renewed_at=session.renewed_at)
+        return known if known == session else session
 
     def finish(self) -> Store:
         """Return the complete store; an unused one if there was no chunk."""

@@ -3,9 +3,9 @@
 A full collection visits every living object. With 100,000 instances it would block the
 event loop for tens of milliseconds. ``gc.freeze`` takes all present objects out of
 later collections, and is cheap. It is called after the imports, once the catalog is
-read, and whenever the catalog has grown enough. Reference counting still frees frozen
-objects. Only a cycle that exists at that moment would stay, so it is not called more
-often.
+read, and whenever the catalog is clearly larger than ever before. Reference counting
+still frees frozen objects, but a frozen cycle stays for ever. So a catalog that shrinks
+and grows again is not frozen again.
 """
 
 import asyncio
@@ -33,6 +33,11 @@ def tune() -> None:
     gc.set_threshold(*THRESHOLDS)
 
 
+def _freeze() -> None:
+    gc.collect(0)  # Failed health checks leave cycles, which must not be frozen.
+    gc.freeze()
+
+
 class Freezer:
     """Freezes again as the catalog grows; ``registrations`` returns its size.
 
@@ -40,7 +45,7 @@ class Freezer:
     """
 
     def __init__(
-        self, registrations: Callable[[], int], freeze: Callable[[], None] = gc.freeze
+        self, registrations: Callable[[], int], freeze: Callable[[], None] = _freeze
     ) -> None:
         self._registrations = registrations
         self._freeze = freeze
@@ -52,7 +57,6 @@ class Freezer:
         count = self._registrations()
         growth = max(self._frozen_at * GROWTH_PERCENT // 100, LEAST_GROWTH)
         if count < self._frozen_at + min(growth, MAX_GROWTH):
-            self._frozen_at = min(self._frozen_at, count)
             return
         self._freeze()
         self._frozen_at = count

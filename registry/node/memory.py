@@ -1,7 +1,7 @@
-"""How much of the store of keys fits into the memory that this process may use.
+"""The memory that this process may use, and how much of keys and log fits into it.
 
 All replicas hold the same keys, so a store that outgrows their memory would end all of
-them at once, and again at each start.
+them at once, and again at each start. ``memory_budget`` shares out what is left.
 """
 
 import os
@@ -9,12 +9,16 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from cluster.config import Limits
 from registry.keys.limits import MIB
 
 # What a replica needs without keys, and what a full store adds:
 # docs/operations/sizing.md.
 OTHER_BYTES, FULL_STORE_BYTES = 256 * MIB, 2048 * MIB
 MIN_ROOM_PCT = 1
+# A replica holds its Raft log in memory. Between these limits, the log's bounds grow
+# with the memory.
+SHORTEST_LOG_AT_BYTES, LONGEST_LOG_AT_BYTES = 256 * MIB, 2048 * MIB
 
 
 def room_for_keys_pct(limit_bytes: int) -> int:
@@ -23,10 +27,21 @@ def room_for_keys_pct(limit_bytes: int) -> int:
     return min(100, max(MIN_ROOM_PCT, fitting_pct))
 
 
-def memory_limit_bytes(root: Path = Path("/")) -> int:
-    """Return the machine's memory, or a lower limit of a container or a unit."""
+def log_limits(limit_bytes: int) -> Limits:
+    """Return the bounds of the Raft log for a replica with so much memory."""
+    share = min(1, max(limit_bytes, SHORTEST_LOG_AT_BYTES) / LONGEST_LOG_AT_BYTES)
+    full = Limits()
+    return Limits(
+        snapshot_log_max_bytes=int(share * full.snapshot_log_max_bytes),
+        trailing_bytes=int(share * full.trailing_bytes),
+        catch_up_max_bytes=int(share * full.catch_up_max_bytes),
+    )
+
+
+def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
+    """Return the machine's memory, or a lower limit of the kernel or the setting."""
     of_machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min([of_machine, *_limits_of_cgroups(root)])
+    return min(of_machine, setting_mib * MIB or of_machine, *_limits_of_cgroups(root))
 
 
 def _limits_of_cgroups(root: Path) -> Iterator[int]:
@@ -48,3 +63,7 @@ def _limits_of_cgroups(root: Path) -> Iterator[int]:
         for folder in (own, *own.parents):
             with suppress(OSError, ValueError):  # Without a limit, the file says "max".
                 yield int((mount / folder / name).read_text())
+            # Version 1 also tells the limits of groups above the mount, as on ECS.
+            with suppress(OSError, ValueError):
+                words = (mount / folder / "memory.stat").read_text().split()
+                yield int(words[words.index("hierarchical_memory_limit") + 1])

@@ -35,12 +35,13 @@ from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
 from registry.kubernetes.pod import Pod
 from registry.model import Status
-from registry.node import garbage, health_checks, log_shipping, memory, systemd
+from registry.node import garbage, health_checks, log_shipping, systemd
 from registry.node.certificate_expiry import RAFT
 from registry.node.event_loop import new_event_loop
 from registry.node.issuer_fetch import fetch
 from registry.node.issuer_keys import IssuerKeys
 from registry.node.leader_duties import Duties
+from registry.node.memory_keeper import MemoryKeeper
 from registry.node.reload import Reload
 from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
@@ -176,6 +177,7 @@ async def _start(config: Config, shipper: Shipper | None) -> "RegistryNode | Non
         http=str(config.bind_address),
         members=sorted(config.cluster.peers) or [config.cluster.node_id],
         data_dir=config.cluster.data_dir,
+        memory_limit_mib=node.replication.memory_bytes >> 20,
         started_in_s=round(time.monotonic() - began_s, 3),
     )
     node.protection.warn_if_open(config.bind_address)
@@ -214,7 +216,6 @@ class RegistryNode:
             shipper.start()
         loop = asyncio.get_running_loop()
         replica, machine = self.replication.replica, self.replication.machine
-        machine.keys.room_pct = memory.room_for_keys_pct(memory.memory_limit_bytes())
         self._clock = clock = LoopClock(loop)
         self.consensus = ReplicaConsensus(
             replica, loop, self.replication.links.problems
@@ -267,6 +268,15 @@ class RegistryNode:
         self._context = self._make_context(shared)
         self._callers = CallerReporter(shared, self._context.lookups)
         self.frontends = [make(self._context) for make in PROTOCOLS]
+        versions = self._context.versions
+        self._memory = MemoryKeeper(
+            shared,
+            self.replication.memory_bytes,
+            self._context.traffic,
+            (self.routing.counter, versions.last_minute, versions.last_hour),
+            machine.free_replaced,
+        )
+        machine.make_room = self._memory.make_room
         self._add_metrics()
         self.api = self._make_api()
         self.replication.access_digest = self.protection.gate.digest
@@ -359,9 +369,10 @@ class RegistryNode:
         end_process("a background task ended")
 
     async def _observe(self) -> None:
-        """These tasks only inform people, so a defect in them stops no replica."""
+        """No answer depends on these tasks, so a defect in them stops no replica."""
         context = self._context
         tasks = {
+            "memory": self._memory.run,
             "activity": context.activity.run,
             "callers": self._callers.run,
             "traffic": context.traffic.run,
@@ -457,6 +468,7 @@ class RegistryNode:
             self.duties.counters,
             self.routing.counters,
             self._callers.counters,
+            self._memory.counters,
             lambda: {"registry_tasks": float(len(asyncio.all_tasks(loop)))},
         )
         if self._shipper is not None:
@@ -466,6 +478,7 @@ class RegistryNode:
         )
         metrics.register_families(self.protection.expiry.families)
         metrics.register_families(self._issuer_keys.families)
+        metrics.register_families(self._memory.families)
         metrics.register_families(self._ended_sessions)
 
     def _ended_sessions(self) -> dict[str, dict[str, int]]:
@@ -500,8 +513,8 @@ class RegistryNode:
     def _problems(self) -> tuple[str, ...]:
         """Return the codes of all problems outside the cluster itself."""
         shipping = () if self._shipper is None else self._shipper.problems()
-        api = self.api.problems()
-        return (*self.duties.problems(), *api, *shipping, *self._reasons())
+        scarce = (*self.api.problems(), *self._memory.problems())
+        return (*self.duties.problems(), *scarce, *shipping, *self._reasons())
 
     def _reasons(self) -> dict[str, str]:
         """Return what is wrong with keys, tokens and certificates, by code."""

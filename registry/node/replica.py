@@ -39,6 +39,7 @@ from cluster.storage.thread import ThreadWorker
 from registry.addresses import canonical_host, is_loopback
 from registry.catalog.commands import SCHEMA
 from registry.config.settings import ClusterSettings, Config
+from registry.node import memory
 from registry.replication.state_machine import ReplicatedCatalog, may_be_large
 from registry.telemetry import logs
 from registry.telemetry.counters import SyncTimes
@@ -141,6 +142,8 @@ class Replication:
         )
         members = tuple(cluster.peers) or (cluster.node_id,)
         self.machine = ReplicatedCatalog()
+        self.memory_bytes = memory.memory_limit_bytes(config.memory_limit_mib)
+        self.machine.keys.room_pct = memory.room_for_keys_pct(self.memory_bytes)
         self._surroundings = surroundings
         self.replica = Replica(
             ClusterConfig(
@@ -148,6 +151,7 @@ class Replication:
                 members,
                 cluster.advertise,
                 SCHEMA,
+                limits=memory.log_limits(self.memory_bytes),
                 address=str(cluster.peers.get(cluster.node_id, "")),
                 may_be_large=may_be_large,
             ),

@@ -3,7 +3,7 @@
 A command goes to one of the three by its type. A snapshot has them in this order.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 
 from cluster.offline import RESTORED_BEYOND
@@ -36,6 +36,8 @@ class ReplicatedCatalog(CatalogMachine):
         self.locks = LocksMachine(self.catalog, lambda: self._state)
         # How many keys the last restored snapshot lacked. Only a backup can lack any.
         self.keys_left_out = 0
+        # It frees memory in steps before a snapshot is restored.
+        self.make_room: Callable[[], Iterable[None]] = tuple
 
     @property
     def records(self) -> int:
@@ -86,8 +88,9 @@ class ReplicatedCatalog(CatalogMachine):
 
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
         """Replace all states. They are swapped in together, at the last step."""
+        yield from self.make_room()
         of_catalog = catalog_snapshot.Reader(self._state.limits)
-        of_keys = keys_snapshot.Reader(self.keys.store.limits)
+        of_keys = keys_snapshot.Reader(self.keys.store.limits, self.keys.store)
         of_locks = keys_snapshot.Reader(self.locks.store.limits)
         take = of_catalog.take
         for chunk in chunks:
@@ -103,6 +106,11 @@ class ReplicatedCatalog(CatalogMachine):
         self._adopt(state)
         self.keys.adopt(keys)
         self.locks.adopt(locks)
+
+    def free_replaced(self) -> Iterator[None]:
+        """Free the states that snapshots have replaced, without waiting for entries."""
+        while self.free_some() or self.keys.free_some():
+            yield
 
     def begin_cluster_at(self, index: int) -> None:
         """Every key counts as changed, too, so no former position passes a check.

@@ -383,6 +383,11 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_log_lines_lost_total": (COUNTER, "Log lines that could not be written"
             " to stdout"),
         "registry_tasks": (GAUGE, "Tasks in the event loop"),
+        "registry_memory_limit_bytes": (GAUGE, "Memory that this replica may use"),
+        "registry_memory_held_bytes": (GAUGE, "Estimated memory of the caches, and of"
+            " the figures", "kind"),
+        "registry_memory_evictions_total": (COUNTER, "Entries dropped for lack of"
+            " memory", "kind"),
         "process_start_time_seconds": (GAUGE, "Start time of the process since unix"
             " epoch in seconds."),
         "process_cpu_seconds_total": (COUNTER, "Total user and system CPU time spent in"

@@ -457,7 +457,7 @@ class TeamWithKeys(Team):
     def __init__(self, urls: list[str], token: str) -> None:
         super().__init__(urls, token)
         self._session = ""
-        # Of the locks that it holds throughout, and of the lock that changes hands.
+        # The fences of the locks that stay held, and of the lock that changes hands.
         self._fences: dict[str, object] = {}
         self._last_fence = 0
 

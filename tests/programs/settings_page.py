@@ -14,6 +14,10 @@ END = "<!-- /settings -->\n"
 # under the longest beginning that fits.
 SUBJECTS = {
     "HTTP and logs": ("", ("bind_address", "request_", "connection_", "log_")),
+    "Memory": (
+        "[Sizing](../operations/sizing.md#the-memory-budget) has the rules.",
+        ("memory_",),
+    ),
     "The cluster": (
         "[Deployment](../operations/deployment.md) has the steps.",
         ("cluster.",),

@@ -29,6 +29,7 @@ ROOMS = (
     ("health",),
     ("replication",),
     ("cache", "fields", "pacer", "selection"),
+    ("memory_budget",),
     ("locks",),
     ("keys",),
     ("catalog",),
@@ -90,7 +91,8 @@ PURE = (
 PURE_LIBRARIES = (
     "abc", "array", "bisect", "collections", "copy", "dataclasses", "enum",
     "functools", "hashlib", "heapq", "ipaddress", "itertools", "math", "msgspec",
-    "operator", "re", "string", "struct", "sys.intern", "types", "typing",
+    "operator", "re", "string", "struct", "sys.intern", "sys.version_info",
+    "types", "typing",
     "urllib.parse", "zlib", "registry.addresses", "registry.balancing",
     "registry.catalog", "registry.keys", "registry.locks", "registry.model",
     "registry.remote_names", "registry.selection",

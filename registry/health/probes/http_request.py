@@ -11,11 +11,11 @@ and as the server name of TLS, and a redirect to the alias stays at that host.
 
 import ipaddress
 from dataclasses import dataclass, replace
-from functools import lru_cache
 
 from yarl import URL
 
 from registry.addresses import host_port
+from registry.cache import Cache
 from registry.health.probes.resolver import NUMBER_MARK
 from registry.model import PROBE_HEADER, WRITTEN_AS
 from registry.ports import ProbeTarget
@@ -130,8 +130,16 @@ def _number(host: str) -> str:
     return bare if bare.isdigit() else ""
 
 
-@lru_cache(maxsize=16_384)
+_urls: Cache[tuple[str, int, str], URL] = Cache(16 * 1024**2, overhead=850)
+
+
 def _url(host: str, port: int, path: str) -> URL:
+    if (url := _urls.get(key := (host, port, path))) is None:
+        _urls.put(key, url := _new_url(*key), 2 * len(path))
+    return url
+
+
+def _new_url(host: str, port: int, path: str) -> URL:
     """Return the URL to ask. If ``path`` is a URL, its host and port are ignored."""
     named = f"[{host}]" if ":" in host and not host.startswith("[") else host
     if number := _number(host):

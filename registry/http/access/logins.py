@@ -30,6 +30,8 @@ MIN_RSA_BITS = 2048
 CLOCK_SKEW_S = 60
 # So many tokens are remembered, and so many accounts. The oldest go first.
 MAX_REMEMBERED = 30_000
+# A verified token takes about so much memory.
+LOGIN_BYTES = 1_000
 MAX_UNKNOWN_IDS = 100
 _SHOWN_CHARS = 200
 
@@ -117,9 +119,13 @@ class Logins:
         self.wants_keys = asyncio.Event()
         self._tokens: Tokens | None = None
         self._generation = 0
-        self._logins: Cache[bytes, _Login] = Cache(MAX_REMEMBERED)
+        self._logins: Cache[bytes, _Login] = Cache(
+            MAX_REMEMBERED, unit_bytes=LOGIN_BYTES
+        )
         # All tokens of an account share its rate limit.
-        self._grants: Cache[tuple[str, ...], Grant] = Cache(MAX_REMEMBERED)
+        self._grants: Cache[tuple[str, ...], Grant] = Cache(
+            MAX_REMEMBERED, unit_bytes=0
+        )
 
     def source_in_force(self, issuer: Issuer) -> KeySource:
         """Return the source whose keys hold for an issuer.

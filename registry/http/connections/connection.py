@@ -181,7 +181,9 @@ class ApiProtocol(web.RequestHandler):
         super().connection_lost(exc)
         if self.listener is not None:
             self.listener.lost()
-        self._on_closed()
+        # The callback refers to this object, and a frozen cycle is never collected.
+        on_closed, self._on_closed = self._on_closed, lambda: None
+        on_closed()
 
     def resume_writing(self) -> None:
         """Continue an answer that waited for the client to read."""

@@ -17,6 +17,7 @@ from registry.http.access.pages import is_by_browser
 from registry.http.callers import origin_in, said_in
 from registry.http.problems import MAX_BODY_BYTES
 from registry.http.request import Head, Sent
+from registry.memory_budget import CACHES, Evictable
 
 # These stay below aiohttp's limits for one line, and for the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2
@@ -67,7 +68,7 @@ _NAMES_TO_HIDE = re.compile(rb"\n((?i:%b))" % "|".join(_HIDDEN).encode()).findit
 _LONGEST_NAME = max(map(len, _HIDDEN))
 
 
-class Parser:
+class Parser(Evictable):
     """Parses for all connections. It keeps what clients repeat: headers, and whole
     requests without a body, such as heartbeats and reads. Of a request with a short
     body it reuses all else, also its route.
@@ -83,6 +84,7 @@ class Parser:
         self._known_bytes = 0
         # Returns what ``parse`` would for a chunk that came before, or None.
         self.repeated = self._requests.get
+        CACHES.add(self)
 
     def parse(self, data: bytes) -> Sent | None:
         """Return the first request of a chunk, if its head is whole and plain."""
@@ -168,12 +170,21 @@ class Parser:
         return head
 
     def _count(self, size_bytes: int) -> None:
+        if self._known_bytes + size_bytes > MAX_KNOWN_BYTES:
+            self.evict()
         self._known_bytes += size_bytes
-        if self._known_bytes > MAX_KNOWN_BYTES:
-            self._known.clear()
-            self._requests.clear()
-            self._with_body.clear()
-            self._known_bytes = size_bytes
+
+    @property
+    def memory_bytes(self) -> int:
+        return self._known_bytes
+
+    def evict(self) -> bool:
+        """Forget all heads and requests: keeping their order would slow each one."""
+        self._known.clear()
+        self._requests.clear()
+        self._with_body.clear()
+        had_any, self._known_bytes = self._known_bytes > 0, 0
+        return had_any
 
 
 class Borders:
@@ -226,7 +237,11 @@ class Borders:
             if self._parser is not None:
                 self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
-            self._parser, self._is_lost, self._is_in_head = None, True, False
+            self.stop()
+
+    def stop(self) -> None:
+        """Follow no more bytes. This frees the parser, which refers to this object."""
+        self._parser, self._is_lost, self._is_in_head = None, True, False
 
     def on_message_begin(self) -> None:
         self._is_between, self._is_in_head = False, True

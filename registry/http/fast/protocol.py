@@ -273,6 +273,7 @@ class FastProtocol(Connection):
         if sent is not None and self._fast.takes(sent):
             if aiohttp.is_idle:
                 self._answered_s, self.pace = aiohttp.leave(), aiohttp.pace
+                self._borders.stop()
                 self._aiohttp = self._borders = None
                 return True
             if aiohttp.is_finishing and self._turns_left:
@@ -332,6 +333,8 @@ class FastProtocol(Connection):
     def _forget(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
+        if self._borders is not None:
+            self._borders.stop()
         self._settings.on_closed(self)
 
     def close_when_idle(self) -> None:

@@ -27,6 +27,8 @@ from registry.protocols.xds.resources import (
 MAX_IDLE_RESOURCES = 50_000
 # An answer that no client has asked for in this time is dropped with the next request.
 IDLE_S = 60.0
+# A resource or a name in an answer takes about so much memory.
+_RESOURCE_BYTES = 1_000
 _PIECE_RESOURCES = 50
 _JOINED_BYTES = 256 * 1024
 
@@ -175,7 +177,10 @@ class Answers:
         self._cache = cache
         # The bound is for idle answers, so an answer in use counts as empty.
         self._answers = Cache(
-            MAX_IDLE_RESOURCES, keeps_newest=True, on_drop=self._dropped
+            MAX_IDLE_RESOURCES,
+            keeps_newest=True,
+            on_drop=self._dropped,
+            unit_bytes=_RESOURCE_BYTES,
         )
         # Under None: the answers to wildcards.
         self._by_service: dict[str | None, set[RestResponse]] = {}

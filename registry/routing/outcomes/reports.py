@@ -143,7 +143,8 @@ class Reports(Listener):
         self._stand_ins = StandIns(context.catalog, context.clock)
         # The last picks in the traffic. The leases know only those that they ended.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
-        self._with_successes: OrderedDict[tuple[str, Hashable], None] = OrderedDict()
+        # Hashes of a service and a client, which keep no names alive.
+        self._with_successes: OrderedDict[int, None] = OrderedDict()
         self._now_s = context.clock.now_s
         self._waiting: list[_Success] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -295,14 +296,14 @@ class Reports(Listener):
 
     def note_success(self, service: str, client: Hashable) -> None:
         """Remember that a client reports its successful calls of a service."""
-        self._with_successes[service, client] = None
+        self._with_successes[hash((service, client))] = None
         if len(self._with_successes) > MAX_DEPENDENCIES:
             self._with_successes.popitem(last=False)
 
     def has_successes(self, service: str, client: Hashable) -> bool:
         """True if the client has reported a successful call to this replica."""
         self.settle()
-        return (service, client) in self._with_successes
+        return hash((service, client)) in self._with_successes
 
     def _called(
         self, report: Report, service: str, named: Instance | None

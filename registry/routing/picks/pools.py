@@ -6,6 +6,7 @@ from functools import partial
 
 from registry.catalog.commands import Key
 from registry.catalog.views import Catalog
+from registry.memory_budget import CACHES, Evictable
 from registry.routing.picks.slow_start import SlowStart
 from registry.selection.pools import ServicePools, address_of
 
@@ -13,9 +14,11 @@ MAX_POOLS = 20_000
 # The instances in all pools together. Beyond either limit, the pools of the service
 # that was picked from longest ago are dropped.
 MAX_CANDIDATES = 300_000
+# A service, a pool and a candidate each take about so much memory.
+SERVICE_BYTES, POOL_BYTES, CANDIDATE_BYTES = 2_500, 2_300, 200
 
 
-class Pools:
+class Pools(Evictable):
     """The pools of all services, each made when it is first needed.
 
     Invariant: ``pools`` and ``candidates`` are their number and their size.
@@ -40,6 +43,20 @@ class Pools:
         self._services: OrderedDict[str, ServicePools] = OrderedDict()
         self.pools = 0
         self.candidates = 0
+        CACHES.add(self)
+
+    @property
+    def memory_bytes(self) -> int:
+        """An estimate of the memory that all pools take."""
+        own_bytes = SERVICE_BYTES * len(self._services) + POOL_BYTES * self.pools
+        return own_bytes + CANDIDATE_BYTES * self.candidates
+
+    def evict(self) -> bool:
+        """Drop the pools that were used longest ago, unless they are the only ones."""
+        if len(self._services) <= 1:
+            return False
+        self._services.popitem(last=False)[1].clear()
+        return True
 
     def of(
         self, name: str, now_s: float, *, is_fresh: bool = False
@@ -84,8 +101,6 @@ class Pools:
     def _resize(self, pools: int, candidates: int) -> None:
         self.pools += pools
         self.candidates += candidates
-        while len(self._services) > 1 and (
-            self.pools > self._max_pools or self.candidates > self._max_candidates
-        ):
-            _, oldest = self._services.popitem(last=False)
-            oldest.clear()
+        while self.pools > self._max_pools or self.candidates > self._max_candidates:
+            if not self.evict():
+                return

@@ -39,6 +39,8 @@ COMPLETE_MS = int(ROUND_S * 1000) + 1_000
 RESTS_S = 0.5
 # The commands of one replica in a round, and those of all replicas that are kept.
 MAX_COMMANDS, MAX_KEPT = 4, 250
+# A service, and the counts of one caller in one round, take about so much memory.
+SERVICE_BYTES, COUNTED_BYTES = 350, 800
 
 
 class Traffic(msgspec.Struct, frozen=True):
@@ -77,7 +79,9 @@ class TrafficMeter(Listener):
         self._since_s = self._clock.now_s()
         # What did not fit into the last round, oldest first.
         self._unsent: dict[DependencyKey, CallCounts] = {}
-        self._kept: deque[NoteTraffic] = deque()
+        # The time of each command, and the lists in ``_heard`` to which it has added.
+        self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
+        self._kept_counts = 0
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
         # The errors in ``_heard``, by service; only of those that have any.
         self._errors: dict[str, int] = {}
@@ -148,6 +152,7 @@ class TrafficMeter(Listener):
     def restored(self) -> None:
         """Counts may have been skipped, so the rates begin again."""
         self._kept.clear()
+        self._kept_counts = 0
         self._heard.clear()
         self._errors.clear()
 
@@ -155,22 +160,46 @@ class TrafficMeter(Listener):
         recent = recent_ms(self._clock.wall_ms())
         if command.at_ms not in recent:
             return
-        self._kept.append(command)
+        added = []
         for counts in command.items:
             callers = self._heard.setdefault(counts.key[0], {})
-            callers.setdefault(counts.key, []).append(Counted(command.at_ms, counts))
+            added.append(rounds := callers.setdefault(counts.key, []))
+            rounds.append(Counted(command.at_ms, counts))
             if counts.errors:
                 self._add_errors(counts.key[0], counts.errors)
-        while len(self._kept) > MAX_KEPT or self._kept[0].at_ms not in recent:
-            for counts in self._kept.popleft().items:
-                if counts.errors:
-                    self._add_errors(counts.key[0], -counts.errors)
-                callers = self._heard[counts.key[0]]
-                del callers[counts.key][0]
-                if not callers[counts.key]:
-                    del callers[counts.key]
-                if not callers:
-                    del self._heard[counts.key[0]]
+        self._kept.append((command.at_ms, added))
+        self._kept_counts += len(added)
+        while len(self._kept) > MAX_KEPT or self._kept[0][0] not in recent:
+            for rounds in filter(None, self._kept.popleft()[1]):
+                self._drop_oldest(rounds)
+
+    def _drop_oldest(self, rounds: list[Counted]) -> None:
+        counts = rounds.pop(0).counts
+        service = counts.key[0]
+        self._kept_counts -= 1
+        if counts.errors:
+            self._add_errors(service, -counts.errors)
+        if not rounds:
+            del self._heard[service][counts.key]
+            if not self._heard[service]:
+                del self._heard[service]
+
+    @property
+    def memory_bytes(self) -> int:
+        return SERVICE_BYTES * len(self._heard) + COUNTED_BYTES * self._kept_counts
+
+    def names(self) -> list[str]:
+        return list(self._heard)
+
+    def forget(self, name: str) -> None:
+        self._errors.pop(name, None)
+        for rounds in self._heard.pop(name, {}).values():
+            self._kept_counts -= len(rounds)
+            rounds.clear()
+
+    def has_errors(self, service: str) -> bool:
+        """True if a call of this service may have failed lately."""
+        return service in self._errors
 
     def _add_errors(self, service: str, errors: int) -> None:
         if total := self._errors.pop(service, 0) + errors:

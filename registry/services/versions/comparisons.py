@@ -44,6 +44,8 @@ REPORTED_WITHIN_MS = 30_000
 # The services that are compared. The places between the two are for running releases.
 MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
 MAX_PERIODS, MAX_VERSIONS = 90, 32
+# Ten minutes of two versions take about so much memory.
+COMPARISON_BYTES = 25_000
 # The services of which the version with the last calls is remembered.
 MAX_SINGLE = 50_000
 # Judging a service takes about a millisecond, and each list of states asks about all.
@@ -199,7 +201,7 @@ class Comparisons(Listener):
             self._judged.pop(name, None)
 
     def _needs_comparison(self, item: ServiceCounts, release: Release | None) -> bool:
-        if _is_running(release):
+        if is_running(release):
             return len(self._services) < MAX_WITH_RELEASES
         if len(self._single) >= MAX_SINGLE:
             self._single.clear()
@@ -226,9 +228,17 @@ class Comparisons(Listener):
         for name, comparison in list(self._services.items()):
             release = self._catalog.release(name)
             comparison.forget_before(minute - _minutes(release))
-            if len(comparison.last_ms) < (1 if _is_running(release) else 2):
+            if len(comparison.last_ms) < (1 if is_running(release) else 2):
                 del self._services[name]
         self._worse = {n: one for n, one in self._worse.items() if n in self._services}
+
+    @property
+    def memory_bytes(self) -> int:
+        return COMPARISON_BYTES * len(self._services)
+
+    def forget(self, name: str) -> None:
+        self._services.pop(name, None)
+        self.policy_changed(name)
 
     def names(self) -> list[str]:
         """Return the services that are compared; a copy."""
@@ -288,7 +298,7 @@ class Comparisons(Listener):
         """Return the canary; or else the young versions, and one just rolled back."""
         catalog, release = self._catalog, self._catalog.release(name)
         canary = canary_of(catalog.policy_in_force(name), release)
-        if canary and (release is None or _is_running(release)):
+        if canary and (release is None or is_running(release)):
             return {canary}
         is_back = release is not None and release.phase is ReleasePhase.ROLLED_BACK
         new = {canary} if canary and is_back else set()
@@ -300,15 +310,16 @@ class Comparisons(Listener):
         return new | {v for ms, v in later if ms > self._clock.wall_ms() - NEW_FOR_MS}
 
 
-def _is_running(release: Release | None) -> bool:
+def is_running(release: Release | None) -> bool:
+    """True for a release that is neither promoted nor rolled back."""
     return release is not None and release.phase is ReleasePhase.RUNNING
 
 
 def _minutes(release: Release | None) -> int:
-    return RELEASE_MINUTES if _is_running(release) else USUAL_MINUTES
+    return RELEASE_MINUTES if is_running(release) else USUAL_MINUTES
 
 
 def _step_of(version: str, release: Release | None) -> int | None:
-    if release is None or not _is_running(release) or release.version != version:
+    if release is None or not is_running(release) or release.version != version:
         return None
     return release.step_ms

@@ -51,6 +51,8 @@ MAX_WAIT_S = 300.0
 MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
 # The instances that have counts waiting. Running releases may have as many again.
 MAX_PENDING = 50_000
+# The waiting counts of a service, or of an instance, take about so much memory.
+PENDING_BYTES = 700
 # The single successes that wait to be added. Further ones are added at once.
 MAX_SUCCESSES = 20_000
 # The instances in one ``InstanceCounts``, which take about a millisecond to encode.
@@ -71,6 +73,9 @@ class _Pending(msgspec.Struct, Generic[K], gc=False):
     has_several_versions: bool = False
     # A round has had no room for them.
     is_late: bool = False
+
+    def calls(self) -> int:
+        return sum([one.calls for one in self.counts.values()])
 
 
 class _Batch:
@@ -121,6 +126,23 @@ class CallCounter:
             "registry_version_calls_dropped_total": self._dropped_of_versions,
             "registry_instance_calls_dropped_total": self._dropped_of_instances,
         }
+
+    @property
+    def memory_bytes(self) -> int:
+        return PENDING_BYTES * (len(self._versions) + self._instance_count)
+
+    def names(self) -> list[str]:
+        return list(dict.fromkeys([*self._instances, *self._versions]))
+
+    def forget(self, name: str) -> None:
+        """The versions of a running service stay, as every replica judges by them."""
+        name = ServiceName(name)
+        if rows := self._instances.pop(name, None):
+            self._instance_count -= len(rows.counts)
+            self._dropped_of_instances += rows.calls()
+        has_ended = self._catalog.service_record(name) is None
+        if has_ended and (versions := self._versions.pop(name, None)):
+            self._dropped_of_versions += versions.calls()
 
     def add(
         self,
@@ -232,7 +254,8 @@ class CallCounter:
         waiting = sorted((self._versions[name].since_s, name) for name in names)
         if await self._send():
             async for _, name in self._lane.paced(waiting):
-                self._keep(self._take_versions(name))
+                if name in self._versions:
+                    self._keep(self._take_versions(name))
                 if self._batch.size_bytes >= COMMAND_BYTES:
                     break
             await self._send()
@@ -245,9 +268,11 @@ class CallCounter:
     ) -> AsyncIterator[None]:
         """Move counts into the open command, and yield whenever that is full."""
         ranked: list[tuple[float, ServiceName]] = []
-        async for part in self._lane.slices(list(waiting)):
-            ranked += [(self._rank_s(name, waiting[name]), name) for name in part]
+        async for part in self._lane.slices(list(waiting.items())):
+            ranked += [(self._rank_s(name, pending), name) for name, pending in part]
         async for _, name in self._lane.paced(sorted(ranked, key=itemgetter(0))):
+            if name not in waiting:  # The memory budget has evicted it.
+                continue
             if left_bytes <= 0:
                 waiting[name].is_late = True
                 continue
@@ -291,7 +316,7 @@ class CallCounter:
         """Keep the canary, and the versions with the most calls."""
         pending = self._versions.pop(name)
         kept = list(pending.counts.values())
-        all_calls = sum([one.calls for one in kept])
+        all_calls = pending.calls()
         if self._is_too_old(pending):
             kept = []
         elif len(kept) > MAX_VERSIONS:

@@ -4,7 +4,7 @@ Each replica keeps this in memory, so it knows nothing of the time before its st
 the time since, all replicas show the same: calls and marks have the times of the log,
 and all count the instances at the same times of the wall clock.
 
-A version takes about 360 bytes, and 1,250 more if it has calls.
+When the memory budget evicts a service, its minutes until then are unknown.
 """
 
 import asyncio
@@ -44,6 +44,8 @@ from registry.services.versions.splits import canary_of
 LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
 # The versions of one service, and of all. A canary is kept beyond both.
 MAX_VERSIONS, MAX_KEPT = 16, 50_000
+# A version with calls takes about so much memory.
+VERSION_BYTES = 1_800
 # The commands that wait to be added. Only a replay of the log brings more.
 MAX_WAITING = 200
 # The rate of a minute that is not over is that of at least this time.
@@ -128,6 +130,10 @@ class LastHour(Listener):
         self._known_ms = self._clock.wall_ms()
         self._services: dict[str, dict[str, _Version]] = {}
         self._kept = 0
+        # After an eviction, a service that is added may have been here before. So its
+        # figures are unknown up to the minute in which it was added.
+        self._has_evicted = False
+        self._unknown_until: dict[str, int] = {}
         # The minute of the first look; None: the next look is the first.
         self._first_minute: int | None = None
         # The services that the next look visits.
@@ -142,6 +148,18 @@ class LastHour(Listener):
         if is_known and command.versions:
             self._waiting.append((command.at_ms, list(command.versions)))
             self._arrived.set()
+
+    @property
+    def memory_bytes(self) -> int:
+        return VERSION_BYTES * self._kept
+
+    def names(self) -> list[str]:
+        return list(self._services)
+
+    def forget(self, name: str) -> None:
+        self._kept -= len(self._services.pop(name, ()))
+        self._unknown_until.pop(name, None)
+        self._has_evicted = True
 
     async def run(self) -> None:
         """Add calls and count instances until cancelled."""
@@ -207,6 +225,9 @@ class LastHour(Listener):
                 del versions[oldest]
                 self._kept -= 1
         self._kept += 1
+        if self._has_evicted and name not in self._services:
+            self._unknown_until[name] = self._clock.wall_ms() // MINUTE_MS
+            self._changed.add(name)  # Its instances must be counted again.
         found = self._services.setdefault(name, versions)[version] = _Version()
         return found
 
@@ -256,6 +277,7 @@ class LastHour(Listener):
                     self._kept -= 1
             if not versions:
                 self._services.pop(name, None)
+                self._unknown_until.pop(name, None)
         async for name in self._lane.paced(self._outages.names()):
             self._outages.forget(name, last_minute * MINUTE_MS)
 
@@ -282,7 +304,10 @@ class LastHour(Listener):
                 *(self._listed(name, version, m) for m in minutes[:-1]),
                 now.listed,
             ]
-            calls = [version.calls.of(m) if version.calls else None for m in minutes]
+            calls = [
+                version.calls.of(m) if version.calls and self._knows(name, m) else None
+                for m in minutes
+            ]
             own = rounds.get(label, [])
             series.append(
                 VersionSeries(
@@ -297,15 +322,21 @@ class LastHour(Listener):
                 )
             )
             first_ms = version.first_ms or now.first_ms
-            if label and first_ms >= max(since_ms, self._known_ms):
+            is_recent = first_ms >= max(since_ms, self._known_ms)
+            if label and is_recent and self._knows(name, first_ms // MINUTE_MS):
                 marks.append(version_mark(label, first_ms))
         marks.sort(key=lambda mark: mark.at)
         known = (time_of(since_ms), MINUTE_MS // 1000, time_of(self._known_ms))
         return TrafficHistory(name, *known, series, marks)
 
+    def _knows(self, name: str, minute: int) -> bool:
+        if name in self._services:
+            return minute > self._unknown_until.get(name, 0)
+        return not self._has_evicted and self._kept < MAX_KEPT
+
     def _listed(self, name: str, version: _Version, minute: int) -> int | None:
-        is_left_out = name not in self._services and self._kept >= MAX_KEPT
-        if self._first_minute is None or minute < self._first_minute or is_left_out:
+        is_counted = self._first_minute is not None and minute >= self._first_minute
+        if not is_counted or not self._knows(name, minute):
             return None
         return next((n for at, n in reversed(version.listed) if at <= minute), 0)
 

@@ -37,6 +37,8 @@ from registry.services.versions.instance_rows import (
 
 _NO_KEY = ("", "", "")
 _TIME_BYTES = 8
+# A round takes about so much memory beside its bytes.
+_ROUND_BYTES = 150
 
 _encode = msgspec.msgpack.Encoder().encode
 _versions_in = msgspec.msgpack.Decoder(ServiceCounts).decode
@@ -65,12 +67,14 @@ class _Rounds:
 
     def __init__(self) -> None:
         self.entries: dict[str, list[bytes]] = {}
+        self.memory_bytes = 0
 
     def add(self, at_ms: int, items: Iterable[ServiceCounts | InstanceCounts]) -> None:
         entries = self.entries
         for item in items:
             entry = (at_ms + item.late_ms).to_bytes(_TIME_BYTES) + _encode(item)
             entries.setdefault(item.service, []).append(entry)
+            self.memory_bytes += _ROUND_BYTES + len(entry)
 
     def since(self, name: str, since_ms: int) -> list[tuple[int, bytes]]:
         first = since_ms.to_bytes(_TIME_BYTES)
@@ -83,10 +87,18 @@ class _Rounds:
     def forget(self, names: list[str], before_ms: int) -> None:
         first = before_ms.to_bytes(_TIME_BYTES)
         for name in names:
-            if kept := [e for e in self.entries.get(name, ()) if e >= first]:
-                self.entries[name] = kept
-            else:
-                self.entries.pop(name, None)
+            self.keep(name, [e for e in self.entries.get(name, ()) if e >= first])
+
+    def keep(self, name: str, kept: list[bytes]) -> None:
+        self.memory_bytes += _memory_of(kept) - _memory_of(self.entries.get(name, []))
+        if kept:
+            self.entries[name] = kept
+        else:
+            self.entries.pop(name, None)
+
+
+def _memory_of(rounds: list[bytes]) -> int:
+    return _ROUND_BYTES * len(rounds) + sum(map(len, rounds))
 
 
 class LastMinute(Listener):
@@ -105,6 +117,17 @@ class LastMinute(Listener):
         if command.at_ms in recent_ms(self._clock.wall_ms()):
             self._versions.add(command.at_ms, command.versions)
             self._instances.add(command.at_ms, command.instances)
+
+    @property
+    def memory_bytes(self) -> int:
+        return self._versions.memory_bytes + self._instances.memory_bytes
+
+    def names(self) -> list[str]:
+        return list(self._versions.entries | self._instances.entries)
+
+    def forget(self, name: str) -> None:
+        self._versions.keep(name, [])
+        self._instances.keep(name, [])
 
     async def forget_old(self) -> None:
         """Free the rounds that no longer count."""

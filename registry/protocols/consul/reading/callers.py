@@ -35,7 +35,7 @@ class Callers:
         self._context = context
         self._covered = covered
         # Until when each client counts as one that follows all services.
-        self._followers: Cache[_Caller, float] = Cache(MAX_FOLLOWERS)
+        self._followers: Cache[_Caller, float] = Cache(MAX_FOLLOWERS, unit_bytes=0)
 
     def note(self, request: Request, way: str, query: Query) -> None:
         """Note a read. Those of nodes, and of a service's checks, lead to no call.

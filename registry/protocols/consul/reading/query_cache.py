@@ -39,6 +39,8 @@ UNUSED_S = 660.0
 SWEEP_EACH_S = 30.0
 # A query up to this size is answered even if the memory for queries is used up.
 SMALL_BYTES = 16 * 1024
+# A query takes about so much memory beside its answer.
+QUERY_BYTES = 4_500
 
 # What queries are about: a service, a link or a node, in lower case.
 _Scope = tuple[str, str]
@@ -123,7 +125,9 @@ class QueryCache(Listener):
         # The index of the last change of any service; None until a query needs it.
         self._changed_at: int | None = None
         self._merges = catalog.rules.consul_merged_reads
-        self._queries = Cache(self._bounds.size_bytes, on_drop=self._dropped)
+        self._queries = Cache(
+            self._bounds.size_bytes, on_drop=self._dropped, extra_bytes=QUERY_BYTES
+        )
         # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
         self._worker: asyncio.Task[None] | None = None
@@ -383,7 +387,8 @@ class QueryCache(Listener):
             return False
         self._queries.resize(live.query, live.size_bytes)
         is_full = self._queries.size > self._bounds.size_bytes
-        if is_full and live.size_bytes > max(before, SMALL_BYTES):
+        has_grown = live.size_bytes > max(before, SMALL_BYTES)
+        if has_grown and (is_full or not self._queries.fits_budget()):
             self._fail(live, _too_large())
         return has_woken_many
 

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from registry.catalog.commands import Register
+from registry.memory_budget import MemoryBudget, Worth
 from registry.model import ServiceId, ServiceName
 from registry.protocols.consul.reading.query_cache import Bounds
 from tests.integration.consul.reading.reader import TTL, Reader, index_of, reader
@@ -152,3 +153,21 @@ async def test_a_large_answer_is_whole_although_it_changes_while_it_is_rendered(
         assert seen == list(range(seen[0], 2_001))
         assert len(await consul.ids(WEB)) == 2_000 - gone
         assert len(await consul.json("agent/checks")) == 2_000 - gone
+
+
+async def test_without_free_memory_watches_go_on_and_large_answers_wait() -> None:
+    budget = MemoryBudget(2**20, (), lambda _: Worth.ENDED)
+    one = f"{WEB}?filter=Service.Port==7"
+    async with reader() as consul:
+        await fill(consul, 500)
+        index = index_of(await consul.get(one))
+        watch = asyncio.create_task(consul.ids(f"{one}&index={index}"))
+        try:
+            list(budget.enforce(resident_bytes=2**20))
+            assert (await consul.get(WEB)).status == 503
+            await consul.put("agent/service/deregister/web-7")
+            assert await watch == []
+        finally:
+            list(budget.enforce(resident_bytes=0))
+
+        assert len(await consul.ids(WEB)) == 499

@@ -16,7 +16,7 @@ IN_THE_HEADER = {"index", "removal_index", "rules"}
 NOT_STORED = {
     *("addresses", "annotated", "bytes", "healthy", "names", "substitutes"),
     *("changed", "changed_outputs", "changed_policies", "changed_separately", "limits"),
-    *("remote_addresses", "remote_healthy", "remote_names"),
+    *("moved_leads", "remote_addresses", "remote_healthy", "remote_names"),
 }
 
 

@@ -8,7 +8,7 @@ from registry.catalog.commands import KEYS
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.keys import snapshot
-from registry.keys.commands import Operation, Transact, Verb
+from registry.keys.commands import Operation, RenewSession, Transact, Verb
 from registry.keys.limits import KEY_LIMITS, MAX_KEY_BYTES, MAX_VALUE_BYTES, MIB
 from registry.keys.records import Terms
 from tests.support.fakes.catalog import AgreedMachine
@@ -152,3 +152,21 @@ def test_keys_that_contradict_their_snapshot_are_refused(old, new, said):
 
     with pytest.raises(ValueError, match=said):
         driver.restore([*catalog, header, pairs.replace(old, new), *rest])
+
+
+def test_a_restored_store_shares_what_is_unchanged_with_the_former():
+    leader, follower = KeyDriver(), KeyDriver()
+    leader.open("s", DELAYED)
+    leader.write(Verb.SET, "same", "touched", "changed", value=b"first")
+    follower.restore(leader.chunks())
+    former = follower.store
+    leader.write(Verb.SET, "touched", value=b"first")
+    leader.write(Verb.SET, "changed", value=b"second")
+    leader.apply(RenewSession(session_id="s"))
+
+    follower.restore(leader.chunks())
+
+    assert follower.chunks() == leader.chunks()
+    assert follower.store.pairs["same"] is former.pairs["same"]
+    assert follower.store.pairs["touched"].value is former.pairs["touched"].value
+    assert follower.store.sessions["s"].terms is former.sessions["s"].terms

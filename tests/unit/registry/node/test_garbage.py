@@ -39,5 +39,5 @@ def test_small_catalog_is_not_frozen() -> None:
     assert Growing().becomes(0, 10, LEAST_GROWTH - 1) == []
 
 
-def test_growth_counts_from_the_smallest_size_since_then() -> None:
-    assert Growing().becomes(50_000, 10_000, 12_000) == [50_000, 12_000]
+def test_waves_are_frozen_only_once() -> None:
+    assert Growing().becomes(*[1_100, 0] * 20, 2_100) == [1_100, 2_100]

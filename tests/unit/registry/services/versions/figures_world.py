@@ -38,7 +38,8 @@ class Replica:
         self.leases = PickLeases(node_id, "1")
         gatherer = OutcomeGatherer(context, self.leases, is_enabled=True)
         self.reports = Reports(context, self.leases, gatherer, self.counter)
-        self.versions = Versions(context, TrafficMeter(context), "round_robin")
+        self.traffic = TrafficMeter(context)
+        self.versions = Versions(context, self.traffic, "round_robin")
 
     def count(self, version, calls, errors=0, ms=10.0, name="shop", host="h"):
         self.counter.add((name, host, 80), version, calls, errors, [ms])

@@ -1,0 +1,168 @@
+"""One budget of memory for all that a replica can rebuild, or do without.
+
+    | the program, replicated state, connections | figures | caches | free | reserve |
+
+The first part cannot be evicted, and its size is not known. So the budget measures the
+whole process, and has one rule: **caches and figures may take as much as is still
+free.** They settle at half of what the first part leaves, and shrink as that grows.
+A size that is estimated badly only moves this balance.
+
+1. Caches give way first, beginning with the largest.
+2. Figures give way once the caches are down to their least share. Those of ended
+   services go first. They also go while all figures exceed ``ENDED_SHARE``, or a stream
+   of short jobs would crowd the caches out.
+3. Entries that a request uses, and figures that are ``Worth.NEEDED``, never go. But
+   once nothing is free, a cache is told that its used entries must not grow further.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from enum import IntEnum
+from math import inf
+from typing import Protocol
+from weakref import WeakSet
+
+# All of these are shares of the limit. The rest beyond the first is for bursts, and for
+# the kernel's buffers.
+USABLE_SHARE = 0.9
+ENDED_SHARE = 1 / 16
+# A process keeps much of the memory that it frees, and uses it again. So caches and
+# figures each get this much even if less seems to be free, and the second share if
+# nothing is.
+LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
+# So many entries are evicted in one step, which takes under a millisecond.
+EVICTED_AT_ONCE = 20
+# Evicting figures needs a look at all their names, so it leaves some room.
+FIGURES_LEFT = 0.9
+
+
+class Evictable(ABC):
+    """A cache. It adds itself to ``CACHES``."""
+
+    # The budget sets it; see rule 3.
+    max_used_bytes: float = inf
+
+    @property
+    @abstractmethod
+    def memory_bytes(self) -> int:
+        """An estimate of the memory that its entries take."""
+
+    @abstractmethod
+    def evict(self) -> bool:
+        """Drop the oldest unused entry. Return False if there is none."""
+
+
+class Figures(Protocol):
+    """A table of figures by service. It shows what it has forgotten as unknown."""
+
+    @property
+    def memory_bytes(self) -> int:
+        """An estimate of the memory that the figures take."""
+
+    def names(self) -> list[str]:
+        """Return a copy of the services' names, oldest first."""
+
+    def forget(self, name: str) -> None:
+        """Drop the figures of a service, if there are any."""
+
+
+class Worth(IntEnum):
+    """The order in which the figures of services are evicted."""
+
+    ENDED = 0
+    # The service has no instance either, but people may look into its outage.
+    DOWN = 1
+    RUNNING = 2
+    # A release or an alert is decided by these figures.
+    NEEDED = 3
+
+
+# The limit is that of the process, so this set has all caches of the process.
+CACHES: WeakSet[Evictable] = WeakSet()
+
+
+class MemoryBudget:
+    """Its caller measures the process, and paces the steps of each eviction."""
+
+    def __init__(
+        self,
+        limit_bytes: int,
+        figures: Sequence[Figures],
+        worth_of: Callable[[str], Worth],
+        caches: WeakSet[Evictable] = CACHES,
+    ) -> None:
+        self.limit_bytes = limit_bytes
+        self._figures = figures
+        self._worth_of = worth_of
+        self._caches = caches
+        # The size of the figures after the last search for ended services.
+        self._searched_bytes = 0
+        # True if the process has begun to use its reserve.
+        self.is_low = False
+        self.evicted = {"caches": 0, "figures": 0}
+
+    @property
+    def caches_bytes(self) -> int:
+        return sum([cache.memory_bytes for cache in self._caches])
+
+    @property
+    def figures_bytes(self) -> int:
+        return sum([table.memory_bytes for table in self._figures])
+
+    def enforce(self, resident_bytes: int) -> Iterator[None]:
+        """Evict, in steps, what does not fit while the process has this size."""
+        free_bytes = USABLE_SHARE * self.limit_bytes - resident_bytes
+        self.is_low = free_bytes < 0
+        least_bytes = self.limit_bytes * (LAST_SHARE if self.is_low else LEAST_SHARE)
+        yield from self._shrink_ended()
+        yield from self.shrink_caches(max(least_bytes, free_bytes - self.figures_bytes))
+        for cache in self._caches:
+            if not self.is_low:
+                cache.max_used_bytes = inf
+            elif cache.max_used_bytes == inf:
+                share_bytes = LEAST_SHARE * self.limit_bytes
+                cache.max_used_bytes = max(share_bytes, cache.memory_bytes)
+        left_bytes = max(least_bytes, free_bytes - min(least_bytes, self.caches_bytes))
+        if self.figures_bytes > left_bytes:
+            yield from self._shrink_figures(left_bytes, Worth.RUNNING)
+
+    def shrink_caches(self, to_bytes: float = 0) -> Iterator[None]:
+        """Evict the present excess in steps. What is added meanwhile may stay."""
+        caches = list(self._caches)
+        excess_bytes = self.caches_bytes - to_bytes
+        while caches and excess_bytes > 0:
+            largest = max(caches, key=_memory_of)
+            for _ in range(EVICTED_AT_ONCE):
+                before_bytes = largest.memory_bytes
+                if excess_bytes <= 0 or not largest.evict():
+                    caches.remove(largest)
+                    break
+                excess_bytes -= before_bytes - largest.memory_bytes
+                self.evicted["caches"] += 1
+            yield
+
+    def _shrink_ended(self) -> Iterator[None]:
+        """Running services may exceed the share, so search only after some growth."""
+        share_bytes, size_bytes = ENDED_SHARE * self.limit_bytes, self.figures_bytes
+        self._searched_bytes = min(self._searched_bytes, size_bytes)
+        if size_bytes > max(share_bytes, self._searched_bytes / FIGURES_LEFT):
+            yield from self._shrink_figures(share_bytes, Worth.ENDED)
+            self._searched_bytes = self.figures_bytes
+
+    def _shrink_figures(self, to_bytes: float, up_to: Worth) -> Iterator[None]:
+        excess_bytes = self.figures_bytes - FIGURES_LEFT * to_bytes
+        for worth in range(up_to + 1):
+            for table in sorted(self._figures, key=_memory_of, reverse=True):
+                for name in table.names():
+                    if excess_bytes <= 0:
+                        return
+                    if self._worth_of(name) <= worth:
+                        before_bytes = table.memory_bytes
+                        table.forget(name)
+                        excess_bytes -= before_bytes - table.memory_bytes
+                        self.evicted["figures"] += 1
+                    yield
+
+
+def _memory_of(holder: Evictable | Figures) -> int:
+    return holder.memory_bytes

@@ -1,0 +1,110 @@
+"""Keeps a replica within its memory: measures the process, and applies the budget."""
+
+import asyncio
+import ctypes
+import os
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain
+from math import inf
+from pathlib import Path
+
+from registry.memory_budget import Figures, MemoryBudget, Worth
+from registry.replication.context import ReplicaContext
+from registry.services.callers.traffic import TrafficMeter
+from registry.services.versions.comparisons import is_running
+
+# A busy replica fills about a tenth of its reserve in this time.
+LOOK_EACH_S = 0.2
+TRIM_EACH_S = 10.0
+
+# glibc keeps freed memory, and Python cannot use that for its small objects. This
+# function returns it to the kernel. Other C libraries do so by themselves.
+_malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+
+
+def resident_bytes() -> int | None:
+    """Return the memory of this process; None without Linux or a free descriptor."""
+    try:
+        pages = int(Path("/proc/self/statm").read_bytes().split()[1])
+    except OSError:
+        return None
+    return pages * os.sysconf("SC_PAGE_SIZE")
+
+
+class MemoryKeeper:
+    """Runs on every replica."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        limit_bytes: int,
+        traffic: TrafficMeter,
+        figures: Sequence[Figures],
+        free_replaced: Callable[[], Iterable[None]] = tuple,
+        measure: Callable[[], int | None] = resident_bytes,
+    ) -> None:
+        """``figures`` are the tables besides those of ``traffic``."""
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._lane = context.pacer.lane("memory")
+        self._traffic = traffic
+        self._free_replaced = free_replaced
+        self._measure = measure
+        # This guess holds until a measurement succeeds.
+        self._resident_bytes = limit_bytes // 2
+        self._trimmed_s = -inf
+        tables: Sequence[Figures] = (traffic, traffic.comparisons, *figures)
+        self.budget = MemoryBudget(limit_bytes, tables, self._worth_of)
+
+    async def run(self) -> None:
+        """Look again and again until cancelled."""
+        while True:
+            await self.look()
+            await asyncio.sleep(LOOK_EACH_S)
+
+    async def look(self) -> None:
+        """Evict what does not fit now."""
+        self._resident_bytes = self._measure() or self._resident_bytes
+        steps = chain(self.budget.enforce(self._resident_bytes), self._free_replaced())
+        async for _ in self._lane.paced(steps):
+            pass
+        is_due = self._clock.now_s() >= self._trimmed_s + TRIM_EACH_S
+        if is_due and self._resident_bytes > self.budget.limit_bytes / 2:
+            self._trim()
+
+    def make_room(self) -> Iterator[None]:
+        """Empty the caches in steps, before a snapshot's state grows beside ours."""
+        yield from self._free_replaced()
+        yield from self.budget.shrink_caches()
+        self._trim()
+
+    def _trim(self) -> None:
+        self._trimmed_s = self._clock.now_s()
+        if _malloc_trim is not None:
+            _malloc_trim(ctypes.c_size_t(0))
+
+    def _worth_of(self, name: str) -> Worth:
+        catalog, traffic = self._catalog, self._traffic
+        if is_running(catalog.release(name)):
+            return Worth.NEEDED
+        if catalog.service_record(name) is None and catalog.failover(name) is None:
+            return Worth.DOWN if name in catalog.outages.down else Worth.ENDED
+        has_trouble = traffic.has_errors(name) or traffic.worse(name)
+        return Worth.NEEDED if has_trouble else Worth.RUNNING
+
+    def problems(self) -> tuple[str, ...]:
+        """Return the code for `degraded`, if the replica is close to its limit."""
+        return ("memory_low",) if self.budget.is_low else ()
+
+    def counters(self) -> dict[str, float]:
+        """Return the metrics without labels."""
+        return {"registry_memory_limit_bytes": self.budget.limit_bytes}
+
+    def families(self) -> dict[str, dict[str, int]]:
+        """Return the metrics by kind."""
+        budget = self.budget
+        held = {"caches": budget.caches_bytes, "figures": budget.figures_bytes}
+        return {
+            "registry_memory_held_bytes": held,
+            "registry_memory_evictions_total": dict(budget.evicted),
+        }

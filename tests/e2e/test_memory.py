@@ -1,0 +1,167 @@
+"""Replicas with tokens and TLS stay within their memory, whatever clients invent.
+
+In the long tests, the kernel enforces the chart's limit. With ``-s`` they print their
+measurements.
+"""
+
+import signal
+import sys
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from registry.catalog.limits import MAX_GONE
+from registry.certificates import authority
+from registry.http.access import token_file
+from tests.programs import churn
+from tests.support.machine.memory_limit import memory_limit, memory_mib
+from tests.support.processes.cluster import process_cluster
+from tests.support.processes.http import ask, metric
+from tests.support.processes.ports import LOOPBACK, until_exit
+from tests.support.processes.waiting import wait_until
+
+pytestmark = pytest.mark.e2e
+
+LIMIT_MIB, WELL_WITHIN_MIB = 512, 450
+DNS = "SERVICE_REGISTRY_DNS_BIND"
+
+
+@pytest.fixture
+def replicas(tmp_path, monkeypatch):
+    token, digest = token_file.mint()
+    tokens = tmp_path / "tokens.toml"
+    tokens.write_text(token_file.entry("test", {}, admin=True, backup=True) % digest)
+    tls = authority.issue(authority.new_authority("test"), "replica", ["localhost"])
+    for file, content in tls.items():
+        (tmp_path / file).write_bytes(content)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / authority.AUTHORITY))
+
+    @contextmanager
+    def running(size=1, setting_mib=0):
+        def settings(_):
+            return {
+                "SERVICE_REGISTRY_TOKENS_FILE": str(tokens),
+                "SERVICE_REGISTRY_TLS_CERT_FILE": str(tmp_path / authority.CERTIFICATE),
+                "SERVICE_REGISTRY_TLS_KEY_FILE": str(tmp_path / authority.KEY),
+                "SERVICE_REGISTRY_MEMORY_LIMIT_MIB": str(setting_mib),
+                "SERVICE_REGISTRY_LOG_LEVEL": "error",
+                DNS: f"{LOOPBACK}:{until_exit.take_with_udp()}",
+            }
+
+        with (
+            ExitStack() as limits,
+            process_cluster(
+                tmp_path, size=size, settings=settings, start=False
+            ) as ours,
+        ):
+            for replica in ours:
+                port = replica.url.rpartition(":")[2]
+                replica.url = f"https://{token}@localhost:{port}"
+                if not setting_mib:
+                    limited = limits.enter_context(memory_limit(LIMIT_MIB))
+                    replica.command = (*limited, *replica.command)
+            ours.start()
+            yield ours
+
+    return running
+
+
+def show(*words):
+    sys.stdout.write(" ".join(map(str, words)) + "\n")
+
+
+def play(replica, story, numbers, **options):
+    dns_port = int(replica.settings[DNS].rpartition(":")[2])
+    churn.play(story, numbers, replica.url, dns_port, **options)
+    show(f"{story.__name__} {numbers.stop}: {memory_mib(replica.pid):.0f} MiB")
+
+
+def assert_plateau(replica, story, count, max_mib=WELL_WITHIN_MIB):
+    """The last fifth of the stories may add a fiftieth of the limit."""
+    peaks_mib, step = [], count // 10
+    for start in range(0, count, step):
+        play(replica, story, range(start, start + step))
+        peaks_mib.append(memory_mib(replica.pid, "VmHWM"))
+    show("peaks:", *map(round, peaks_mib))
+    assert peaks_mib[-1] <= max_mib
+    assert peaks_mib[-1] - peaks_mib[-3] <= LIMIT_MIB / 50
+
+
+def test_a_replica_without_free_memory_says_so_and_answers_rightly(replicas):
+    with replicas(setting_mib=32) as (replica,):
+        play(replica, churn.every_name, range(60), clients=5)
+
+        url = replica.url
+        wait_until(lambda: metric(url, "registry_memory_held_bytes") < 2**20, "room")
+        assert metric(url, "registry_memory_evictions_total") > 100
+        assert metric(url, "registry_memory_limit_bytes") == 32 * 2**20
+        health = ask(url, "/health")
+        assert health.status == 200
+        assert b"memory_low" in health.body
+
+
+@pytest.mark.soak
+def test_short_lived_services_reach_a_plateau(replicas):
+    with replicas() as (replica,):
+        assert_plateau(replica, churn.short_lived_service, 150_000)
+
+
+@pytest.mark.soak
+def test_short_lived_services_fit_beside_a_full_store(replicas):
+    with replicas() as (replica,):
+        play(replica, churn.add_key, range(60_000))
+        assert_plateau(replica, churn.short_lived_service, 150_000)
+
+
+@pytest.mark.soak
+def test_every_kind_of_name_reaches_a_plateau(replicas):
+    """This fills all replicated records of the past, which the budget cannot evict."""
+    with replicas() as (replica,):
+        play(replica, churn.expiring_service, range(MAX_GONE))
+        assert_plateau(replica, churn.every_name, 40_000, max_mib=480)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("sessions", [0, 100_000])
+def test_a_follower_that_served_reads_has_room_for_a_snapshot(replicas, sessions):
+    with replicas(size=3) as cluster:
+        leader = cluster.leader()
+        play(leader, churn.add_instance, range(20_000))
+        play(leader, churn.add_key, range(59_000))
+        play(leader, churn.add_session, range(sessions))
+        leader = cluster.leader()
+        follower = cluster.others(leader)[0]
+        cluster.wait_caught_up()
+        play(follower, churn.read_steady_service, range(4_000))
+        installed = metric(follower.url, "registry_raft_snapshots_installed_total")
+
+        follower.send(signal.SIGSTOP)
+        for _ in range(2):  # That is more log than the leader keeps.
+            play(leader, churn.add_key, range(59_000))
+        follower.send(signal.SIGCONT)
+        index = leader.told("index")
+        wait_until(lambda: follower.told("index") >= index, "the end", deadline_s=120)
+        play(follower, churn.read_steady_service, range(4_000))
+
+        peaks_mib = [memory_mib(each.pid, "VmHWM") for each in (follower, leader)]
+        show("peaks:", *map(round, peaks_mib))
+        assert (
+            metric(follower.url, "registry_raft_snapshots_installed_total") > installed
+        )
+        assert max(peaks_mib) <= WELL_WITHIN_MIB
+
+
+@pytest.mark.soak
+def test_waves_of_keys_beside_short_connections_reach_a_plateau(replicas):
+    with replicas() as (replica,):
+        sizes_mib = []
+        for _ in range(60):
+            play(replica, churn.add_key, range(1_100))
+            for _ in range(300):
+                ask(replica.url, "/cluster")
+            ask(replica.url, "/v1/kv/steady/?recurse", method="DELETE")
+            for _ in range(300):
+                ask(replica.url, "/cluster")
+            sizes_mib.append(memory_mib(replica.pid))
+
+        assert max(sizes_mib[-10:]) - max(sizes_mib[:20]) < 5
