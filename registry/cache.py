@@ -12,6 +12,9 @@ from typing import Generic, TypeVar
 
 from registry.memory_budget import CACHES, Evictable
 
+# The budget never refuses an entry up to this size, such as a usual list of instances.
+LARGE_BYTES = 2 * 1024**2
+
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
@@ -78,9 +81,9 @@ class Cache(Evictable, Generic[K, V]):
         self.drop(next(iter(self._unused)))
         return True
 
-    def fits_budget(self) -> bool:
-        """False if the entries in use need more memory than the replica has left."""
-        while self.memory_bytes > self.max_used_bytes:
+    def has_room_for(self, entry_bytes: int) -> bool:
+        """False if an entry that was added is large, and the memory is used up."""
+        while entry_bytes > LARGE_BYTES and self.memory_bytes > self.max_used_bytes:
             if not self.evict():
                 return False
         return True

@@ -11,7 +11,7 @@ A size that is estimated badly only moves this balance.
 2. Figures give way once the caches are down to their least share. Those of ended
    services go first. They also go while all figures exceed ``ENDED_SHARE``, or a stream
    of short jobs would crowd the caches out.
-3. Entries that a request uses, and figures that are ``Worth.NEEDED``, never go. But
+3. Entries that a request uses, and the figures of a running release, never go. But
    once nothing is free, a cache is told that its used entries must not grow further.
 """
 
@@ -25,6 +25,8 @@ from weakref import WeakSet
 # All of these are shares of the limit. The rest beyond the first is for bursts, and for
 # the kernel's buffers.
 USABLE_SHARE = 0.9
+# Memory stays low until this much is free again, so that the alert does not flap.
+RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
 # A process keeps much of the memory that it frees, and uses it again. So caches and
 # figures each get this much even if less seems to be free, and the second share if
@@ -52,8 +54,23 @@ class Evictable(ABC):
         """Drop the oldest unused entry. Return False if there is none."""
 
 
+class Worth(IntEnum):
+    """The order in which the figures of services are evicted."""
+
+    ENDED = 0
+    # The service has no instance either, but people may look into its outage.
+    DOWN = 1
+    RUNNING = 2
+    # Calls of the service have failed in the last minute.
+    FAILING = 3
+    # A running release is judged by these figures.
+    RELEASING = 4
+
+
 class Figures(Protocol):
     """A table of figures by service. It shows what it has forgotten as unknown."""
+
+    evictable_up_to: Worth
 
     @property
     def memory_bytes(self) -> int:
@@ -64,17 +81,6 @@ class Figures(Protocol):
 
     def forget(self, name: str) -> None:
         """Drop the figures of a service, if there are any."""
-
-
-class Worth(IntEnum):
-    """The order in which the figures of services are evicted."""
-
-    ENDED = 0
-    # The service has no instance either, but people may look into its outage.
-    DOWN = 1
-    RUNNING = 2
-    # A release or an alert is decided by these figures.
-    NEEDED = 3
 
 
 # The limit is that of the process, so this set has all caches of the process.
@@ -95,8 +101,8 @@ class MemoryBudget:
         self._figures = figures
         self._worth_of = worth_of
         self._caches = caches
-        # The size of the figures after the last search for ended services.
-        self._searched_bytes = 0
+        # The size of the figures after each search that has found too few to evict.
+        self._stuck_bytes: dict[Worth, int] = {}
         # True if the process has begun to use its reserve.
         self.is_low = False
         self.evicted = {"caches": 0, "figures": 0}
@@ -112,9 +118,9 @@ class MemoryBudget:
     def enforce(self, resident_bytes: int) -> Iterator[None]:
         """Evict, in steps, what does not fit while the process has this size."""
         free_bytes = USABLE_SHARE * self.limit_bytes - resident_bytes
-        self.is_low = free_bytes < 0
+        self.is_low = free_bytes < self.is_low * RELIEF_SHARE * self.limit_bytes
         least_bytes = self.limit_bytes * (LAST_SHARE if self.is_low else LEAST_SHARE)
-        yield from self._shrink_ended()
+        yield from self._shrink_figures(ENDED_SHARE * self.limit_bytes, Worth.ENDED)
         yield from self.shrink_caches(max(least_bytes, free_bytes - self.figures_bytes))
         for cache in self._caches:
             if not self.is_low:
@@ -123,8 +129,7 @@ class MemoryBudget:
                 share_bytes = LEAST_SHARE * self.limit_bytes
                 cache.max_used_bytes = max(share_bytes, cache.memory_bytes)
         left_bytes = max(least_bytes, free_bytes - min(least_bytes, self.caches_bytes))
-        if self.figures_bytes > left_bytes:
-            yield from self._shrink_figures(left_bytes, Worth.RUNNING)
+        yield from self._shrink_figures(left_bytes, Worth.FAILING)
 
     def shrink_caches(self, to_bytes: float = 0) -> Iterator[None]:
         """Evict the present excess in steps. What is added meanwhile may stay."""
@@ -141,27 +146,31 @@ class MemoryBudget:
                 self.evicted["caches"] += 1
             yield
 
-    def _shrink_ended(self) -> Iterator[None]:
-        """Running services may exceed the share, so search only after some growth."""
-        share_bytes, size_bytes = ENDED_SHARE * self.limit_bytes, self.figures_bytes
-        self._searched_bytes = min(self._searched_bytes, size_bytes)
-        if size_bytes > max(share_bytes, self._searched_bytes / FIGURES_LEFT):
-            yield from self._shrink_figures(share_bytes, Worth.ENDED)
-            self._searched_bytes = self.figures_bytes
-
     def _shrink_figures(self, to_bytes: float, up_to: Worth) -> Iterator[None]:
-        excess_bytes = self.figures_bytes - FIGURES_LEFT * to_bytes
+        """After a search that has found too little, wait until the figures grow."""
+        size_bytes = self.figures_bytes
+        stuck_bytes = min(size_bytes, self._stuck_bytes.pop(up_to, 0))
+        if size_bytes <= max(to_bytes, stuck_bytes / FIGURES_LEFT):
+            self._stuck_bytes[up_to] = stuck_bytes
+            return
+        excess_bytes = size_bytes - FIGURES_LEFT * to_bytes
         for worth in range(up_to + 1):
-            for table in sorted(self._figures, key=_memory_of, reverse=True):
+            tables = [each for each in self._figures if worth <= each.evictable_up_to]
+            for table in sorted(tables, key=_memory_of, reverse=True):
                 for name in table.names():
+                    if self._worth_of(name) <= worth:
+                        excess_bytes -= self._forget(table, name)
                     if excess_bytes <= 0:
                         return
-                    if self._worth_of(name) <= worth:
-                        before_bytes = table.memory_bytes
-                        table.forget(name)
-                        excess_bytes -= before_bytes - table.memory_bytes
-                        self.evicted["figures"] += 1
                     yield
+        self._stuck_bytes[up_to] = int(FIGURES_LEFT * to_bytes + excess_bytes)
+
+    def _forget(self, table: Figures, name: str) -> int:
+        before_bytes = table.memory_bytes
+        table.forget(name)
+        freed_bytes = before_bytes - table.memory_bytes
+        self.evicted["figures"] += freed_bytes > 0
+        return freed_bytes
 
 
 def _memory_of(holder: Evictable | Figures) -> int:

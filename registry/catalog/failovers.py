@@ -86,7 +86,8 @@ class Failover:
 
     def bars(self, copy: Registration | None = None) -> tuple[Bar, ...]:
         """Return the bars of one stand-in, or those that all have; see rule 6."""
-        if not self._links[link_name(self.datacenter)].report.client:
+        link = self._links.get(link_name(self.datacenter))
+        if link is not None and not link.report.client:
             return ()
         return self._claims.stand_in_bars(self.empty.name, copy)
 

@@ -164,6 +164,16 @@ def count(*, min_count: int, max_count: int) -> Parser:
     return parse
 
 
+def memory_mib(value: object) -> int:
+    """Parse a limit of memory. The bounds catch numbers of GiB and of bytes."""
+    number = scalars.whole_number(value)
+    if number is None or not (number == 0 or 64 <= number <= 2**20):
+        raise ValueError(
+            f"must be a number of MiB from 64 to {2**20}, such as 512, or 0"
+        )
+    return number
+
+
 def _split_address(text: str) -> tuple[str, str]:
     if text.startswith("["):
         host, bracket, rest = text[1:].partition("]")

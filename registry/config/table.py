@@ -14,6 +14,7 @@ from registry.config.parsers import (
     Parser,
     address,
     count,
+    memory_mib,
     networks,
     one_of,
     parse_advertise,
@@ -83,7 +84,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "memory_limit_mib",
         "SERVICE_REGISTRY_MEMORY_LIMIT_MIB",
-        count(min_count=0, max_count=2**20),
+        memory_mib,
         "the replica's memory in MiB, if that is less than the kernel shows; 0 trusts"
         " the kernel",
     ),

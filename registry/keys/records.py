@@ -1,7 +1,9 @@
 """What the store holds. These types are a stored format: new fields go to the end."""
 
 import msgspec
+from msgspec.structs import replace
 
+from registry.catalog.interning import intern, shared_tags
 from registry.model import ServiceId
 
 
@@ -66,6 +68,17 @@ class Terms(Record, frozen=True, gc=False):
     node_checks: tuple[str, ...] = ()
     service_checks: tuple[str, ...] = ()
     checks: tuple[str, ...] = ()
+
+    def shared(self) -> "Terms":
+        """Return equal terms that share the texts which most sessions repeat."""
+        return replace(
+            self,
+            owner=intern(self.owner),
+            node=intern(self.node),
+            ttl_text=intern(self.ttl_text),
+            node_checks=shared_tags(self.node_checks),
+            checks=shared_tags(self.checks),
+        )
 
 
 class Session(Record, frozen=True, gc=False):

@@ -33,7 +33,9 @@ def open_session(
         return Code.TOO_MANY_SESSIONS
     is_bound = command.ends_with_node and rules.sessions_end_with_machine
     kind = NodeSession if is_bound else Session
-    store.open(kind(session_id, command.terms, position, position, command.at_ms))
+    store.open(
+        kind(session_id, command.terms.shared(), position, position, command.at_ms)
+    )
     return Code.OK
 
 

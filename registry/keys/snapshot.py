@@ -236,7 +236,7 @@ class Reader:
     def _shared_session(self, session: Session) -> Session:
         known = self._former.sessions.get(session.id)
         if known is None:
-            return session
+            return replace(session, terms=session.terms.shared())
         if known.renewed_at != session.renewed_at:
             known = replace(known, renewed_at=session.renewed_at)
         return known if known == session else session

@@ -8,18 +8,22 @@ from itertools import chain
 from math import inf
 from pathlib import Path
 
+import structlog
+
 from registry.memory_budget import Figures, MemoryBudget, Worth
 from registry.replication.context import ReplicaContext
 from registry.services.callers.traffic import TrafficMeter
 from registry.services.versions.comparisons import is_running
 
-# A busy replica fills about a tenth of its reserve in this time.
+# The reserve must take what a busy replica adds in this time.
 LOOK_EACH_S = 0.2
 TRIM_EACH_S = 10.0
 
 # glibc keeps freed memory, and Python cannot use that for its small objects. This
 # function returns it to the kernel. Other C libraries do so by themselves.
 _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+
+log = structlog.get_logger()
 
 
 def resident_bytes() -> int | None:
@@ -65,18 +69,26 @@ class MemoryKeeper:
     async def look(self) -> None:
         """Evict what does not fit now."""
         self._resident_bytes = self._measure() or self._resident_bytes
+        was_low = self.budget.is_low
         steps = chain(self.budget.enforce(self._resident_bytes), self._free_replaced())
         async for _ in self._lane.paced(steps):
             pass
+        if self.budget.is_low and not was_low:
+            log.warning(
+                "Memory is low",
+                resident_mib=self._resident_bytes >> 20,
+                limit_mib=self.budget.limit_bytes >> 20,
+            )
         is_due = self._clock.now_s() >= self._trimmed_s + TRIM_EACH_S
         if is_due and self._resident_bytes > self.budget.limit_bytes / 2:
             self._trim()
 
     def make_room(self) -> Iterator[None]:
-        """Empty the caches in steps, before a snapshot's state grows beside ours."""
+        """Free memory in steps, before a snapshot's state grows beside ours."""
         yield from self._free_replaced()
-        yield from self.budget.shrink_caches()
-        self._trim()
+        if self._resident_bytes > self.budget.limit_bytes / 3:
+            yield from self.budget.shrink_caches()
+            self._trim()
 
     def _trim(self) -> None:
         self._trimmed_s = self._clock.now_s()
@@ -84,13 +96,15 @@ class MemoryKeeper:
             _malloc_trim(ctypes.c_size_t(0))
 
     def _worth_of(self, name: str) -> Worth:
-        catalog, traffic = self._catalog, self._traffic
+        catalog = self._catalog
         if is_running(catalog.release(name)):
-            return Worth.NEEDED
-        if catalog.service_record(name) is None and catalog.failover(name) is None:
-            return Worth.DOWN if name in catalog.outages.down else Worth.ENDED
-        has_trouble = traffic.has_errors(name) or traffic.worse(name)
-        return Worth.NEEDED if has_trouble else Worth.RUNNING
+            return Worth.RELEASING
+        has_instances = catalog.counts(name)[0] or catalog.failover(name)
+        if not has_instances and name not in catalog.outages.down:
+            return Worth.ENDED
+        if self._traffic.has_errors(name):
+            return Worth.FAILING
+        return Worth.RUNNING if has_instances else Worth.DOWN
 
     def problems(self) -> tuple[str, ...]:
         """Return the code for `degraded`, if the replica is close to its limit."""

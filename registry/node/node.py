@@ -268,12 +268,17 @@ class RegistryNode:
         self._context = self._make_context(shared)
         self._callers = CallerReporter(shared, self._context.lookups)
         self.frontends = [make(self._context) for make in PROTOCOLS]
-        versions = self._context.versions
+        routing, versions = self.routing, self._context.versions
         self._memory = MemoryKeeper(
             shared,
             self.replication.memory_bytes,
             self._context.traffic,
-            (self.routing.counter, versions.last_minute, versions.last_hour),
+            (
+                routing.counter,
+                routing.picker.pools,
+                versions.last_minute,
+                versions.last_hour,
+            ),
             machine.free_replaced,
         )
         machine.make_room = self._memory.make_room

@@ -43,7 +43,7 @@ COMPLAINTS = {
     "connections_low": "clients hold nearly all the connections that it allows; at the"
     " limit it refuses new ones",
     "memory_low": "it uses over 90% of its memory limit, although it has cut its"
-    " caches. At the limit it is killed",
+    " caches. At the limit the kernel may kill it",
     "evictions_held": "many services went silent at once, so none of them is removed"
     " yet",
     "checks_late": "it cannot keep up with its health checks, so instances that fail"
@@ -288,7 +288,8 @@ ADVICE = {
     "lagging": "check whether its network, its disk or its processor is too slow. Send"
     " clients to the other replicas; `/ready` does that while most of them are current",
     "snapshots_failing": "its log says why: `Could not make a snapshot`",
-    "memory_low": "give all replicas more memory, and restart them one at a time"
+    "memory_low": "give all replicas more memory, raise"
+    " SERVICE_REGISTRY_MEMORY_LIMIT_MIB if it is set, and restart them one at a time"
     " (docs/operations/sizing.md#the-memory-budget)",
     "connections_low": f"find clients that open connections and do not close them, or"
     f" {_MORE_FILES}",

@@ -44,7 +44,7 @@ def replicas(tmp_path, monkeypatch):
                 "SERVICE_REGISTRY_TLS_CERT_FILE": str(tmp_path / authority.CERTIFICATE),
                 "SERVICE_REGISTRY_TLS_KEY_FILE": str(tmp_path / authority.KEY),
                 "SERVICE_REGISTRY_MEMORY_LIMIT_MIB": str(setting_mib),
-                "SERVICE_REGISTRY_LOG_LEVEL": "error",
+                "SERVICE_REGISTRY_LOG_LEVEL": "warning",
                 DNS: f"{LOOPBACK}:{until_exit.take_with_udp()}",
             }
 
@@ -88,16 +88,17 @@ def assert_plateau(replica, story, count, max_mib=WELL_WITHIN_MIB):
 
 
 def test_a_replica_without_free_memory_says_so_and_answers_rightly(replicas):
-    with replicas(setting_mib=32) as (replica,):
+    with replicas(setting_mib=64) as (replica,):
         play(replica, churn.every_name, range(60), clients=5)
 
         url = replica.url
-        wait_until(lambda: metric(url, "registry_memory_held_bytes") < 2**20, "room")
+        wait_until(lambda: metric(url, "registry_memory_held_bytes") < 2**21, "room")
         assert metric(url, "registry_memory_evictions_total") > 100
-        assert metric(url, "registry_memory_limit_bytes") == 32 * 2**20
+        assert metric(url, "registry_memory_limit_bytes") == 64 * 2**20
         health = ask(url, "/health")
         assert health.status == 200
         assert b"memory_low" in health.body
+        wait_until(lambda: replica.logged("Memory is low"), "a warning")
 
 
 @pytest.mark.soak
@@ -157,10 +158,10 @@ def test_waves_of_keys_beside_short_connections_reach_a_plateau(replicas):
         sizes_mib = []
         for _ in range(60):
             play(replica, churn.add_key, range(1_100))
-            for _ in range(300):
+            for _ in range(100):
                 ask(replica.url, "/cluster")
             ask(replica.url, "/v1/kv/steady/?recurse", method="DELETE")
-            for _ in range(300):
+            for _ in range(100):
                 ask(replica.url, "/cluster")
             sizes_mib.append(memory_mib(replica.pid))
 

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, cast
+from weakref import WeakMethod
 
 # What handlers ask a transport to learn which client they have.
 _EXTRA_INFO = ("sockname", "ssl_object", "sslcontext")
@@ -88,13 +89,19 @@ class HalfClosingTls(ssl.SSLObject):
 def allow_half_close(
     tcp: asyncio.Transport, tls: asyncio.BaseTransport, end_input: Callable[[], None]
 ) -> None:
-    """Keep ``tls`` open after ``close_notify``, and call ``end_input`` instead."""
+    """Keep ``tls`` open after ``close_notify``, and call ``end_input`` instead.
+
+    That is a method of the connection. A strong reference would close a cycle, which
+    keeps the buffers of TLS until a full garbage collection, or for ever if frozen.
+    """
+    weak_end_input = WeakMethod(end_input)
 
     def on_close_notify() -> None:
         # The end of TCP's input may follow, which would close the connection, too.
         tcp.pause_reading()
         # The loop has not yet passed on what it has decrypted before.
-        asyncio.get_running_loop().call_soon(end_input)
+        if (end := weak_end_input()) is not None:
+            asyncio.get_running_loop().call_soon(end)
 
     session = cast(HalfClosingTls, tls.get_extra_info("ssl_object"))
     session.on_close_notify = on_close_notify

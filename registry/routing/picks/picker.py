@@ -87,9 +87,9 @@ class Picker:
         self._strategy = strategy
         self._is_skipped = is_skipped
         self._observer = context.observer
-        self._pools = Pools(catalog, slow_start, context.random, leases.load)
+        self.pools = Pools(catalog, slow_start, context.random, leases.load)
         self._chooser = Chooser(context.random, is_skipped)
-        leases.released = self._pools.released
+        leases.released = self.pools.released
 
     def pick(self, wanted: PickRequest) -> Picked:
         """Pick an instance.
@@ -116,7 +116,7 @@ class Picker:
         if name in self._permits:
             return None
         now_s = self._clock.now_s()
-        service = self._pools.of(name, now_s)
+        service = self.pools.of(name, now_s)
         if service is None or service.is_stale or service.policy.routes:
             return None
         if self._policy_of(service) != ROUND_ROBIN:
@@ -157,7 +157,7 @@ class Picker:
     ) -> Choice | None:
         now_s = self._clock.now_s()
         is_fresh = wanted.is_fresh or wanted.is_explained
-        service = self._pools.of(name, now_s, is_fresh=is_fresh)
+        service = self.pools.of(name, now_s, is_fresh=is_fresh)
         if service is None:
             return None
         policy = wanted.policy or self._policy_of(service)
@@ -238,7 +238,7 @@ class Picker:
             choice = self._choose(other, wanted, is_failover=True)
             if choice is not None:
                 return choice
-        service = self._pools.of(wanted.name, self._clock.now_s(), is_fresh=True)
+        service = self.pools.of(wanted.name, self._clock.now_s(), is_fresh=True)
         if service is None:
             self._observer.observe_no_instance(UnknownService.code)
             raise UnknownService(f"no instance of {wanted.name} is registered")

@@ -6,7 +6,7 @@ from functools import partial
 
 from registry.catalog.commands import Key
 from registry.catalog.views import Catalog
-from registry.memory_budget import CACHES, Evictable
+from registry.memory_budget import Worth
 from registry.routing.picks.slow_start import SlowStart
 from registry.selection.pools import ServicePools, address_of
 
@@ -18,11 +18,13 @@ MAX_CANDIDATES = 300_000
 SERVICE_BYTES, POOL_BYTES, CANDIDATE_BYTES = 2_500, 2_300, 200
 
 
-class Pools(Evictable):
+class Pools:
     """The pools of all services, each made when it is first needed.
 
     Invariant: ``pools`` and ``candidates`` are their number and their size.
     """
+
+    evictable_up_to = Worth.FAILING
 
     def __init__(
         self,
@@ -43,20 +45,6 @@ class Pools(Evictable):
         self._services: OrderedDict[str, ServicePools] = OrderedDict()
         self.pools = 0
         self.candidates = 0
-        CACHES.add(self)
-
-    @property
-    def memory_bytes(self) -> int:
-        """An estimate of the memory that all pools take."""
-        own_bytes = SERVICE_BYTES * len(self._services) + POOL_BYTES * self.pools
-        return own_bytes + CANDIDATE_BYTES * self.candidates
-
-    def evict(self) -> bool:
-        """Drop the pools that were used longest ago, unless they are the only ones."""
-        if len(self._services) <= 1:
-            return False
-        self._services.popitem(last=False)[1].clear()
-        return True
 
     def of(
         self, name: str, now_s: float, *, is_fresh: bool = False
@@ -92,6 +80,21 @@ class Pools(Evictable):
         service.update(view, self._catalog.policy_in_force(name), now_s)
         return service
 
+    @property
+    def memory_bytes(self) -> int:
+        own_bytes = SERVICE_BYTES * len(self._services) + POOL_BYTES * self.pools
+        return own_bytes + CANDIDATE_BYTES * self.candidates
+
+    def names(self) -> list[str]:
+        return list(self._services)
+
+    def forget(self, name: str) -> None:
+        """A running service keeps its balancers, as new ones would repeat a pick."""
+        if (service := self._services.get(name)) is not None:
+            service.clear()
+            if not self._catalog.counts(name)[0]:
+                self._services.pop(name, None)
+
     def released(self, key: Key) -> None:
         """Tell the balancers of a service that a call to an instance has ended."""
         service = self._services.get(key[0])
@@ -101,6 +104,8 @@ class Pools(Evictable):
     def _resize(self, pools: int, candidates: int) -> None:
         self.pools += pools
         self.candidates += candidates
-        while self.pools > self._max_pools or self.candidates > self._max_candidates:
-            if not self.evict():
-                return
+        while len(self._services) > 1 and (
+            self.pools > self._max_pools or self.candidates > self._max_candidates
+        ):
+            _, oldest = self._services.popitem(last=False)
+            oldest.clear()

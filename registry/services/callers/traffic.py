@@ -18,6 +18,7 @@ from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
 from registry.catalog.outages import ServiceState
 from registry.errors import RegistryError
+from registry.memory_budget import Worth
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.services.callers.latencies import (
@@ -69,6 +70,9 @@ class Counted(NamedTuple):
 
 class TrafficMeter(Listener):
     """Runs on every replica."""
+
+    # Alerts need the calls of failing services.
+    evictable_up_to = Worth.RUNNING
 
     def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
         self._context = context

@@ -128,7 +128,9 @@ class Trees:
             self._retire(tree)
         # The cache spares one tree that is not in use.
         is_full = self._cache.size > MAX_BYTES + MAX_TREE_BYTES
-        if tree.size_bytes > SMALL_BYTES and (is_full or not self._cache.fits_budget()):
+        if tree.size_bytes > SMALL_BYTES and (
+            is_full or not self._cache.has_room_for(tree.size_bytes)
+        ):
             raise Overloaded("too many large lists of keys are being read")
 
     def _copy(self, prefix: str) -> Tree:

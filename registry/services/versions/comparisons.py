@@ -14,6 +14,7 @@ from registry.catalog.machine import Listener
 from registry.catalog.policy_history import Release, ReleasePhase
 from registry.catalog.setbacks import began_ms
 from registry.catalog.views import Catalog
+from registry.memory_budget import Worth
 from registry.ports import Clock
 from registry.services.versions.judging import (
     ALONE_REASON,
@@ -164,6 +165,9 @@ class Comparison:
 
 class Comparisons(Listener):
     """Runs on every replica."""
+
+    # If evicted, a running service would seem to have had no calls.
+    evictable_up_to = Worth.DOWN
 
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog

@@ -27,6 +27,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.policy_history import ReleasePhase
 from registry.errors import NotReplicated, RegistryError
+from registry.memory_budget import Worth
 from registry.model import ServiceName
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
@@ -103,6 +104,8 @@ class _Batch:
 
 class CallCounter:
     """Runs on every replica."""
+
+    evictable_up_to = Worth.FAILING
 
     def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
         self._context = context

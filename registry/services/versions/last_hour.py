@@ -20,6 +20,7 @@ from registry.catalog.commands import Key, NoteVersions, ServiceCounts
 from registry.catalog.machine import Listener
 from registry.catalog.setbacks import began_ms
 from registry.catalog.views import is_listed, is_panic
+from registry.memory_budget import Worth
 from registry.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
@@ -104,6 +105,8 @@ class _Present(Struct, gc=False):
 
 class LastHour(Listener):
     """Runs on every replica."""
+
+    evictable_up_to = Worth.FAILING
 
     def __init__(
         self,

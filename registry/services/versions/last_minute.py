@@ -18,6 +18,7 @@ from registry.catalog.commands import (
     ServiceCounts,
 )
 from registry.catalog.machine import Listener
+from registry.memory_budget import Worth
 from registry.replication.context import ReplicaContext
 from registry.services.callers.latencies import Latencies, add_latencies
 from registry.services.callers.traffic import (
@@ -103,6 +104,9 @@ def _memory_of(rounds: list[bytes]) -> int:
 
 class LastMinute(Listener):
     """Runs on every replica. The budget of each replica's round bounds its size."""
+
+    # If evicted, a running service would seem to have had no calls.
+    evictable_up_to = Worth.DOWN
 
     def __init__(self, context: ReplicaContext) -> None:
         self._clock = context.clock

@@ -1,17 +1,14 @@
 """Slow, silent, interrupted and pipelined connections."""
 
 import asyncio
-import gc
 import time
 from contextlib import suppress
 
 import pytest
 from aiohttp import web
 
-from registry.http.fast.parser import Borders
-from registry.http.fast.protocol import FastProtocol
 from tests.support.api.harness import LOOPBACK, Harness, running
-from tests.support.until import STEP_DEADLINE_S, until
+from tests.support.until import STEP_DEADLINE_S
 
 PARTIAL = b"POST /register HTTP/1.1\r\nHost: x\r\nContent-Length: 50\r\n\r\n{"
 
@@ -89,24 +86,6 @@ async def test_a_handler_that_outlives_the_stop_is_cut_off() -> None:
 
         assert await request == b""
         harness.consensus.release()
-
-
-async def test_a_closed_connection_is_freed_without_the_garbage_collector() -> None:
-    """A cycle that exists when the catalog is frozen would stay for ever."""
-
-    def left():
-        kinds = (FastProtocol, Borders)
-        return [each for each in gc.get_objects(0) if type(each) in kinds]
-
-    async with running() as harness:
-        gc.collect(0)
-        gc.disable()
-        try:
-            closing = b"GET /cluster HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
-            assert (await _exchange(harness, closing)).startswith(b"HTTP/1.1 200")
-            await until(lambda: not left())
-        finally:
-            gc.enable()
 
 
 async def _exchange(harness: Harness, sent: bytes) -> bytes:

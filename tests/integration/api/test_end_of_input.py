@@ -1,6 +1,7 @@
 """Clients that stop sending, or leave, without waiting for their answers."""
 
 import asyncio
+import gc
 import ssl
 
 import pytest
@@ -10,6 +11,8 @@ from structlog.testing import capture_logs
 from registry.http.access.certificates import Certificates
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
+from registry.http.fast.parser import Borders
+from registry.http.fast.protocol import FastProtocol
 from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK, reset, running
 from tests.support.api.http_bytes import get, register, request
@@ -74,17 +77,47 @@ async def test_writes_are_carried_out_after_a_reset(plain):
         await _listed(harness, 3)
 
 
+def contexts_in(folder):
+    authority = Authority(folder)
+    ours = Certificates(files_of(authority), are_clients_known_otherwise=True).context
+    theirs = ssl.create_default_context(cafile=str(authority.ca_file))
+    theirs.check_hostname = False
+    return ours, theirs
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_a_closed_connection_is_freed_without_the_garbage_collector(has_tls, tmp_path):
+    """A cycle that exists when the catalog is frozen would stay for ever."""
+    ours, theirs = contexts_in(tmp_path) if has_tls else (None, None)
+
+    def left():
+        return any(type(each) in (FastProtocol, Borders) for each in gc.get_objects(0))
+
+    async def scenario():
+        async with running(tls=ours) as harness:
+            gc.collect(0)
+            reader, writer = await asyncio.open_connection(
+                LOOPBACK, harness.port, ssl=theirs
+            )
+            writer.write(request("GET", "/cluster"))
+            async with asyncio.timeout(STEP_DEADLINE_S):
+                assert b" 200 " in await reader.readline()
+                assert left()
+                writer.close()
+                while left():
+                    await asyncio.sleep(0.001)
+
+    gc.disable()
+    try:
+        uvloop.run(scenario())
+    finally:
+        gc.enable()
+
+
 @pytest.mark.parametrize("has_tls", [False, True])
 def test_writes_after_a_reset_keep_their_client_on_both_paths(has_tls, tmp_path):
     token = f"Authorization: {by('ops')['Authorization']}"
-    ours = theirs = None
-    if has_tls:
-        authority = Authority(tmp_path)
-        ours = Certificates(
-            files_of(authority), are_clients_known_otherwise=True
-        ).context
-        theirs = ssl.create_default_context(cafile=str(authority.ca_file))
-        theirs.check_hostname = False
+    ours, theirs = contexts_in(tmp_path) if has_tls else (None, None)
 
     async def scenario():
         async with running(gate=gate_of("ops"), tls=ours) as harness:

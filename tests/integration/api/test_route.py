@@ -3,6 +3,7 @@
 import pytest
 
 from registry.catalog.policy import Balancing, Policy
+from registry.memory_budget import MemoryBudget, Worth
 from registry.model import BreakerState, ServiceName
 from tests.integration.api.picking import picking, port_of
 from tests.support.fakes.clock import FakeClock
@@ -255,3 +256,16 @@ async def test_a_mistyped_filter_is_refused() -> None:
     assert wrong["problem"]["field"] == "tag"
     assert unavailable["problem"]["code"] == "no_available_instance"
     assert (one.status, one.code) == (400, "invalid_field")
+
+
+async def test_evictions_between_plain_picks_starve_no_instance() -> None:
+    budget, picked = MemoryBudget(1, (), lambda _: Worth.RUNNING), set()
+    async with picking() as routes:
+        for port, name in enumerate(("web", "web", "other"), start=1):
+            await routes.cases.register(name=name, port=port)
+        for _ in range(20):
+            picked.add(port_of(await routes.get("/route/web")))
+            await routes.get("/route/other")
+            list(budget.shrink_caches())
+
+    assert picked == {1, 2}

@@ -6,7 +6,7 @@ from weakref import WeakSet
 
 import pytest
 
-from registry.cache import Cache
+from registry.cache import LARGE_BYTES, Cache
 from registry.memory_budget import CACHES, MemoryBudget, Worth
 from tests.support.examples import examples
 
@@ -16,6 +16,8 @@ USABLE, LEAST, LAST, MAX_ENTRY = 5_760, 200, 100, 50
 
 class Table(dict):
     """Each name is a worth and a number, and each value a size."""
+
+    evictable_up_to = Worth.FAILING
 
     @property
     def memory_bytes(self):
@@ -69,11 +71,11 @@ def check_one_eviction(random, requests):
     )
     assert budget.is_low == (free < 0)
     assert all(cache.get(key) for cache, key in used)
-    assert worst_loss < Worth.NEEDED
+    assert worst_loss < Worth.RELEASING
     assert all(name[0] >= worst_loss for name in kept)
     if any(name[0] is Worth.ENDED for name in kept):
         assert budget.figures_bytes <= LIMIT / 16
-    if any(name[0] < Worth.NEEDED for name in kept):
+    if any(name[0] < Worth.RELEASING for name in kept):
         assert budget.figures_bytes <= max(least, free)
     if total > free or worst_loss > Worth.ENDED:
         assert caches_gave_all
@@ -107,12 +109,15 @@ def test_entries_in_use_cannot_grow_while_nothing_is_free():
 
     with cache.using("watched", float):
         list(budget.enforce(LIMIT))
-        assert cache.fits_budget()
+        assert cache.has_room_for(LARGE_BYTES + 1)
         cache.resize("watched", 2_001)
         list(budget.enforce(LIMIT))
-        assert not cache.fits_budget()
-        list(budget.enforce(USABLE))
-        assert cache.fits_budget()
+        assert not cache.has_room_for(LARGE_BYTES + 1)
+        assert cache.has_room_for(LARGE_BYTES)
+        list(budget.enforce(USABLE - 1))
+        assert budget.is_low
+        list(budget.enforce(USABLE - LEAST))
+        assert cache.has_room_for(LARGE_BYTES + 1)
 
 
 def test_each_cache_has_a_share_unless_it_cannot_be_rebuilt():

@@ -378,6 +378,7 @@ class QueryCache(Listener):
     def _work_on(self, live: LiveQuery, has_time: Callable[[], bool]) -> bool:
         """Take at least one step. Return True if woken requests need the next turn."""
         before, has_woken_many = live.size_bytes, False
+        is_new = not (live.is_loaded or live.watchers)
         try:
             while live.has_work:
                 if (has_woken_many := live.step()) or not has_time():
@@ -387,8 +388,9 @@ class QueryCache(Listener):
             return False
         self._queries.resize(live.query, live.size_bytes)
         is_full = self._queries.size > self._bounds.size_bytes
-        has_grown = live.size_bytes > max(before, SMALL_BYTES)
-        if has_grown and (is_full or not self._queries.fits_budget()):
+        if is_new and not self._queries.has_room_for(live.size_bytes):
+            is_full = True
+        if is_full and live.size_bytes > max(before, SMALL_BYTES):
             self._fail(live, _too_large())
         return has_woken_many
 

@@ -4,7 +4,6 @@ The same request gets another instance each time. So caches must not store the a
 and there is no HEAD.
 """
 
-import zlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -74,8 +73,6 @@ class RouteApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._rotas: Cache[str, _Rota] = Cache(MAX_ROTAS_BYTES, keeps_newest=True)
-        # The first instance to pick must not be the same on all replicas.
-        self._first = zlib.crc32(context.node_id.encode())
 
     @handles("GET /route/{service_name}")
     async def route(self, request: Request) -> Answer:
@@ -171,7 +168,11 @@ class RouteApi(Endpoints):
             if pool is None or pool.index != index:
                 return None
             if rota is None or rota.index != index:
-                rota = _Rota(index, pool.instances, rota.turn if rota else self._first)
+                # The first pick must differ between replicas, and after each eviction.
+                last = (
+                    rota.turn if rota else int(context.random() * len(pool.instances))
+                )
+                rota = _Rota(index, pool.instances, last)
                 self._rotas.put(name, rota, rota.size_bytes)
             rota.until_s = now_s + PLAIN_FOR_S
         turn = rota.turn = (rota.turn + 1) % len(rota.instances)

@@ -9,6 +9,7 @@ from registry.memory_budget import MemoryBudget, Worth
 from registry.model import ServiceId, ServiceName
 from registry.protocols.consul.reading.query_cache import Bounds
 from tests.integration.consul.reading.reader import TTL, Reader, index_of, reader
+from tests.support.until import until
 
 WEB = "health/service/web"
 
@@ -155,19 +156,23 @@ async def test_a_large_answer_is_whole_although_it_changes_while_it_is_rendered(
         assert len(await consul.json("agent/checks")) == 2_000 - gone
 
 
-async def test_without_free_memory_watches_go_on_and_large_answers_wait() -> None:
+@pytest.mark.slow
+async def test_without_free_memory_only_new_large_answers_are_refused() -> None:
     budget = MemoryBudget(2**20, (), lambda _: Worth.ENDED)
-    one = f"{WEB}?filter=Service.Port==7"
     async with reader() as consul:
-        await fill(consul, 500)
-        index = index_of(await consul.get(one))
-        watch = asyncio.create_task(consul.ids(f"{one}&index={index}"))
+        await fill(consul, 2_000)
+        index = index_of(await consul.get(WEB))
+        watch = asyncio.create_task(consul.ids(f"{WEB}?index={index}"))
+        await until(
+            lambda: b"registry_watchers 1" in consul.api.cases.metrics.exposition()
+        )
         try:
             list(budget.enforce(resident_bytes=2**20))
-            assert (await consul.get(WEB)).status == 503
-            await consul.put("agent/service/deregister/web-7")
-            assert await watch == []
+            assert (await consul.get(f"{WEB}?filter=Service.Port!=7")).status == 503
+            assert await consul.ids(f"{WEB}?filter=Service.Port==7") == ["web-7"]
+            await consul.put("agent/service/register", {"Name": "web", "Port": 9_999})
+            assert len(await watch) == 2_001
         finally:
             list(budget.enforce(resident_bytes=0))
 
-        assert len(await consul.ids(WEB)) == 499
+        assert len(await consul.ids(f"{WEB}?filter=Service.Port!=7")) == 2_000

@@ -408,3 +408,16 @@ def test_plain_picks_use_no_stale_pool() -> None:
 
     world.clock.advance(OLD_S)
     assert world.picker.plain("web") is not None
+
+
+def test_evicted_pools_keep_the_shares_of_the_weights() -> None:
+    world, picked = World(strategy="weighted"), []
+    world.add(1, weight=9)
+    world.add(2, weight=1)
+
+    for _ in range(40):
+        picked += world.ports(1)
+        world.picker.pools.forget("web")
+
+    assert picked.count(2) == 4
+    assert world.picker.pools.candidates == 0

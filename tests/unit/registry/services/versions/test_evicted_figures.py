@@ -19,7 +19,7 @@ async def called(world, name, errors=0):
     await world.propose(NoteTraffic(items=(counts,), at_ms=world.clock.wall_ms()))
 
 
-async def test_a_release_and_failing_calls_keep_their_figures():
+async def test_releases_verdicts_and_failing_calls_keep_their_figures():
     world = World(replicas="ab")
     names = ("shop", "failing", "plain")
     for name in names:
@@ -28,7 +28,7 @@ async def test_a_release_and_failing_calls_keep_their_figures():
     await world.release("v2", 50)
 
     def calls():
-        for name in names:
+        for name in (*names, "ended"):
             world.a.count("v1", 50, name=name)
             world.a.count("v2", 50, name=name)
 
@@ -39,21 +39,22 @@ async def test_a_release_and_failing_calls_keep_their_figures():
     await starved(world.a).look()
 
     short, other = world.replicas
-    for name in ("shop", "failing"):
+    for name in ("shop", "failing", "plain"):
         assert short.versions.versions(name) == other.versions.versions(name)
-        assert await short.hour(name) == await other.hour(name)
+    assert await short.hour() == await other.hour()
+    assert short.versions.last_hour.names() == ["shop"]
     assert short.traffic.failed("failing") == (100, 90)
-    assert other.rates("plain")
-    assert not short.rates("plain")
     assert short.traffic.of("plain") is None
-    assert short.traffic.comparisons.names() == ["shop", "failing"]
+    assert "ended" in other.traffic.comparisons.names()
+    assert "ended" not in short.traffic.comparisons.names()
+    assert "ended" not in short.versions.last_minute.names()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 async def test_each_figure_is_true_or_unknown(seed):
     world, random = World(replicas="ab"), Random(seed)
-    (short, other), keeper = world.replicas, starved(world.a)
+    short, other = world.replicas
     await world.start("a", "v1")
     await world.start("a", "v1", "quiet")
 
@@ -63,8 +64,10 @@ async def test_each_figure_is_true_or_unknown(seed):
         if random.random() < 0.1:
             await world.start(f"h{step}", "v1", random.choice(("shop", "quiet")))
         if step < 60 and random.random() < 0.1:
-            await keeper.look()
-            assert keeper.budget.figures_bytes == 0
+            await starved(short).look()
+            assert (
+                short.traffic.memory_bytes == short.versions.last_hour.memory_bytes == 0
+            )
         for name in ("shop", "quiet"):
             ours, true = await short.hour(name), await other.hour(name)
             assert all(mark in true.marks for mark in ours.marks)
