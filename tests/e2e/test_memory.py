@@ -156,7 +156,7 @@ def test_a_follower_that_served_reads_has_room_for_a_snapshot(replicas, sessions
 def test_waves_of_keys_beside_short_connections_reach_a_plateau(replicas):
     with replicas() as (replica,):
         sizes_mib = []
-        for _ in range(60):
+        for _ in range(120):
             play(replica, churn.add_key, range(1_100))
             for _ in range(100):
                 ask(replica.url, "/cluster")
@@ -165,4 +165,4 @@ def test_waves_of_keys_beside_short_connections_reach_a_plateau(replicas):
                 ask(replica.url, "/cluster")
             sizes_mib.append(memory_mib(replica.pid))
 
-        assert max(sizes_mib[-10:]) - max(sizes_mib[:20]) < 5
+        assert max(sizes_mib) - max(sizes_mib[:80]) < 5
