@@ -16,6 +16,7 @@ from functools import cache, partial
 import hypothesis
 import pytest
 
+from registry.memory_budget import CACHES
 from tests.support.examples import ALL_EXAMPLES, examples
 from tests.support.figures import FIGURE, Tell
 
@@ -70,6 +71,12 @@ def pytest_sessionfinish() -> None:
     """pytest collects five more times at its end, which would take seconds."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture
+def own_caches() -> None:
+    """Keep a budget of memory away from the caches that earlier tests have left."""
+    CACHES.clear()
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -45,6 +45,7 @@ MAY_BE_EMPTY = {
     "registry_issuer_keys",
     "registry_link_services_needed",
     "registry_opinions_total",
+    "registry_tokens_differ",
     "registry_raft_peer_lag",
     "registry_raft_peer_up",
     "registry_reported_calls_total",

@@ -258,6 +258,7 @@ async def test_a_mistyped_filter_is_refused() -> None:
     assert (one.status, one.code) == (400, "invalid_field")
 
 
+@pytest.mark.usefixtures("own_caches")
 async def test_evictions_between_plain_picks_starve_no_instance() -> None:
     budget, picked = MemoryBudget(1, (), lambda _: Worth.RUNNING), set()
     async with picking() as routes:

@@ -52,7 +52,7 @@ def transaction(body: bytes) -> None:
 
 
 def session(body: bytes) -> None:
-    terms = session_terms.terms_of(Document(optional_object(body)), "", "node")
+    terms = session_terms.terms_of(Document(optional_object(body)), "")
     command = OpenSession(session_id="a", terms=terms, at_ms=0)
     assert decode(encode(command)) == command
     assert 0 <= terms.lock_delay_s <= session_terms.MAX_LOCK_DELAY_S

@@ -157,6 +157,7 @@ async def test_a_large_answer_is_whole_although_it_changes_while_it_is_rendered(
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("own_caches")
 async def test_without_free_memory_only_new_large_answers_are_refused() -> None:
     budget = MemoryBudget(2**20, (), lambda _: Worth.ENDED)
     async with reader() as consul:

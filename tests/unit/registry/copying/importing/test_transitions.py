@@ -68,6 +68,9 @@ class RandomSides:
         records = {(one,): self.record(one) for one in IDS if self.chance(percent)}
         return InstanceList(records)
 
+    def has_leader_tag(self, record):
+        return False
+
     def sharing(self, record):
         return record
 

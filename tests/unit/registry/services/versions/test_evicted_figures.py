@@ -8,6 +8,8 @@ from registry.catalog.commands import CallCounts, NoteTraffic
 from registry.node.memory_keeper import MemoryKeeper
 from tests.unit.registry.services.versions.figures_world import World
 
+pytestmark = pytest.mark.usefixtures("own_caches")
+
 
 def starved(replica):
     tables = (replica.counter, replica.versions.last_minute, replica.versions.last_hour)
