@@ -131,6 +131,11 @@ class MemoryBudget:
         left_bytes = max(least_bytes, free_bytes - min(least_bytes, self.caches_bytes))
         yield from self._shrink_figures(left_bytes, Worth.FAILING)
 
+    def evict_all(self) -> Iterator[None]:
+        """Evict, in steps, everything that may be evicted."""
+        yield from self.shrink_caches()
+        yield from self._shrink_figures(0, Worth.FAILING)
+
     def shrink_caches(self, to_bytes: float = 0) -> Iterator[None]:
         """Evict the present excess in steps. What is added meanwhile may stay."""
         caches = list(self._caches)

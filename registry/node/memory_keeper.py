@@ -84,10 +84,13 @@ class MemoryKeeper:
             self._trim()
 
     def make_room(self) -> Iterator[None]:
-        """Free memory in steps, before a snapshot's state grows beside ours."""
+        """Free memory in steps, before a snapshot's state grows beside ours.
+
+        Most figures begin again after a snapshot anyway.
+        """
         yield from self._free_replaced()
         if self._resident_bytes > self.budget.limit_bytes / 3:
-            yield from self.budget.shrink_caches()
+            yield from self.budget.evict_all()
             self._trim()
 
     def _trim(self) -> None:

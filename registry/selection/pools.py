@@ -205,6 +205,10 @@ class ServicePools:
         self._resized(-len(self._pools), -size)
         self._pools.clear()
 
+    def can_restart(self) -> bool:
+        """True if new balancers would be as fair: round robin begins at random."""
+        return all(policy == ROUND_ROBIN for _, _, policy in self._balancers)
+
     def is_current(self, side: PickPool, place: int) -> bool:
         """Return whether an instance is unchanged since the pool was made."""
         if not self.is_stale:

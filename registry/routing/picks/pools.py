@@ -89,10 +89,10 @@ class Pools:
         return list(self._services)
 
     def forget(self, name: str) -> None:
-        """A running service keeps its balancers, as new ones would repeat a pick."""
+        """A running service keeps its balancers if new ones would repeat a pick."""
         if (service := self._services.get(name)) is not None:
             service.clear()
-            if not self._catalog.counts(name)[0]:
+            if service.can_restart() or not self._catalog.counts(name)[0]:
                 self._services.pop(name, None)
 
     def released(self, key: Key) -> None:

@@ -421,3 +421,15 @@ def test_evicted_pools_keep_the_shares_of_the_weights() -> None:
 
     assert picked.count(2) == 4
     assert world.picker.pools.candidates == 0
+
+
+def test_a_service_with_round_robin_is_evicted_whole() -> None:
+    world, picked = World(), set()
+    world.add(1, 2)
+
+    for _ in range(20):
+        picked.update(world.ports(1))
+        world.picker.pools.forget("web")
+
+    assert picked == {1, 2}
+    assert world.picker.pools.memory_bytes == 0

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from registry.cache import Cache
 from registry.catalog.commands import CallCounts, NoteTraffic
 from registry.node.memory_keeper import MemoryKeeper
 from tests.unit.registry.services.versions.figures_world import World
@@ -97,3 +98,18 @@ async def test_waiting_counts_go_except_for_the_versions_of_running_services():
         "registry_version_calls_dropped_total": 7,
         "registry_instance_calls_dropped_total": 107,
     }
+
+
+async def test_caches_and_figures_make_room_for_a_snapshot():
+    world, cache = World(replicas="a"), Cache(100)
+    await world.start("a", "v1")
+    await called(world, "shop")
+    cache.put("key", "answer", 1)
+    keeper = MemoryKeeper(world.a.context, 2**30, world.a.traffic, ())
+    world.machine.make_room = keeper.make_room
+
+    def chunks():
+        assert (len(cache), keeper.budget.figures_bytes) == (0, 0)
+        yield from world.machine.snapshot()
+
+    list(world.machine.restore(chunks()))
