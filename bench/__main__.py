@@ -24,12 +24,12 @@ from typing import NoReturn
 import msgspec
 
 from bench import running, stopping
+from bench.launchers.releases import RELEASES
 from bench.peers.peer import NotHere
 from bench.peers.versions import BASELINE
 from bench.runs import compare, page, report, results
 from bench.runs.plots import PlotsMissing
 from bench.scenarios import ALIASES, SCENARIOS, USUAL
-from tests.support.releases import RELEASES
 
 COMMANDS = ("compare", "report", "page", "gate")
 STOPPING = "stopping: what was started is ended, what was finished is kept …"

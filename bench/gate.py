@@ -31,6 +31,16 @@ from bench.gate_limits import (
     verdict,
 )
 from bench.gate_platform import COLD_READ, STEADY_HEARTBEAT, Platforms
+from bench.launchers import issuer
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.other_version import (
+    PACKAGES,
+    NoSuchVersion,
+    compile_packages,
+    unpack,
+)
+from bench.launchers.releases import LAST_RELEASE, RELEASES
+from bench.launchers.replica import TOP
 from bench.load.answers import body_of
 from bench.load.sockets import NoLeader, RequestFailed, ask_all
 from bench.load.stream import NUMBER, TRACEPARENT
@@ -43,16 +53,6 @@ from bench.peers.words import TokenWords
 from bench.runs.origin import machine
 from bench.scenarios.filling import host
 from bench.scenarios.sides import ONE_CORE, Side, writing
-from tests.support.api import issuer
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.other_version import (
-    PACKAGES,
-    NoSuchVersion,
-    compile_packages,
-    unpack,
-)
-from tests.support.processes.replica import TOP
-from tests.support.releases import LAST_RELEASE, RELEASES
 
 # A machine that stands still causes a time-out or an election. No other failure of a
 # turn is tried again.

@@ -9,7 +9,14 @@ import time
 from statistics import median
 from typing import Any
 
-from registry.catalog.policy import Balancing, Policy, Route, Share, Subset, ZoneUse
+from registry.catalog.policies.policy import (
+    Balancing,
+    Policy,
+    Route,
+    Share,
+    Subset,
+    ZoneUse,
+)
 from registry.client import Instance, View
 from registry.client.calling.picking import BY_POLICY, key_of
 from registry.client.watching.listing import Entry, Routing

@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 import dns.message
 
 from bench import gate, slices
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.load.cores import on_one_core
 from bench.load.meter import cpu_s
 from bench.load.stream import request
@@ -22,7 +23,6 @@ from bench.peers.consul import ConsulWords
 from bench.peers.ours import as_peer, starting, with_token
 from bench.peers.peer import Peer
 from bench.scenarios.sides import ONE_CORE, Side, fill, writing
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
 BEFORE = "62582a73"
 TURNS = 10

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import msgspec
 
+from bench.launchers.replica import ReplicaProcess
 from bench.peers import versions
 from bench.peers.ours import NAME as OURS
 from bench.peers.table import extra
@@ -18,7 +19,6 @@ from bench.runs.results import FOLDER, Outcome, Run, save, unjudged
 from bench.runs.screen import Screen
 from bench.scenarios import ALIASES, SCENARIOS
 from bench.scenarios.stage import Stage
-from tests.support.processes.replica import ReplicaProcess
 
 # As it is run in a clone, after `make bench` has made the venv.
 COMMAND = ".venv/bin/python -m bench"

@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 
-from registry.texts.hiding_files import hiding_files
+from registry.wording.hiding_files import hiding_files
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
@@ -42,7 +42,7 @@ def main() -> None:
         )
         raise SystemExit(EXIT_USAGE) from None
     if "_REGISTRY_LINE" in os.environ:
-        from registry.commands.completion import answer
+        from registry.commands.get_started.completion import answer
 
         answer(root)
     # A letter that the terminal's encoding lacks is no reason to fail.

@@ -20,10 +20,10 @@ from msgspec import Struct
 
 from registry.catalog import limits
 from registry.errors import InvalidField
-from registry.remote_names import SUFFIX_PATTERN, datacenter_of, only_its_link
-from registry.texts import scalars
-from registry.texts.placeholders import placeholder_in
-from registry.texts.visible import visible
+from registry.names.remote_names import SUFFIX_PATTERN, datacenter_of, only_its_link
+from registry.parsing import scalars
+from registry.parsing.placeholders import placeholder_in
+from registry.wording.visible import visible
 
 Value = TypeVar("Value")
 Other = TypeVar("Other")

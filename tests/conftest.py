@@ -16,7 +16,7 @@ from functools import cache, partial
 import hypothesis
 import pytest
 
-from registry.memory_budget import CACHES
+from registry.budgets.memory_budget import CACHES
 from tests.support.examples import ALL_EXAMPLES, examples
 from tests.support.figures import FIGURE, Tell
 
@@ -89,7 +89,7 @@ def _quick_starts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """
     with pytest.MonkeyPatch.context() as patch:
         # The client's environment of `make test-lowest` cannot import it.
-        if replica := sys.modules.get("tests.support.processes.replica"):
+        if replica := sys.modules.get("bench.launchers.replica"):
             patch.setattr(replica.ReplicaProcess, "is_forked", True)
         if native := sys.modules.get("registry.protocols.native.frontend"):
             patch.setattr(native, "Console", cache(native.Console))

@@ -69,9 +69,9 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/copying/x.py", "from registry.commands import failures"),
         ("registry/catalog/x.py", "import registry.replication.proposals"),
         ("registry/health/x.py", "from registry.http import server"),
-        ("registry/services/x.py", "from registry import node"),
-        ("registry/services/x.py", "from registry.telemetry.metrics import Metrics"),
-        ("registry/http/x.py", "def f():\n import registry.commands.serve"),
+        ("registry/discovery/x.py", "from registry import node"),
+        ("registry/discovery/x.py", "from registry.telemetry.metrics import Metrics"),
+        ("registry/http/x.py", "def f():\n import registry.commands.operate.serve"),
         ("registry/http/x.py", "from registry.protocols.native import rules"),
     ],
     "inner_rooms_import_downwards": [
@@ -102,7 +102,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
     "cluster_is_used_through_few_rooms": [
         ("cluster/replica.py", "from registry import model"),
         ("registry/telemetry/metrics.py", "import cluster.status"),
-        ("registry/commands/serve.py", "import cluster"),
+        ("registry/commands/operate/serve.py", "import cluster"),
     ],
     "client_stands_alone": [
         ("registry/client/aio.py", "import orjson"),
@@ -145,7 +145,8 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/commands/x.py", "'slow' in one['breaker_cause']"),
         (
             "registry/catalog/x.py",
-            "from registry.catalog.cause_texts import CRASHED\nx.startswith(CRASHED)",
+            "from registry.catalog.causes.cause_texts import CRASHED\n"
+            "x.startswith(CRASHED)",
         ),
     ],
     "causes_are_written_in_one_file": [
@@ -202,17 +203,20 @@ ALLOWED = [
     ("registry/catalog/x.py", "import msgspec\nfrom sys import intern"),
     ("registry/catalog/x.py", "import sys\nsys.intern('x')"),
     ("registry/catalog/x.py", "from registry.model import Status"),
-    ("registry/services/x.py", "import asyncio\nfrom registry.ports import Consensus"),
+    ("registry/discovery/x.py", "import asyncio\nfrom registry.ports import Consensus"),
     ("registry/health/probes/http.py", "import aiohttp"),
     (
         "registry/node/node.py",
         "import cluster.replica\nimport registry.http.app",
     ),
-    ("registry/commands/keygen.py", "from cluster.links.keys import generate_key"),
+    (
+        "registry/commands/operate/keygen.py",
+        "from cluster.transport.keys import generate_key",
+    ),
     ("cluster/raft/library.py", "import pysyncobj"),
     ("registry/client/aio.py", "import aiohttp\nfrom registry.balancing import NAMES"),
     ("registry/client/integrations/httpx.py", "import httpx"),
-    ("registry/commands/watch.py", "from registry.client import AsyncRegistry"),
+    ("registry/commands/look/watch.py", "from registry.client import AsyncRegistry"),
     ("registry/node/x.py", "aiohttp.TCPConnector(ssl=tls or client_tls.verifying())"),
     ("tests/x.py", "import pysyncobj, cluster, registry"),
     ("tests/x.py", "def f():\n assert time.monotonic() - began_s >= TTL_S"),

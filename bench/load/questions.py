@@ -5,7 +5,7 @@ import struct
 import time
 from collections.abc import Iterator
 
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.ports import LOOPBACK
 
 # After so long without an answer, all questions under way count as lost.
 LOST_S = 1

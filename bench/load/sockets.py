@@ -10,8 +10,8 @@ from contextlib import ExitStack, contextmanager
 from ipaddress import IPv4Address
 from urllib.parse import urlsplit
 
+from bench.launchers.ports import LOOPBACK
 from bench.load.answers import finished, lacks_leader
-from tests.support.processes.ports import LOOPBACK
 
 ANSWER_S = 30.0
 # More than a TLS record, so a read leaves nothing behind that epoll cannot see.

@@ -13,6 +13,8 @@ from uuid import uuid4
 
 import orjson
 
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from bench.load.answers import body_of
 from bench.load.sockets import ask, try_ask
 from bench.load.stream import request
@@ -28,8 +30,6 @@ from bench.peers.processes import (
 )
 from bench.peers.url import answered, split
 from tests.clients.running import INSTALLED
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 NAME = "consul"
 OK = 200

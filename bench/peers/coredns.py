@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from bench.launchers.ports import LOOPBACK
 from bench.peers.peer import SERVICE, Peer, Server, Setting
 from bench.peers.processes import ports, process, program, wait_answers
 from bench.peers.words import ConstantWords
-from tests.support.processes.ports import LOOPBACK
 
 NAME = "coredns"
 HOSTS = tuple(f"10.0.0.{number}" for number in range(5))

@@ -10,12 +10,12 @@ from contextlib import ExitStack, contextmanager
 
 import orjson
 
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from bench.load.sockets import try_ask
 from bench.load.stream import NUMBER, request
 from bench.peers.peer import BODY, NotHere, Opening, Peer, Server, Setting
 from bench.peers.processes import certificate, ports, process, program, wait_answers
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 NAME = "etcd"
 FAST = "etcd fast"

@@ -6,14 +6,14 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from bench.launchers.eureka_server import SERVER, START_S
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from bench.peers.clients import EurekaClient
 from bench.peers.peer import SERVICE, NotHere, Peer, Server, Setting
 from bench.peers.processes import ports, process, program
 from bench.peers.words import ConstantWords
-from tests.clients.eureka_server import SERVER, START_S
 from tests.clients.running import INSTALLED, spring_command
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 NAME = "eureka"
 # The tests trade the JVM's speed for a quick start. These options undo that.

@@ -17,10 +17,10 @@ import uvloop
 from aiohttp import web
 from prometheus_client import CollectorRegistry, Counter, Histogram
 
+from bench.launchers.ports import LOOPBACK
 from bench.peers.peer import Peer, Server, Setting
 from bench.peers.processes import ports, process, wait_answers
 from bench.peers.words import AloneWords
-from tests.support.processes.ports import LOOPBACK
 
 NAME = "idle"
 

@@ -4,11 +4,11 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from bench.launchers.ports import LOOPBACK
 from bench.load.cores import pin
 from bench.peers.peer import SERVICE, Peer, Server, Setting
 from bench.peers.processes import ports, process, program, wait_answers, with_children
 from bench.peers.words import ConstantWords, RegistryWords
-from tests.support.processes.ports import LOOPBACK
 
 NAME = "nginx"
 # Without sendfile: for a file of one kilobyte that costs two system calls less.

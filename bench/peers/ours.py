@@ -5,6 +5,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from bench.launchers.cluster import READY_S, ProcessCluster, process_cluster
+from bench.launchers.other_version import serve_command
+from bench.launchers.waiting import wait_until
 from bench.load.cores import pin
 from bench.load.sockets import try_ask
 from bench.load.stream import request
@@ -13,9 +16,6 @@ from bench.peers.processes import certificate
 from bench.peers.words import RegistryWords, TokenWords
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.support.processes.cluster import READY_S, ProcessCluster, process_cluster
-from tests.support.processes.other_version import serve_command
-from tests.support.processes.waiting import wait_until
 
 NAME = "ours"
 LOG_LEVEL = "SERVICE_REGISTRY_LOG_LEVEL"

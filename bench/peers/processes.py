@@ -7,15 +7,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from shutil import which
 
+from bench.launchers.certificates import Authority
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import TOP, environment
+from bench.launchers.waiting import wait_until
 from bench.load.cores import pin
 from bench.load.sockets import try_ask
 from bench.load.stream import request
 from bench.peers.peer import NotHere, Setting
-from cluster.links.settings import Tls
-from tests.integration.links.certificates import Authority
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import TOP, environment
-from tests.support.processes.waiting import wait_until
+from cluster.transport.settings import Tls
 
 END_S = 15.0
 # Then a server is killed: its data is thrown away in any case.

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import uvloop
 
+from bench.launchers.ports import LOOPBACK
 from bench.peers.peer import SERVICE, Peer, Server, Setting
 from bench.peers.processes import ports, process, wait_answers
 from bench.peers.words import ConstantWords, RegistryWords
-from tests.support.processes.ports import LOOPBACK
 
 NAME = "raw"
 

@@ -17,8 +17,8 @@ from functools import partial
 
 import uvloop
 
+from bench.launchers.ports import LOOPBACK
 from bench.load.cores import pin
-from tests.support.processes.ports import LOOPBACK
 
 HEAD_END = b"\r\n\r\n"
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"

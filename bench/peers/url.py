@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import orjson
 import uvloop
 
+from bench.launchers.http import Reply, ask
 from bench.load import client
 from bench.peers.peer import NotHere, Opening, Peer, Server, Setting
 from bench.peers.words import RegistryWords
-from tests.support.processes.http import Reply, ask
 
 SCHEME = "http://"
 # Longer than any scenario needs what it registered once, at a slow cluster too.

@@ -3,14 +3,10 @@
 from collections.abc import Mapping
 from pathlib import Path
 
+from bench.launchers.other_version import NoSuchVersion, compile_packages, unpack
+from bench.launchers.replica import TOP
 from bench.peers.peer import NotHere
 from bench.peers.table import PEERS, extra
-from tests.support.processes.other_version import (
-    NoSuchVersion,
-    compile_packages,
-    unpack,
-)
-from tests.support.processes.replica import TOP
 
 # Versions with these names have targets: writes must cost less than in 0.1.0, and at
 # most 5 % more than in the last release.

@@ -16,6 +16,7 @@ from pathlib import Path
 import orjson
 import uvloop
 
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.runs.results import Outcome, cost, figure
 from bench.scenarios.members import (
     COMMAND_BYTES,
@@ -26,8 +27,7 @@ from bench.scenarios.members import (
     until,
 )
 from bench.scenarios.stage import Stage
-from cluster.links.settings import Address
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
+from cluster.transport.settings import Address
 
 WORKLOAD = (
     "Three replicas in three processes commit commands of 100 bytes, of which 2,048 "

@@ -17,13 +17,13 @@ from contextlib import contextmanager
 import orjson
 import uvloop
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.ports import LOOPBACK
 from bench.load import client
 from bench.load.meter import cpu_s
 from bench.load.stream import request
 from bench.runs.results import Outcome, cost, percentile, ratio
 from bench.scenarios.stage import Size, Stage
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.ports import LOOPBACK
 
 WORKLOAD = (
     "One replica checks 10,000 real HTTP services every 30 s, and one beside it "

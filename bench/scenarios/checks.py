@@ -10,6 +10,9 @@ import time
 from dataclasses import replace
 from random import Random
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.consensus import LEADING
+from bench.fakes.context import replica_context
 from bench.runs.results import Outcome, cost, figure
 from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
@@ -20,9 +23,6 @@ from registry.health.plan import CheckSettings
 from registry.node import garbage
 from registry.node.node import LoopClock
 from registry.ports import Applied, ClusterView, ProbeResult, ProbeTarget
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.consensus import LEADING
-from tests.support.fakes.context import replica_context
 
 WORKLOAD = (
     "The health monitor checks 10,000 instances every 30 s with a prober that does "

@@ -10,11 +10,11 @@ from urllib.parse import urlsplit
 import orjson
 import uvloop
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.runs.results import Figure, Outcome, cost, percentile
 from bench.scenarios.members import COMMAND_BYTES, Counter, leads_all, member, until
 from bench.scenarios.stage import Stage
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
 WORKLOAD = (
     "One write at a time is synced by a majority of three replicas: in one process, "

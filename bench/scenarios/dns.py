@@ -17,6 +17,8 @@ import dns.edns
 import dns.message
 import dns.rcode
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.ports import LOOPBACK
 from bench.load import cores
 from bench.load.meter import CpuMeter, wanted_s
 from bench.load.questions import ask
@@ -34,8 +36,6 @@ from bench.scenarios import filling
 from bench.scenarios.ratios import NO_LIMITS, per_core, rates
 from bench.scenarios.sides import OURS, Turns, cpu, fill, pace, rate, setting, told
 from bench.scenarios.stage import Stage
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.ports import LOOPBACK
 
 WORKLOAD = (
     "64 questions at a time over UDP, with changing cookies and letter case, for one "

@@ -6,12 +6,12 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from bench.launchers.http import ask
 from bench.load.cores import ALL
 from bench.peers import etcd
 from bench.peers.peer import Peer, Server, Setting
 from bench.peers.table import opened_one
 from bench.scenarios.kills import first_write_s
-from tests.support.processes.http import ask
 
 PUT = "/v3/kv/put"
 KEY = {"key": "cHJvYmU=", "value": "MQ=="}

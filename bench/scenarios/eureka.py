@@ -13,16 +13,16 @@ from contextlib import ExitStack
 
 import msgspec
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.eureka_server import DEFAULTS, SERVER, eureka_server
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from bench.peers import eureka_instances
 from bench.peers.processes import ports
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.sides import OURS
 from bench.scenarios.stage import Stage
-from tests.clients.eureka_server import DEFAULTS, SERVER, eureka_server
 from tests.clients.running import INSTALLED, Program
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 
 NAME = "eureka"
 WORKLOAD = (

@@ -3,13 +3,13 @@
 import time
 from collections.abc import Sequence
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.load import Load
 from bench.peers.peer import NotHere
 from bench.runs.results import Figure, Outcome, Sample, figure, percentile
 from bench.scenarios.etcd_failover import etcd_gap_s
 from bench.scenarios.kills import first_write_s
 from bench.scenarios.stage import Stage
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.load import Load
 
 NAME = "failover"
 WORKLOAD = (

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Sequence
 
+from bench.launchers.http import try_ask
 from bench.load.meter import CpuMeter
 from bench.load.run import as_sample, loads, numbers
 from bench.load.spec import Load
@@ -12,7 +13,6 @@ from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.sides import ALL_CORES, OURS, fill, setting
 from bench.scenarios.stage import Stage
-from tests.support.processes.http import try_ask
 
 NAME = "flood"
 WORKLOAD = (

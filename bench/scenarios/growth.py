@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.replica import ReplicaProcess
 from bench.load.cores import ALL, LOAD, SERVER, pin
 from bench.load.run import sample
 from bench.load.spec import Load
@@ -10,8 +12,6 @@ from bench.load.stream import Stream
 from bench.runs.results import Figure, Outcome, Sample, figure, ratio
 from bench.scenarios.filling import fill, read
 from bench.scenarios.stage import Stage
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.replica import ReplicaProcess
 
 NAME = "growth"
 WORKLOAD = (

@@ -9,6 +9,7 @@ from functools import partial
 
 import msgspec
 
+from bench.launchers.waiting import wait_until
 from bench.load.sockets import ask_all, try_ask
 from bench.load.stream import NUMBER
 from bench.peers import consul
@@ -18,7 +19,6 @@ from bench.runs.results import Outcome
 from bench.scenarios import beside
 from bench.scenarios.sides import Side, pace, writing
 from bench.scenarios.stage import Stage
-from tests.support.processes.waiting import wait_until
 
 NAME = "keys"
 WORKLOAD = (

@@ -4,7 +4,7 @@ import http.client
 import time
 from collections.abc import Mapping, Sequence
 
-from tests.support.processes.http import ask
+from bench.launchers.http import ask
 
 ASK_EVERY_S = 0.005
 ATTEMPT_S = 1.0

@@ -9,16 +9,16 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.sync import sync_process
+from bench.launchers.waiting import wait_until
 from bench.load.meter import cpu_s
 from bench.peers.ours import starting
 from bench.runs.results import Figure, Outcome, cost, figure
 from bench.scenarios import filling
 from bench.scenarios.stage import Stage
-from registry.catalog.syncs import REPORT_EACH_S
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.sync import sync_process
-from tests.support.processes.waiting import wait_until
+from registry.catalog.syncs.syncs import REPORT_EACH_S
 
 NAME = "link"
 WORKLOAD = (

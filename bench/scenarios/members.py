@@ -10,9 +10,6 @@ from random import SystemRandom
 from typing import NoReturn
 
 from cluster.config import ClusterConfig
-from cluster.links.no_links import NoLinks
-from cluster.links.settings import Address, LinkConfig, NoSecurity
-from cluster.links.tcp import TcpLinks
 from cluster.ports import Links, Surroundings
 from cluster.raft import library
 from cluster.replica import Replica
@@ -21,6 +18,9 @@ from cluster.status import Role
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.lock import prepare_directory
 from cluster.storage.thread import ThreadWorker
+from cluster.transport.no_links import NoLinks
+from cluster.transport.settings import Address, LinkConfig, NoSecurity
+from cluster.transport.tcp import TcpLinks
 
 READY_S = 20.0
 COMMAND_BYTES = 100

@@ -5,6 +5,7 @@ from functools import partial
 
 import msgspec
 
+from bench.launchers.waiting import wait_until
 from bench.load.fleet import Fleet, allow_all_files, fleet
 from bench.load.meter import wait_quiet
 from bench.peers import consul
@@ -16,7 +17,6 @@ from bench.scenarios import beside, population
 from bench.scenarios.filling import PER_SERVICE
 from bench.scenarios.sides import ALL_CORES, setting
 from bench.scenarios.stage import Stage
-from tests.support.processes.waiting import wait_until
 
 NAME = "platform-consul"
 WORKLOAD = (

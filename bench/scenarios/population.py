@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import msgspec
 import orjson
 
+from bench.launchers.releases import RELEASES
 from bench.load.answers import body_of
 from bench.load.cores import ALL
 from bench.load.fleet import SPARE_FILES, Fleet, Group, allow_all_files, group
@@ -23,7 +24,6 @@ from bench.runs.results import Figure, Sample, cost, figure
 from bench.scenarios.filling import PER_SERVICE, host
 from bench.scenarios.sides import OURS, setting
 from bench.scenarios.stage import Stage
-from tests.support.releases import RELEASES
 
 HEARTBEAT_S, QUICK_HEARTBEAT_S = 30.0, 2.0
 # As long as the round in which a replica writes down its callers, so each turn has one.

@@ -9,13 +9,13 @@ import time
 
 import uvloop
 
+from bench.launchers.ports import LOOPBACK
 from bench.runs.results import Outcome, figure
 from bench.scenarios.checked import services
 from bench.scenarios.stage import Stage
 from registry.health.networks import NetworkRules
 from registry.health.probes.prober import TableProber, tls_context
 from registry.ports import ProbeTarget
-from tests.support.processes.ports import LOOPBACK
 
 WORKLOAD = (
     "Health checks ask a service in another process: HTTP over a kept and over a new "

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import msgspec
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios import stall
 from bench.scenarios.filling import fill
 from bench.scenarios.stage import Stage
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 NAME = "recovery"
 WORKLOAD = (

@@ -8,6 +8,7 @@ them may become a command: what is well is known without the log. With
 
 import orjson
 
+from bench.launchers.http import ask, metric
 from bench.load.stream import request
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened
@@ -28,7 +29,6 @@ from bench.scenarios.sides import (
     told,
 )
 from bench.scenarios.stage import Stage
-from tests.support.processes.http import ask, metric
 
 NAME = "reports"
 WORKLOAD = (

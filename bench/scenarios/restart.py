@@ -7,14 +7,14 @@ from itertools import islice
 
 import uvloop
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import metric
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from bench.load import client
 from bench.runs.results import Outcome, cost, figure
 from bench.scenarios import large_catalog
 from bench.scenarios.stage import Stage
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import metric
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 WORKLOAD = (
     "Three replicas get 100,000 registrations over HTTP. One is killed and started, "

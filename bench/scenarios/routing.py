@@ -7,6 +7,8 @@ its queue. Breakers are disabled: nothing fails, and only the balancing is measu
 
 import orjson
 
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
 from bench.load import cores
 from bench.load.stream import request
 from bench.peers.peer import LONG_TTL_S, Peer
@@ -17,8 +19,6 @@ from bench.scenarios.caller import share_of
 from bench.scenarios.calling import Calls, take
 from bench.scenarios.sides import OURS, Turns, answer, cpu, p99_us, setting, told
 from bench.scenarios.stage import Stage
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
 
 NAME = "routing"
 WORKLOAD = (

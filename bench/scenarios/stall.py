@@ -16,8 +16,8 @@ from bench.runs.results import Outcome, cost
 from bench.scenarios import large_catalog
 from bench.scenarios.members import flood, member, until
 from bench.scenarios.stage import Stage
-from cluster.links.settings import Address
 from cluster.replica import Replica
+from cluster.transport.settings import Address
 from registry.catalog.machine import CatalogMachine
 from registry.node import garbage
 

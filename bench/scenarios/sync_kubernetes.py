@@ -8,15 +8,15 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+from bench.launchers.api_server import api_server
+from bench.launchers.http import ask
+from bench.launchers.namespace import Namespace
+from bench.launchers.sync import sync_process
+from bench.launchers.waiting import wait_until
 from bench.peers.ours import starting
 from bench.runs.results import Figure, Outcome, cost, figure, ratio
 from bench.scenarios.stage import Stage
-from tests.clients.api_server import api_server
-from tests.clients.namespace import Namespace
 from tests.clients.running import INSTALLED
-from tests.support.processes.http import ask
-from tests.support.processes.sync import sync_process
-from tests.support.processes.waiting import wait_until
 
 NAME = "sync-kubernetes"
 WORKLOAD = (

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from itertools import count
 
+from bench.launchers.waiting import wait_until
 from bench.load.answers import body_of
 from bench.load.sockets import ask, ask_all, try_ask
 from bench.load.stream import NUMBER
@@ -10,7 +11,6 @@ from bench.peers.clients import Client
 from bench.peers.peer import TEAM, Peer
 from bench.scenarios.filling import PER_SERVICE, host
 from bench.scenarios.stage import Stage
-from tests.support.processes.waiting import wait_until
 
 BEATING, QUICK_BEATING = 1_000, 64
 # Registrations of new instances are spread over these services.

@@ -14,8 +14,8 @@ from typing import Any, get_args
 
 import msgspec
 
-from registry.catalog.policy import Policy
-from registry.catalog.policy_history import Release
+from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy_history import Release
 from registry.model import (
     BreakerState,
     CheckFinding,
@@ -24,7 +24,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
-from registry.remote_names import is_remote
+from registry.names.remote_names import is_remote
 
 # What each schema brings. Operators read it before they finalize an upgrade.
 BRINGS = {
@@ -689,7 +689,7 @@ class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
 
     service: ServiceName
     span_ms: int
-    # See ``registry.services.versions.instance_rows``.
+    # See ``registry.traffic.instance_rows``.
     rows: bytes
     late_ms: int = 0
 

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 import msgspec
 
 from registry.model import ServiceName, Transition
-from registry.remote_names import is_remote
+from registry.names.remote_names import is_remote
 
 NEVER_SHIPPED = -1
 

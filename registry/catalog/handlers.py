@@ -17,20 +17,9 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from registry.addresses import host_port
-from registry.catalog import (
-    cause_texts,
-    event_log,
-    merging,
-    name_claims,
-    named_checks,
-    sync_handlers,
-)
-from registry.catalog.cause_kinds import (
-    SAID,
-    CauseKind,
-    kind_of,
-)
+from registry.catalog import event_log
+from registry.catalog.causes import cause_texts
+from registry.catalog.causes.cause_kinds import SAID, CauseKind, kind_of
 from registry.catalog.commands import (
     OWN_CHECKS,
     UNUSED_ID,
@@ -56,6 +45,8 @@ from registry.catalog.commands import (
     Undrain,
 )
 from registry.catalog.indexes import former_canonical_host
+from registry.catalog.instances import merging, name_claims, named_checks
+from registry.catalog.instances.tombstones import Gone, gone_of
 from registry.catalog.interning import shared_description, shared_seconds
 from registry.catalog.limits import (
     LINKS_SHARE,
@@ -63,8 +54,8 @@ from registry.catalog.limits import (
     MAX_OUTPUT_LENGTH,
 )
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policy import DEFAULT, max_ejected
-from registry.catalog.policy_history import NEVER_SET, PolicyChange
+from registry.catalog.policies.policy import DEFAULT, max_ejected
+from registry.catalog.policies.policy_history import NEVER_SET, PolicyChange
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
@@ -75,7 +66,7 @@ from registry.catalog.records import (
     key_of,
 )
 from registry.catalog.state import State
-from registry.catalog.tombstones import Gone, gone_of
+from registry.catalog.syncs import sync_handlers
 from registry.model import (
     CUT_OFF,
     MARK,
@@ -89,7 +80,8 @@ from registry.model import (
     Status,
 )
 from registry.model import Drain as DrainRecord
-from registry.remote_names import is_remote
+from registry.names.addresses import host_port
+from registry.names.remote_names import is_remote
 
 # How many registrations and drains one Forget removes: a millisecond or two.
 FORGOTTEN_AT_ONCE = 1_000

@@ -8,7 +8,6 @@ state that is no longer used, and leaves the rest inconsistent.
 from bisect import bisect_left, insort
 from collections.abc import Collection, ItemsView, Iterable, Iterator
 
-from registry.addresses import canonical_host
 from registry.catalog.commands import Key
 from registry.catalog.records import Service
 from registry.model import (
@@ -21,7 +20,8 @@ from registry.model import (
     ServiceName,
     Status,
 )
-from registry.remote_names import is_remote
+from registry.names.addresses import canonical_host
+from registry.names.remote_names import is_remote
 
 # An annotation: the id that a registration did not get, because a service of another
 # token had it. The key is stored in the log, so it never changes.

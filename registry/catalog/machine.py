@@ -12,15 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from registry.catalog import (
-    caller_handlers,
-    failing_over,
-    handlers,
-    outcomes,
-    snapshot,
-    state_handlers,
-    sync_handlers,
-)
+from registry.catalog import handlers, outcomes
 from registry.catalog.commands import (
     AnyCommand,
     Deregister,
@@ -59,12 +51,16 @@ from registry.catalog.commands import (
     decode,
 )
 from registry.catalog.event_log import CatalogEvent, EventLog
+from registry.catalog.failovers import failing_over
+from registry.catalog.instances.new_instances import is_register, register_new
 from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.new_instances import is_register, register_new
+from registry.catalog.outages import caller_handlers, state_handlers
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import When
 from registry.catalog.rules import rules_of
+from registry.catalog.snapshots import snapshot
 from registry.catalog.state import State
+from registry.catalog.syncs import sync_handlers
 from registry.catalog.views import Catalog
 from registry.model import ServiceName, Status
 

@@ -6,8 +6,8 @@ from heapq import heapify, heappop, heappush
 import msgspec
 
 from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.policy import Policy
-from registry.catalog.policy_history import PolicyChange
+from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy_history import PolicyChange
 from registry.model import (
     CUT_OFF,
     BreakerState,

@@ -46,15 +46,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.addresses import canonical_host, host_port
 from registry.catalog import event_log
-from registry.catalog.callers import Callers
-from registry.catalog.cause_kinds import (
-    EXPIRIES,
-    CauseKind,
-    kind_of,
-)
-from registry.catalog.cause_texts import (
+from registry.catalog.causes.cause_kinds import EXPIRIES, CauseKind, kind_of
+from registry.catalog.causes.cause_texts import (
     ALL_EXPIRED,
     DISPLACED,
     ELSEWHERE,
@@ -71,18 +65,9 @@ from registry.catalog.commands import (
     InstanceKey,
     Key,
 )
-from registry.catalog.declarations import Expectations, contact_in
-from registry.catalog.elections import (
-    ELECTED,
-    VACANT,
-    Election,
-    Elections,
-    LockEnd,
-    is_leader_tag,
-)
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
-from registry.catalog.failovers import Failovers
-from registry.catalog.history import History
+from registry.catalog.expiring import Lapsing
+from registry.catalog.failovers.failovers import Failovers
 from registry.catalog.indexes import (
     Addresses,
     Annotated,
@@ -91,11 +76,18 @@ from registry.catalog.indexes import (
     Substitutes,
     recount,
 )
-from registry.catalog.lapsing import Lapsing
-from registry.catalog.limits import Limits
-from registry.catalog.machines import Machines, matches, reach_of
-from registry.catalog.name_claims import NameClaims
-from registry.catalog.named_checks import (
+from registry.catalog.instances.elections import (
+    ELECTED,
+    VACANT,
+    Election,
+    Elections,
+    LockEnd,
+    is_leader_tag,
+)
+from registry.catalog.instances.history import History
+from registry.catalog.instances.machines import Machines, matches, reach_of
+from registry.catalog.instances.name_claims import NameClaims
+from registry.catalog.instances.named_checks import (
     CheckResults,
     Results,
     failing_probes,
@@ -105,8 +97,13 @@ from registry.catalog.named_checks import (
     starts_by_results,
     status_by_results,
 )
-from registry.catalog.outages import Outages
-from registry.catalog.policy_history import PolicyHistory
+from registry.catalog.instances.tombstones import Gone, GoneList, gone_of
+from registry.catalog.limits import Limits
+from registry.catalog.outages.callers import Callers
+from registry.catalog.outages.declarations import Expectations, contact_in
+from registry.catalog.outages.outages import Outages
+from registry.catalog.outages.setbacks import Setbacks
+from registry.catalog.policies.policy_history import PolicyHistory
 from registry.catalog.records import (
     POSITION_BITS,
     Crowd,
@@ -120,11 +117,9 @@ from registry.catalog.records import (
     is_machine,
     key_of,
 )
-from registry.catalog.reservations import Reservations
 from registry.catalog.rules import rules_of
-from registry.catalog.setbacks import Setbacks
-from registry.catalog.syncs import Syncs
-from registry.catalog.tombstones import Gone, GoneList, gone_of
+from registry.catalog.syncs.reservations import Reservations
+from registry.catalog.syncs.syncs import Syncs
 from registry.model import (
     COPY_MARK,
     MARK,
@@ -137,7 +132,8 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.remote_names import is_remote
+from registry.names.addresses import canonical_host, host_port
+from registry.names.remote_names import is_remote
 
 # How many renewals of a service are left to its next reader: a millisecond or two.
 MAX_UNSHOWN = 1_000

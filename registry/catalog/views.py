@@ -22,11 +22,23 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from heapq import nlargest
 from itertools import islice, takewhile
 
-from registry.addresses import canonical_host
-from registry.catalog.caller_handlers import missed_outage, outage_of
-from registry.catalog.callers import Callers
 from registry.catalog.commands import InstanceKey, Key, Register
-from registry.catalog.declarations import (
+from registry.catalog.expiring import Term
+from registry.catalog.failovers.failovers import Failover
+from registry.catalog.indexes import host_value
+from registry.catalog.instances.elections import Election
+from registry.catalog.instances.machines import names_of
+from registry.catalog.instances.name_claims import (
+    PORT,
+    SPELLING,
+    WITH_PORT,
+    NameClaims,
+    barred_by,
+)
+from registry.catalog.instances.tombstones import Gone
+from registry.catalog.outages.caller_handlers import missed_outage, outage_of
+from registry.catalog.outages.callers import Callers
+from registry.catalog.outages.declarations import (
     NO_CONTACT,
     Contact,
     Expectation,
@@ -34,22 +46,15 @@ from registry.catalog.declarations import (
     contact_in,
     newest_of,
 )
-from registry.catalog.elections import Election
-from registry.catalog.failovers import Failover
-from registry.catalog.indexes import host_value
-from registry.catalog.lapsing import Term
-from registry.catalog.machines import names_of
-from registry.catalog.name_claims import (
-    PORT,
-    SPELLING,
-    WITH_PORT,
-    NameClaims,
-    barred_by,
-)
-from registry.catalog.outages import Outage, Outages, ServiceState
+from registry.catalog.outages.outages import Outage, Outages, ServiceState
+from registry.catalog.outages.setbacks import Setbacks
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import DEFAULT, Policy
-from registry.catalog.policy_history import PolicyChange, PolicyHistory, Release
+from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.catalog.policies.policy_history import (
+    PolicyChange,
+    PolicyHistory,
+    Release,
+)
 from registry.catalog.records import (
     POSITION_BITS,
     Lease,
@@ -62,13 +67,11 @@ from registry.catalog.records import (
     is_machine,
     view_of,
 )
-from registry.catalog.reservations import Reservations
 from registry.catalog.rules import SchemaRules
-from registry.catalog.setbacks import Setbacks
 from registry.catalog.state import Bodies, State
-from registry.catalog.sync_handlers import must_wait, obstacle
-from registry.catalog.syncs import Syncs
-from registry.catalog.tombstones import Gone
+from registry.catalog.syncs.reservations import Reservations
+from registry.catalog.syncs.sync_handlers import must_wait, obstacle
+from registry.catalog.syncs.syncs import Syncs
 from registry.model import (
     BreakerState,
     CheckResult,
@@ -80,7 +83,8 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.remote_names import datacenter_of, is_remote, link_name
+from registry.names.addresses import canonical_host
+from registry.names.remote_names import datacenter_of, is_remote, link_name
 
 
 def is_panic(service: Service) -> bool:

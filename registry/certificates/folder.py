@@ -29,7 +29,7 @@ from registry.certificates.authority import (
     new_authority,
     sign,
 )
-from registry.texts.enumerations import listed
+from registry.wording.enumerations import listed
 
 CA_PEM, CA_KEY, OLD_KEY = "ca.pem", "ca.key", "old-ca.key"
 LOOPBACK = ("localhost", "127.0.0.1", "::1")

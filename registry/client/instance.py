@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.addresses import canonical_host, host_port
+from registry.names.addresses import canonical_host, host_port
 
 MetadataValue = str | int | float | bool
 

@@ -16,9 +16,9 @@ from typing import IO, Self
 
 import click
 
-from registry.commands.output import json_text, say
-from registry.texts.redaction import redact, redact_all
-from registry.texts.visible import visible
+from registry.commands.printing.output import json_text, say
+from registry.wording.redaction import redact, redact_all
+from registry.wording.visible import visible
 
 
 class Silence(StrEnum):

@@ -6,48 +6,48 @@ from typing import TYPE_CHECKING
 
 import click
 
-from registry.texts.redaction import redact
+from registry.wording.redaction import redact
 
 # The name of each command, and its ``module:variable`` in this package.
 COMMANDS = {
-    "breakers": "breakers:breakers",
-    "callers": "callers:callers",
-    "canary": "canary.command:canary",
-    "certificate": "certificate:certificate",
-    "chart-setup": "chart_setup:chart_setup",
-    "completion": "completion:completion",
-    "config": "configuration:config",
-    "deregister": "registrations:deregister",
-    "dev": "dev:dev",
-    "dismiss": "callers:dismiss",
-    "docs": "manual.command:docs",
-    "doctor": "doctor:doctor",
-    "drain": "registrations:drain",
-    "expect": "expect:expect",
-    "hana": "hana:hana",
-    "history": "services:history",
-    "import": "importing:import_",
-    "keygen": "keygen:keygen",
-    "lock": "lock:lock",
-    "locks": "locks:locks",
-    "machine": "machine:machine",
-    "member": "member:member",
-    "policy": "policy:policy",
-    "recover": "snapshot:recover",
-    "register": "registrations:register",
-    "route": "route:route",
-    "run": "run:run",
-    "serve": "serve:serve",
-    "services": "services:services",
-    "snapshot": "snapshot:snapshot",
-    "status": "status:status",
-    "sync": "syncing.command:sync",
-    "systemd": "systemd.command:systemd",
-    "token": "token:token",
-    "undrain": "registrations:undrain",
-    "upgrade": "upgrade:upgrade",
-    "watch": "watch:watch",
-    "why": "why:why",
+    "breakers": "change.breakers:breakers",
+    "callers": "look.callers:callers",
+    "canary": "change.canary.command:canary",
+    "certificate": "operate.certificate:certificate",
+    "chart-setup": "operate.chart_setup:chart_setup",
+    "completion": "get_started.completion:completion",
+    "config": "operate.configuration:config",
+    "deregister": "change.registrations:deregister",
+    "dev": "get_started.dev:dev",
+    "dismiss": "look.callers:dismiss",
+    "docs": "get_started.manual.command:docs",
+    "doctor": "diagnose.doctor.command:doctor",
+    "drain": "change.registrations:drain",
+    "expect": "change.expect:expect",
+    "hana": "operate.hana:hana",
+    "history": "look.services:history",
+    "import": "connect.importing:import_",
+    "keygen": "operate.keygen:keygen",
+    "lock": "connect.lock:lock",
+    "locks": "connect.locks:locks",
+    "machine": "change.machine:machine",
+    "member": "operate.member:member",
+    "policy": "change.policy:policy",
+    "recover": "operate.snapshot:recover",
+    "register": "change.registrations:register",
+    "route": "look.route:route",
+    "run": "connect.run:run",
+    "serve": "operate.serve:serve",
+    "services": "look.services:services",
+    "snapshot": "operate.snapshot:snapshot",
+    "status": "diagnose.status:status",
+    "sync": "connect.syncing.command:sync",
+    "systemd": "operate.systemd.command:systemd",
+    "token": "operate.token:token",
+    "undrain": "change.registrations:undrain",
+    "upgrade": "operate.upgrade:upgrade",
+    "watch": "look.watch:watch",
+    "why": "diagnose.why:why",
 }
 
 # The list of `registry --help`, by task. It has its own summaries, so that it imports
@@ -181,7 +181,7 @@ class _Commands(click.Group):
     ) -> click.UsageError:
         """Add the line that was probably meant."""
         # Imported here, as most lines are right.
-        from registry.commands.meant_line import meant_line
+        from registry.commands.arguments.meant_line import meant_line
 
         is_value_wrong = isinstance(error, click.BadParameter)
         if is_value_wrong and not isinstance(error, click.MissingParameter):

@@ -28,8 +28,13 @@ from registry.config.parsers import NO_LOGIN, in_home, parse_path, parse_text
 from registry.config.rules import complete, find_doubts, find_mistakes
 from registry.config.settings import Config, ConfigMistakes, Loaded
 from registry.config.table import BY_ENV, SECTIONS, SETTINGS, Setting, default_of
-from registry.texts.redaction import HIDDEN, is_secret_name, redact_address, redact_path
-from registry.texts.text_files import parse_json
+from registry.parsing.text_files import parse_json
+from registry.wording.redaction import (
+    HIDDEN,
+    is_secret_name,
+    redact_address,
+    redact_path,
+)
 
 DEFAULT_FILE = Path("config/service_registry.json")
 MAX_SHOWN_CHARS = 80

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 
 from registry.config.settings import Address
 from registry.health.networks import parse_network
-from registry.remote_names import DATACENTER_PATTERN
-from registry.texts import scalars
-from registry.texts.spelling import Names
+from registry.names.remote_names import DATACENTER_PATTERN
+from registry.parsing import scalars
+from registry.parsing.spelling import Names
 
 Parser = Callable[[object], object]
 

@@ -13,12 +13,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.config import hana
 from registry.config.env_values import is_quoted
 from registry.config.settings import Address, ClusterSettings, Config, TlsConfig
 from registry.config.table import BY_NAME, default_of, value_of
-from registry.texts.placeholders import placeholder_in
+from registry.names.addresses import canonical_host, is_loopback, is_wildcard
+from registry.parsing.placeholders import placeholder_in
 
 LONE_NODE_ID = "registry"
 MEMBER_COUNTS = (1, 3, 5)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from registry.remote_names import UNNAMED
+from registry.names.remote_names import UNNAMED
 
 
 class Address(NamedTuple):

@@ -14,8 +14,8 @@ import orjson
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from registry.catalog.cause_texts import BEFORE
-from registry.catalog.cause_wording import REWORDINGS
+from registry.catalog.causes.cause_texts import BEFORE
+from registry.catalog.causes.cause_wording import REWORDINGS
 from registry.errors import NotFound
 from registry.http.answers import is_unchanged
 

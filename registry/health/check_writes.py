@@ -7,19 +7,15 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from registry.catalog import cause_texts
-from registry.catalog.cause_kinds import (
-    FOUND_UNHEALTHY,
-    kind_of,
-)
+from registry.catalog.causes import cause_texts
+from registry.catalog.causes.cause_kinds import FOUND_UNHEALTHY, kind_of
 from registry.catalog.commands import InstanceKey, SetStatus
+from registry.catalog.instances.named_checks import failing_probes, is_change
 from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.catalog.named_checks import failing_probes, is_change
 from registry.catalog.records import Slot
 from registry.catalog.state import Bodies
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
-from registry.health.leases.heartbeats import HeartbeatBatcher, Renewed
 from registry.health.running_check import (
     Failing,
     RunningCheck,
@@ -27,6 +23,7 @@ from registry.health.running_check import (
     combined,
     stored_verdict,
 )
+from registry.leases.heartbeats import HeartbeatBatcher, Renewed
 from registry.model import Registration, Status
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue

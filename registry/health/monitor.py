@@ -28,19 +28,18 @@ from itertools import islice
 
 import structlog
 
-from registry.addresses import host_port
-from registry.catalog import cause_texts
-from registry.catalog.cause_kinds import (
+from registry.catalog.causes import cause_texts
+from registry.catalog.causes.cause_kinds import (
     FOUND_UNHEALTHY,
     SAID_UNHEALTHY,
     CauseKind,
     is_unreachable_from,
     kind_of,
 )
-from registry.catalog.cause_texts import CHECK_PASSED, with_check_id
+from registry.catalog.causes.cause_texts import CHECK_PASSED, with_check_id
 from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
+from registry.catalog.instances.named_checks import is_change
 from registry.catalog.machine import Listener
-from registry.catalog.named_checks import is_change
 from registry.catalog.records import Lease, Slot, is_machine
 from registry.health.check_writes import (
     CheckRenewals,
@@ -48,7 +47,6 @@ from registry.health.check_writes import (
     StatusChanges,
     failing_of,
 )
-from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.lenient_checks import LenientChecks
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.health.running_check import (
@@ -58,9 +56,10 @@ from registry.health.running_check import (
 )
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
-from registry.health.supervise import supervise
 from registry.health.thresholds import SOON_S, Action, Judgement, Step
+from registry.leases.heartbeats import HeartbeatBatcher
 from registry.model import Status
+from registry.names.addresses import host_port
 from registry.ports import (
     PartlyReachable,
     Prober,
@@ -68,6 +67,7 @@ from registry.ports import (
     ProbeTarget,
 )
 from registry.replication.context import ReplicaContext
+from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue
 
 # A delay is shortened by up to this share. It is never longer: an interval is a
@@ -76,7 +76,7 @@ JITTER = 0.05
 # Checks that begin later than this are reported. The alert RegistryChecksLate has the
 # same limit.
 LATE_S = 5.0
-# As in COMPLAINTS of ``registry.services.advice``.
+# As in COMPLAINTS of ``registry.diagnosis.advice``.
 CHECKS_LATE = "checks_late"
 CHECKS_INCONCLUSIVE = "checks_inconclusive"
 # A failing check stores another body at most so often: many bodies hold the time.

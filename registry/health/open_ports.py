@@ -18,10 +18,10 @@ from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
 from registry.health.plan import Plan
 from registry.health.scheduler import Scheduler
-from registry.health.supervise import supervise
 from registry.model import Registration
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
+from registry.replication.supervise import supervise
 
 # The time-out allows for one lost packet. It also decides how many hanging ports are
 # judged within a minute: about 2,000.

@@ -10,7 +10,7 @@ import msgspec
 
 from registry.model import Check, NamedCheck, OtherProbe, Registration
 from registry.ports import ProbeTarget
-from registry.texts.redaction import HIDDEN, has_hidden
+from registry.wording.redaction import HIDDEN, has_hidden
 
 # For the question to the other replicas and their answers, beside the time-out of their
 # probes.

@@ -9,15 +9,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from registry.catalog import cause_texts
-from registry.catalog.cause_kinds import (
-    SAID_UNHEALTHY,
-    kind_of,
-    names_check,
-)
+from registry.catalog.causes import cause_texts
+from registry.catalog.causes.cause_kinds import SAID_UNHEALTHY, kind_of, names_check
 from registry.catalog.commands import InstanceKey
+from registry.catalog.instances.named_checks import awaits_probe
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
-from registry.catalog.named_checks import awaits_probe
 from registry.catalog.records import Lease, Slot
 from registry.health.plan import Plan
 from registry.health.thresholds import Judgement

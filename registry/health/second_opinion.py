@@ -40,9 +40,9 @@ from registry.health.guarded_prober import GuardedProber
 from registry.health.open_ports import OpenPorts, needs_port_probe, port_plan
 from registry.health.plan import CheckSettings, plans_of
 from registry.health.running_check import RunningCheck
-from registry.health.supervise import supervise
 from registry.ports import Prober, ProbeResult
 from registry.replication.context import ReplicaContext
+from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue
 
 GATHER_S = 0.02

@@ -35,7 +35,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
-from registry.catalog import cause_texts
+from registry.catalog.causes import cause_texts
 from registry.health.plan import Plan
 from registry.model import Status
 

@@ -12,8 +12,8 @@ from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http_writer import StreamWriter
 from aiohttp.payload import Payload
 
+from registry.discovery.reads import Provenance
 from registry.http.request import PlainRequest, Request
-from registry.services.discovery import Provenance
 
 NODE_HEADER = "X-Registry-Node"
 INDEX_HEADER = "X-Registry-Index"

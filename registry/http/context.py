@@ -4,7 +4,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 
+from registry.callers.lookups import Lookups
 from registry.config.settings import Config
+from registry.diagnosis.new_cluster import NewCluster
+from registry.diagnosis.refusals import Refusals
+from registry.discovery.reads import PLAIN, Consistency, Discovery, Provenance
 from registry.errors import BodyTooLarge
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority, RequestQueues
@@ -15,13 +19,9 @@ from registry.http.reading.large_bodies import LargeBodies
 from registry.http.refusal_log import RefusalLog
 from registry.http.request import PlainRequest, Request
 from registry.http.watchers import Watchers
+from registry.registration.registrar import Registrar
+from registry.registration.short_ids import ShortIds
 from registry.replication.context import ReplicaContext
-from registry.services.callers.lookups import Lookups
-from registry.services.discovery import PLAIN, Consistency, Discovery, Provenance
-from registry.services.new_cluster import NewCluster
-from registry.services.refusals import Refusals
-from registry.services.registration import Registrar
-from registry.services.short_ids import ShortIds
 from registry.telemetry.metrics import Metrics
 
 

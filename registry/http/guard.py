@@ -14,6 +14,7 @@ from math import ceil
 import msgspec
 from aiohttp import web
 
+from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     NotPermitted,
     RegistryError,
@@ -34,8 +35,7 @@ from registry.http.mounts import Mount, Route, RouteHandler
 from registry.http.request import Caller, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
-from registry.services.discovery import CONSISTENT
-from registry.services.linked import refuse_copy
+from registry.syncs.linked import refuse_copy
 
 
 class Judged(msgspec.Struct, frozen=True):

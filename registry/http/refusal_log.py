@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 import structlog
 
-from registry.addresses import canonical_host
+from registry.diagnosis.new_cluster import NewCluster
+from registry.diagnosis.refusals import Refusal, Refusals, Warned
 from registry.errors import (
     IndexUnknownHistory,
     KeysMissing,
@@ -17,9 +18,8 @@ from registry.errors import (
 from registry.http.answers import UNMATCHED, route_template
 from registry.http.reading import parse
 from registry.http.request import Request
+from registry.names.addresses import canonical_host
 from registry.ports import Clock
-from registry.services.new_cluster import NewCluster
-from registry.services.refusals import Refusal, Refusals, Warned
 from registry.telemetry.metrics import Metrics
 
 _READS = frozenset(("GET", "HEAD", "OPTIONS"))

@@ -11,8 +11,8 @@ from aiohttp import web
 from multidict import CIMultiDictProxy, MultiDictProxy
 from yarl import URL
 
-from registry.health.leases.patience import Pace, Sender
-from registry.services.callers.lookups import Seen
+from registry.callers.lookups import Seen
+from registry.leases.batch_delay import Pace, Sender
 
 NO_QUERY = URL().query
 

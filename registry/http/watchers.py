@@ -13,6 +13,8 @@ from typing import NamedTuple, TypeVar, cast
 
 from aiohttp import web
 
+from registry.callers.lookups import Seen
+from registry.discovery.watch import LATE_WAIT_S
 from registry.errors import TooManyWatchers
 from registry.http.answers import Held
 from registry.http.connections.connection import (
@@ -23,8 +25,6 @@ from registry.http.connections.connection import (
 from registry.http.connections.request_queue import wait_for_turn
 from registry.http.connections.turn_queue import TurnQueue
 from registry.http.request import ASKED, Request, seen_in
-from registry.services.callers.lookups import Seen
-from registry.services.watch import LATE_WAIT_S
 
 # The share of a replica's connections that watchers may hold.
 WATCHERS_SHARE = 0.75

@@ -1,1 +1,1 @@
-"""Keys and sessions: a second pure state machine, on the same log as the catalog."""
+"""The use cases of keys and sessions: write, read what is current, and watch."""

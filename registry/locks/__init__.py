@@ -1,1 +1,1 @@
-"""Our own locks and elections. They are sessions, in a store of their own. Pure."""
+"""Locks and elections: takes, renews, releases and watches them for clients."""

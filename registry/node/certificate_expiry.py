@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 
 import structlog
 
-from cluster.links.lifetimes import Lifetime
+from cluster.transport.lifetimes import Lifetime
 
 # The ports that certificates are for.
 HTTP, RAFT = "http", "raft"

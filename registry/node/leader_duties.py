@@ -15,20 +15,20 @@ from functools import partial
 
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
-from registry.health.leases.apply_times import ApplyTimes
-from registry.health.leases.clock import LeaseClock
-from registry.health.leases.clock_feed import EACH_S, LeaseClockFeed
-from registry.health.leases.expiry import LeaseExpiry
-from registry.health.leases.heartbeats import HeartbeatBatcher
-from registry.health.leases.lapses import Lapses
-from registry.health.leases.locks import LockExpiry
-from registry.health.leases.sessions import SessionExpiry
 from registry.health.monitor import HealthMonitor
 from registry.health.open_ports import OpenPorts
 from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
 from registry.health.silent_syncs import SilentSyncs
+from registry.leases.apply_times import ApplyTimes
+from registry.leases.clock import LeaseClock
+from registry.leases.clock_feed import EACH_S, LeaseClockFeed
+from registry.leases.expiry import LeaseExpiry
+from registry.leases.heartbeats import HeartbeatBatcher
+from registry.leases.record_expiry import Lapses
+from registry.leases.sessions.expiry import SessionExpiry
+from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.ports import Prober
 from registry.protocols import machine_of
 from registry.replication.context import ReplicaContext

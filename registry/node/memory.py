@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cluster.config import Limits
-from registry.keys.limits import MIB
+from registry.keys.state.limits import MIB
 
 # What a replica needs without keys, and what a full store adds:
 # docs/operations/sizing.md.

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import structlog
 
-from registry.memory_budget import Figures, MemoryBudget, Worth
+from registry.budgets.memory_budget import Figures, MemoryBudget, Worth
+from registry.canaries.verdicts.comparisons import is_running
 from registry.replication.context import ReplicaContext
-from registry.services.callers.traffic import TrafficMeter
-from registry.services.versions.comparisons import is_running
+from registry.traffic.meter import TrafficMeter
 
 # The reserve must take what a busy replica adds in this time.
 LOOK_EACH_S = 0.2

@@ -23,17 +23,24 @@ from uuid import uuid4
 import structlog
 
 from cluster.errors import DiskCorrupt, StartRefused
+from registry.budgets.pacer import Pacer
+from registry.callers.reporter import CallerReporter
+from registry.canaries.versions import Versions
 from registry.catalog.commands import SCHEMA
 from registry.config.rules import with_http_port
 from registry.config.settings import ADMIN_SOCKET, Config
 from registry.config.table import in_force
+from registry.diagnosis.refusals import Refusals
+from registry.diagnosis.why.explainer import Why
+from registry.discovery.reads import Discovery
+from registry.discovery.watch import Watch
 from registry.health.probes import KINDS
 from registry.health.probes.prober import available
-from registry.health.supervise import supervise
 from registry.http.connections.aiohttp_private import check_aiohttp
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
 from registry.kubernetes.pod import Pod
+from registry.machines.left_machines import LeftMachines
 from registry.model import Status
 from registry.node import garbage, health_checks, log_shipping, systemd
 from registry.node.certificate_expiry import RAFT
@@ -47,31 +54,24 @@ from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
 from registry.node.signals import Signals
 from registry.node.tls_and_tokens import Protection
-from registry.pacer import Pacer
 from registry.ports import ClusterView, Vitals
 from registry.protocols import PROTOCOLS, known_ids
 from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
+from registry.registration.drains import Drains
+from registry.registration.registrar import CheckRules, Registrar, Settings, service_ids
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
 from registry.replication.readiness import reasons
-from registry.services.callers.reporter import CallerReporter
-from registry.services.callers.traffic import TrafficMeter
-from registry.services.discovery import Discovery
-from registry.services.drains import Drains
-from registry.services.left_machines import LeftMachines
-from registry.services.refusals import Refusals
-from registry.services.registration import CheckRules, Registrar, Settings, service_ids
-from registry.services.versions.answers import Versions
-from registry.services.watch import Watch
-from registry.services.why import Why
+from registry.replication.supervise import supervise
 from registry.telemetry import logs
 from registry.telemetry.activity import Activity
 from registry.telemetry.catalog_events import CatalogEventLogger
 from registry.telemetry.metrics import Metrics
 from registry.telemetry.sinks.shipper import Shipper
+from registry.traffic.meter import TrafficMeter
 from registry.version import VERSION
 
 EXIT_OK = 0

@@ -16,19 +16,6 @@ import structlog
 
 from cluster.config import ClusterConfig
 from cluster.errors import StartRefused
-from cluster.links.credentials import Credentials
-from cluster.links.keys import read_key_file
-from cluster.links.no_links import NoLinks
-from cluster.links.settings import (
-    LinkConfig,
-    NoSecurity,
-    Security,
-    SharedKeys,
-    Tls,
-    TlsAndKey,
-)
-from cluster.links.tcp import TcpLinks
-from cluster.links.verdicts import EXPIRED
 from cluster.ports import Surroundings
 from cluster.raft import library
 from cluster.replica import Replica
@@ -36,9 +23,22 @@ from cluster.status import Condition
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.lock import DirectoryLock, prepare_directory
 from cluster.storage.thread import ThreadWorker
-from registry.addresses import canonical_host, is_loopback
+from cluster.transport.credentials import Credentials
+from cluster.transport.keys import read_key_file
+from cluster.transport.no_links import NoLinks
+from cluster.transport.settings import (
+    LinkConfig,
+    NoSecurity,
+    Security,
+    SharedKeys,
+    Tls,
+    TlsAndKey,
+)
+from cluster.transport.tcp import TcpLinks
+from cluster.transport.verdicts import EXPIRED
 from registry.catalog.commands import SCHEMA
 from registry.config.settings import ClusterSettings, Config
+from registry.names.addresses import canonical_host, is_loopback
 from registry.node import memory
 from registry.replication.state_machine import ReplicatedCatalog, may_be_large
 from registry.telemetry import logs
@@ -81,7 +81,7 @@ ERRORS = frozenset(
     }
 )
 
-# As in COMPLAINTS of ``registry.services.advice``.
+# As in COMPLAINTS of ``registry.diagnosis.advice``.
 RAFT_FILES_INVALID = "raft_files_invalid"
 RAFT_FILES_UNCHECKED = "raft_files_unchecked"
 RAFT_CERTIFICATE_REFUSED = "raft_certificate_refused"

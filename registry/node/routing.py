@@ -10,6 +10,7 @@ This module does not know the cluster, so the simulation uses it, too.
 import asyncio
 from collections.abc import Callable
 
+from registry.canaries.keeper import SplitKeeper
 from registry.catalog.commands import Key
 from registry.replication.context import ReplicaContext
 from registry.routing.breakers.control import BreakerControl
@@ -21,8 +22,7 @@ from registry.routing.picks.picker import Picker
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from registry.routing.policies.policies import Policies
-from registry.routing.releases.keeper import SplitKeeper
-from registry.services.versions.counter import CallCounter
+from registry.traffic.counter import CallCounter
 
 
 class Routing:

@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 import msgspec
 import structlog
 
-from cluster.links.lifetimes import lifetime_in
-from registry.addresses import is_loopback
+from cluster.transport.lifetimes import lifetime_in
 from registry.config.settings import Address, AuthConfig, Config, TlsConfig
 from registry.http.access.as_a_client import NO_FLAWS
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
 from registry.http.access.token_file import files_in, read_tokens
+from registry.names.addresses import is_loopback
 from registry.node.certificate_expiry import HTTP, CertificateExpiry
 
 CHECK_EVERY_S = 1.0

@@ -4,30 +4,30 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 
+from registry.canaries.versions import Versions
+from registry.diagnosis.why.explainer import Why
+from registry.discovery.watch import Watch
 from registry.http.access.certificates import Certificates
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount
+from registry.keys.barriers import SharedBarriers
+from registry.keys.old_values import OldValues
+from registry.keys.usage import KeyMeter
+from registry.keys.watches import KeyWatches
+from registry.keys.writes import KeyWrites
+from registry.locks.requests import Locks
+from registry.locks.usage import LockMeter
+from registry.locks.watches import LockWatches
 from registry.ports import Operated, Vitals
 from registry.protocols.host_addresses import HostAddresses
+from registry.registration.drains import Drains
 from registry.routing.breakers.control import BreakerControl
 from registry.routing.outcomes.reports import Reports
 from registry.routing.picks.picker import Picker
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.policies.policies import Policies
-from registry.services.callers.traffic import TrafficMeter
-from registry.services.drains import Drains
-from registry.services.keys.barriers import SharedBarriers
-from registry.services.keys.old_values import OldValues
-from registry.services.keys.usage import KeyMeter
-from registry.services.keys.watches import KeyWatches
-from registry.services.keys.writes import KeyWrites
-from registry.services.lock_usage import LockMeter
-from registry.services.lock_watches import LockWatches
-from registry.services.locks import Locks
-from registry.services.versions.answers import Versions
-from registry.services.watch import Watch
-from registry.services.why import Why
 from registry.telemetry.activity import Activity
+from registry.traffic.meter import TrafficMeter
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -14,7 +14,6 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from registry.addresses import canonical_host
 from registry.catalog import limits
 from registry.catalog.views import Catalog
 from registry.fields import invalid
@@ -29,7 +28,8 @@ from registry.model import (
     Registration,
     RegistrationRequest,
 )
-from registry.texts.redaction import (
+from registry.names.addresses import canonical_host
+from registry.wording.redaction import (
     HIDDEN,
     has_hidden,
     is_secret_header,

@@ -23,16 +23,16 @@ from typing import Protocol
 
 import structlog
 
-from registry.addresses import canonical_host
+from registry.budgets.pacer import Pacer
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
 from registry.health.networks import NetworkRules
 from registry.health.probes.causes import NAME_NOT_FOUND, NotReached
 from registry.health.probes.resolver import Resolver
-from registry.pacer import Pacer
+from registry.names.addresses import canonical_host
+from registry.names.remote_names import remote_name
 from registry.protocols.catalog_scan import CatalogScan
-from registry.remote_names import remote_name
 
 # The pause between two rounds of look-ups.
 REFRESH_S = 1.0

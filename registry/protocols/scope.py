@@ -12,7 +12,7 @@ import os
 from collections.abc import Callable
 
 from registry.catalog.indexes import STANDS_FOR, stands_for
-from registry.catalog.tombstones import Gone
+from registry.catalog.instances.tombstones import Gone
 from registry.catalog.views import Catalog
 from registry.model import Registration, ServiceId
 

@@ -4,12 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
+from registry.budgets.pacer import Pacer
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Outcome
 from registry.catalog.views import Catalog
-from registry.keys.machine import KeysMachine
-from registry.locks.machine import LocksMachine
-from registry.pacer import Pacer
+from registry.keys.state.machine import KeysMachine
+from registry.locks.state.machine import LocksMachine
 from registry.ports import Clock, ClusterView, DutyObserver, RoutingObserver
 from registry.replication.proposals import Proposable, Proposals
 

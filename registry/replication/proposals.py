@@ -14,8 +14,8 @@ from registry.catalog.commands import SCHEMA, AnyCommand, needing
 from registry.catalog.outcomes import Code, Outcome, decode
 from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import RegistryError
-from registry.keys.commands import AnyKeyCommand
-from registry.locks.commands import AnyLockCommand
+from registry.keys.state.commands import AnyKeyCommand
+from registry.locks.state.commands import AnyLockCommand
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
 from registry.replication.readiness import is_leader_silent
 

@@ -2,7 +2,7 @@
 
 The catalog compares addresses by value from then on, so nothing new needs this. What
 was registered before in another spelling is moved by the log, some at a time
-(`registry/catalog/merging.py`). The same holds for the state of an older snapshot.
+(`catalog/instances/merging.py`). The same holds for the state of an older snapshot.
 """
 
 import asyncio
@@ -11,7 +11,7 @@ from itertools import chain
 import structlog
 
 from registry.catalog.commands import Key, Respell
-from registry.catalog.merging import canonical
+from registry.catalog.instances.merging import canonical
 from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
 

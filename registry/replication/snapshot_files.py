@@ -25,8 +25,8 @@ from cluster.storage.snapshot_file import (
     verify,
 )
 from cluster.storage.synced_writer import SyncedWriter
-from registry.catalog import snapshot
 from registry.catalog.commands import SCHEMA
+from registry.catalog.snapshots import snapshot
 from registry.replication.state_machine import ReplicatedCatalog
 
 USE_NEWER = "Use `registry` in the version of the replicas that it came from"

@@ -8,16 +8,16 @@ from itertools import chain
 
 from cluster.offline import RESTORED_BEYOND
 from cluster.state_machine import POSITIONS_PER_INDEX, UnknownCommand
-from registry.catalog import snapshot as catalog_snapshot
 from registry.catalog.commands import KEYS, UnknownCommandError
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.machine import CatalogMachine
-from registry.keys import snapshot as keys_snapshot
-from registry.keys.commands import TYPE_OFFSET, TYPE_PREFIX
-from registry.keys.limits import KEY_LIMITS, KeyLimits
-from registry.keys.machine import KeysMachine
-from registry.locks.commands import TYPE_PREFIX as LOCKS_PREFIX
-from registry.locks.machine import LocksMachine, check_elections
+from registry.catalog.snapshots import snapshot as catalog_snapshot
+from registry.keys.state import snapshot as keys_snapshot
+from registry.keys.state.commands import TYPE_OFFSET, TYPE_PREFIX
+from registry.keys.state.limits import KEY_LIMITS, KeyLimits
+from registry.keys.state.machine import KeysMachine
+from registry.locks.state.commands import TYPE_PREFIX as LOCKS_PREFIX
+from registry.locks.state.machine import LocksMachine, check_elections
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:

@@ -22,7 +22,7 @@ from typing import Protocol
 from registry.balancing import POLICIES
 from registry.balancing.policy import BalancingPolicy, Candidate, Pool
 from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.policy import DEFAULT, Policy, ZoneUse
+from registry.catalog.policies.policy import DEFAULT, Policy, ZoneUse
 from registry.catalog.records import ServiceView, instance_key, key_of
 from registry.model import Instance
 from registry.selection.routes import Part, RouteTable, subset_of

@@ -11,9 +11,9 @@ from itertools import accumulate, pairwise
 from struct import Struct
 from typing import NamedTuple
 
-from registry.catalog.elections import LEADER
-from registry.catalog.policy import Route, Subset, attribute_name
-from registry.remote_names import is_remote
+from registry.catalog.instances.elections import LEADER
+from registry.catalog.policies.policy import Route, Subset, attribute_name
+from registry.names.remote_names import is_remote
 
 # Splits are exact to a thousandth of a percent.
 _POINTS = 100_000

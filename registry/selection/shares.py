@@ -7,8 +7,8 @@ calls go that a split means for a version without instances.
 from collections import defaultdict
 from collections.abc import Sequence
 
-from registry.catalog.policy import Policy, Subset
-from registry.catalog.policy_history import default_route
+from registry.catalog.policies.policy import Policy, Subset
+from registry.catalog.policies.policy_history import default_route
 from registry.catalog.records import ServiceView, view_of
 from registry.model import Instance, Registration, ServiceName
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools

@@ -9,7 +9,7 @@ step has a name, which the answers show as the reason why an instance was left o
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from registry.catalog.policy import Route, Subset
+from registry.catalog.policies.policy import Route, Subset
 from registry.model import BreakerState, Instance, MetadataValue, Registration, Status
 
 # The reasons, besides a status and the state of a breaker.

@@ -16,7 +16,7 @@ from hashlib import sha1
 
 import structlog
 
-from registry.addresses import host_port
+from registry.budgets.pacer import SLICE
 from registry.catalog import event_log
 from registry.catalog.commands import Shipped
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
@@ -24,7 +24,7 @@ from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.model import BreakerState, Status
-from registry.pacer import SLICE
+from registry.names.addresses import host_port
 from registry.replication.context import ReplicaContext
 from registry.telemetry import logs
 

@@ -19,8 +19,8 @@ from prometheus_client.core import (
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from registry.budgets.pacer import Lane
 from registry.catalog.views import Catalog
-from registry.pacer import Lane
 from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_new_cluster
 from registry.telemetry import logs

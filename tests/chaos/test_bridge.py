@@ -5,16 +5,16 @@ from collections.abc import Iterator
 
 import pytest
 
+from bench.launchers.deadlines import ELECTION, expect_within, note_missed_deadline
+from bench.launchers.load import Load
 from tests.programs.chaos.beds.containers import ContainerBed, container_bed
 from tests.support.bed_questions import leader_of, others, write
 from tests.support.container_asking import (
     SERVICE,
     keep,
 )
-from tests.support.deadlines import ELECTION, expect_within, note_missed_deadline
 from tests.support.processes.background import Background
 from tests.support.processes.duties import listed
-from tests.support.processes.load import Load
 
 pytestmark = pytest.mark.docker
 

@@ -6,6 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import metric, try_ask
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.bed import BedFailed
 from tests.programs.chaos.beds import container_engine
 from tests.programs.chaos.beds.container_ground import RUNS_AS
@@ -16,11 +19,8 @@ from tests.support.container_asking import (
     keep,
     leads_among,
 )
-from tests.support.deadlines import expect_within
 from tests.support.processes.background import Background
 from tests.support.processes.duties import listed, register, wait_listed
-from tests.support.processes.http import metric, try_ask
-from tests.support.processes.waiting import wait_until
 from tests.support.services.small import SmallServices
 
 pytestmark = [

@@ -5,6 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
+from bench.launchers.http import try_ask
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.bed import Bed
 from tests.programs.chaos.beds.containers import ContainerBed
 from tests.support.bed_questions import leader_of, others, write
@@ -15,8 +17,6 @@ from tests.support.container_asking import (
     members,
 )
 from tests.support.processes.duties import listed
-from tests.support.processes.http import try_ask
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [
     pytest.mark.docker,

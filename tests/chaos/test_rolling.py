@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.beds import container_engine
 from tests.programs.chaos.beds.containers import ContainerBed
 from tests.programs.chaos.rolling import WRITES, rolling
 from tests.support.processes import newer_registry
 from tests.support.processes.duties import register
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 

@@ -6,11 +6,11 @@ from collections.abc import Callable, Mapping, Sequence
 
 import orjson
 
+from bench.launchers.http import ask
+from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, TRIES
 from registry.http.access import token_file
 from tests.clients.site import PROMISED_S, Site
 from tests.support.pages import replaced, steps
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, TRIES
 
 PAGE = "docs/guides/keys-programs.md"
 # Long enough for a program to act on an answer that it should not have got.

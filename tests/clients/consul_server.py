@@ -5,10 +5,10 @@ from pathlib import Path
 
 import orjson
 
+from bench.launchers.http import try_ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
 from tests.clients.running import Program
-from tests.support.processes.http import try_ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 
 def start_consul(

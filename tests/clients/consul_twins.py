@@ -17,14 +17,14 @@ from urllib.parse import quote, urlencode, urlsplit
 import orjson
 import pytest
 
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.waiting import PATIENCE_S
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.consul_server import start_consul
 from tests.clients.running import installed
-from tests.integration.links.certificates import Authority
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.waiting import PATIENCE_S
 
 NODE = "here"
 NO_SESSION = "11111111-2222-3333-4444-555555555555"

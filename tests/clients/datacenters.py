@@ -11,14 +11,14 @@ import sys
 import threading
 from contextlib import ExitStack, contextmanager
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import LOOK_EVERY_S
 from tests.clients.running import Program
 from tests.clients.site import Shop
 from tests.support.machine.lan import lan
 from tests.support.pages import TOP
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import LOOK_EVERY_S
 
 ADDRESSES = {"east": "10.77.0.1", "west": "10.77.0.2"}
 ONE_WAY_MS = 50

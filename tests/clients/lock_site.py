@@ -8,17 +8,17 @@ from collections.abc import Callable
 import orjson
 import pytest
 
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask, try_ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
 from tests.clients.running import END_S, on_path
 from tests.clients.site import Site
-from tests.integration.links.certificates import Authority
 from tests.programs.chaos.beds.relay import Relays
 from tests.support.pages import replaced, steps
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import ask, try_ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 PAGE = "docs/guides/keys-programs.md"
 SHOWN_CA_FILE = "/etc/ssl/registry-ca.pem"

@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import yaml
 
+from bench.launchers.http import try_ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from tests.clients.lock_site import LockSite
 from tests.clients.running import END_S, SOURCES, installed
-from tests.support.processes.http import try_ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 # Patroni takes no shorter ttl, and wants loop_wait + 2 * retry_timeout to fit into it.
 # With this long retry_timeout, a cut-off primary takes writes for over half of the ttl.

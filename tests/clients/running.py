@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.ports import LOOPBACK
 from tests.support.pages import TOP
-from tests.support.processes.ports import LOOPBACK
 
 INSTALLED = TOP / ".venv" / "clients"
 SOURCES = Path(__file__).parent / "programs"

@@ -17,21 +17,16 @@ from typing import Self
 
 import pytest
 
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import Reply, ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, at_best_s, wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.running import Program
-from tests.integration.links.certificates import Authority
-from tests.support.deadlines import expect_within
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import Reply, ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import (
-    LOOK_EVERY_S,
-    PATIENCE_S,
-    at_best_s,
-    wait_until,
-)
 
 PAGE = "docs/guides/consul-clients.md"
 # Of the TTL checks on that page.

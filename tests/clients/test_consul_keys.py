@@ -7,7 +7,8 @@ from pathlib import Path
 import orjson
 import pytest
 
-from registry.keys.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
+from bench.launchers.waiting import wait_until
+from registry.keys.state.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from tests.clients.consul_twins import (
     NO_SESSION,
     Sent,
@@ -20,7 +21,6 @@ from tests.clients.consul_twins import (
 from tests.clients.key_histories import ALL_KEYS, History
 from tests.clients.running import SOURCES, Program, installed
 from tests.support.examples import ALL_EXAMPLES
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.gate]
 

@@ -8,11 +8,11 @@ from itertools import accumulate, count
 import orjson
 import pytest
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.waiting import TRIES, at_best_s, wait_until
 from tests.clients.lock_site import BALANCER_S, LockSite
 from tests.clients.running import SOURCES, Program, installed
 from tests.clients.site import PROMISED_S
-from tests.support.deadlines import expect_within
-from tests.support.processes.waiting import TRIES, at_best_s, wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -9,15 +9,15 @@ from pathlib import Path
 import orjson
 import pytest
 
+from bench.launchers.certificates import Authority
+from bench.launchers.replica import COMMAND, ReplicaProcess
+from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.running import Program, installed
 from tests.clients.site import PAGE
-from tests.integration.links.certificates import Authority
 from tests.support.machine.lan import Host, lan
 from tests.support.pages import block_with, replaced
-from tests.support.processes.replica import COMMAND, ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

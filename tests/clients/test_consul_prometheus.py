@@ -3,12 +3,12 @@
 import orjson
 import pytest
 
+from bench.launchers.http import try_ask
+from bench.launchers.ports import LOOPBACK
 from registry.http.access.grants import Right
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site
 from tests.support.pages import block_with, replaced
-from tests.support.processes.http import try_ask
-from tests.support.processes.ports import LOOPBACK
 
 pytestmark = pytest.mark.clients
 

@@ -22,13 +22,13 @@ import httpx
 import orjson
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts, reserved_port
+from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
 from registry.protocols.consul.durations import duration
 from tests.clients.consul_server import start_consul
 from tests.clients.running import END_S, installed
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts, reserved_port
-from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.clients
 

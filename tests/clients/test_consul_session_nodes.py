@@ -8,12 +8,12 @@ from typing import Any
 import orjson
 import pytest
 
+from bench.launchers.certificates import Authority
+from bench.launchers.replica import COMMAND, ReplicaProcess
+from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
 from tests.clients.running import Program, installed
-from tests.integration.links.certificates import Authority
 from tests.support.machine.lan import lan
-from tests.support.processes.replica import COMMAND, ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -2,13 +2,13 @@
 
 import pytest
 
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
 from tests.clients.running import SPRING_START_S, Program, installed, spring_command
 from tests.clients.site import TTL_S, Site, answering
 from tests.support.pages import block_with, replaced
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.heavy]
 

@@ -4,13 +4,13 @@ import orjson
 import pytest
 import yaml
 
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
 from tests.clients.running import installed
 from tests.clients.site import PAGE, Site, answering
 from tests.clients.traefik import OFFLINE, default_certificate
 from tests.support.pages import block_with, replaced
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -8,6 +8,9 @@ import orjson
 import pytest
 import yaml
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import at_best_s, wait_until
 from registry.client import Registry, RegistryError
 from tests.clients import xds_callers
 from tests.clients.datacenters import (
@@ -21,10 +24,7 @@ from tests.clients.datacenters import (
 from tests.clients.running import SPRING_START_S, installed, on_path, spring_command
 from tests.clients.site import CALLS, PAGE, answering
 from tests.clients.traefik import OFFLINE, default_certificate
-from tests.support.deadlines import expect_within
 from tests.support.pages import Shell, block_with, replaced
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import at_best_s, wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.realtime, pytest.mark.heavy]
 

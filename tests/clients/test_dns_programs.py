@@ -14,17 +14,17 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import END_S, ReplicaProcess
+from bench.launchers.waiting import LOOK_EVERY_S, at_best_s, wait_until
 from tests.clients.running import on_path
 from tests.clients.site import Shop
-from tests.support.deadlines import expect_within
 from tests.support.figures import FIGURE
 from tests.support.pages import block_with, replaced
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import END_S, ReplicaProcess
-from tests.support.processes.waiting import LOOK_EVERY_S, at_best_s, wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.gate]
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.http import metric
+from bench.launchers.waiting import wait_until
 from registry.protocols.xds.rest import SENT_UNTIL_REJECTED
 from tests.clients.xds_callers import TRANSPORTS, Envoy, envoy_config
 from tests.clients.xds_site import REJECTED, REJECTIONS, XdsSite
-from tests.support.processes.http import metric
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -15,14 +15,14 @@ from typing import ClassVar
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
 from tests.clients.running import END_S, Program, installed, spring_command
 from tests.clients.site import Site, Uses, answering
 from tests.support.pages import Shell, block_with, replaced
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

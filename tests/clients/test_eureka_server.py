@@ -6,12 +6,17 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.clients.eureka_server import SERVER, eureka_server
+from bench.launchers.eureka_server import SERVER, eureka_server
+from bench.launchers.http import ask
 from tests.clients.running import installed
 from tests.clients.site import Site
-from tests.integration.eureka.reading.replicas import instances_of
-from tests.integration.eureka.writing.fields import GIVEN_BACK, IDS, NO_ID, TOLERATED
-from tests.support.processes.http import ask
+from tests.integration.registry.protocols.eureka.reading.replicas import instances_of
+from tests.integration.registry.protocols.eureka.writing.fields import (
+    GIVEN_BACK,
+    IDS,
+    NO_ID,
+    TOLERATED,
+)
 
 pytestmark = pytest.mark.clients
 

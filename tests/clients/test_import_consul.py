@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.replica import environment
+from bench.launchers.waiting import wait_until
 from tests.clients.consul_server import start_consul
 from tests.clients.running import installed
 from tests.clients.site import Site
 from tests.support.pages import TOP
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.replica import environment
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

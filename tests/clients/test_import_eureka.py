@@ -6,15 +6,15 @@ import sys
 
 import pytest
 
-from tests.clients.eureka_server import SERVER, eureka_server
+from bench.launchers.cluster import process_cluster
+from bench.launchers.eureka_server import SERVER, eureka_server
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from tests.clients.running import Program, installed
 from tests.clients.site import Site
 from tests.support.pages import TOP
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.signals import heard
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 import orjson
 import pytest
 
-from registry.keys.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
+from bench.launchers.http import ask
+from registry.keys.state.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
 from tests.clients.configuration import rights_of, settings_of, start_with_tokens
 from tests.clients.consul_server import start_consul
 from tests.clients.running import installed
 from tests.clients.site import Site
-from tests.support.processes.http import ask
 
 pytestmark = pytest.mark.clients
 

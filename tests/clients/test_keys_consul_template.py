@@ -2,6 +2,7 @@
 
 import pytest
 
+from bench.launchers.deadlines import expect_within
 from tests.clients.configuration import (
     expect,
     expect_no_change,
@@ -15,7 +16,6 @@ from tests.clients.configuration import (
 )
 from tests.clients.running import installed
 from tests.clients.site import PROMISED_S, Site
-from tests.support.deadlines import expect_within
 
 pytestmark = [pytest.mark.clients, pytest.mark.realtime]
 

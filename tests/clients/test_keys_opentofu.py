@@ -8,6 +8,7 @@ from pathlib import Path
 import orjson
 import pytest
 
+from bench.launchers.waiting import wait_until
 from tests.clients.configuration import (
     rights_of,
     settings_of,
@@ -16,7 +17,6 @@ from tests.clients.configuration import (
 )
 from tests.clients.running import END_S, Program, installed
 from tests.clients.site import Site
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -4,6 +4,10 @@ import subprocess
 
 import pytest
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from tests.clients.configuration import (
     expect,
     expect_no_change,
@@ -17,10 +21,6 @@ from tests.clients.configuration import (
 )
 from tests.clients.running import END_S, SPRING_START_S, installed, spring_command
 from tests.clients.site import PROMISED_S, Site
-from tests.support.deadlines import expect_within
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

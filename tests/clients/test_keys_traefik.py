@@ -3,6 +3,8 @@
 import pytest
 import yaml
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.ports import LOOPBACK
 from tests.clients.configuration import (
     Changes,
     expect,
@@ -16,9 +18,7 @@ from tests.clients.configuration import (
 from tests.clients.running import installed
 from tests.clients.site import PROMISED_S, Site, answering
 from tests.clients.traefik import OFFLINE, default_certificate
-from tests.support.deadlines import expect_within
 from tests.support.pages import replaced
-from tests.support.processes.ports import LOOPBACK
 
 pytestmark = [pytest.mark.clients, pytest.mark.realtime]
 

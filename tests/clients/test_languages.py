@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
 from tests.clients.running import END_S, SOURCES, installed, spring_command
 from tests.clients.site import Site, answering
 from tests.support.pages import TOP, Shell, block_with, replaced
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

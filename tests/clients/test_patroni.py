@@ -6,9 +6,9 @@ import time
 import orjson
 import pytest
 
+from bench.launchers.waiting import wait_for, wait_until
 from tests.clients.lock_site import LockSite
 from tests.clients.patroni_server import TIMES, PatroniServer
-from tests.support.processes.waiting import wait_for, wait_until
 
 pytestmark = pytest.mark.clients
 

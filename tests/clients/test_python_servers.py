@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, reserved_port
+from bench.launchers.waiting import PATIENCE_S, wait_for, wait_until
 from registry.client import Registry
 from tests.clients.running import Program, installed
 from tests.support.pages import TOP
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, reserved_port
-from tests.support.processes.waiting import PATIENCE_S, wait_for, wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -10,17 +10,17 @@ from pathlib import Path
 import jwt
 import pytest
 
+from bench.launchers.api_server import ISSUER, ApiServer, api_server
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from registry.client import Registry
 from registry.http.access.accounts import AUDIENCE
-from tests.clients.api_server import ISSUER, ApiServer, api_server
 from tests.clients.site import Site
-from tests.integration.links.certificates import Authority
 from tests.support.api.tokens import bearer
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import try_register
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

@@ -1,7 +1,7 @@
 """`registry sync kubernetes` between a real API server and a real replica.
 
 The numbered pitfalls are failures of other products' syncs. Further ones are in
-tests/integration/syncing/kubernetes/.
+tests/integration/registry/copying/sync/kubernetes/.
 """
 
 import shutil
@@ -10,14 +10,14 @@ from itertools import count
 
 import pytest
 
-from tests.clients.api_server import api_server
-from tests.clients.namespace import SYNC, ZONE, Namespace
+from bench.launchers.api_server import api_server
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, instances
+from bench.launchers.namespace import SYNC, ZONE, Namespace
+from bench.launchers.sync import STANDS_BY, WRITES, sync_process
+from bench.launchers.waiting import wait_until
 from tests.support.command_line import run
-from tests.support.processes.cluster import process_cluster
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask, instances
-from tests.support.processes.sync import STANDS_BY, WRITES, sync_process
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

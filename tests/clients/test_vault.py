@@ -4,11 +4,11 @@ import time
 
 import pytest
 
+from bench.launchers.http import Reply, ask, try_ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from tests.clients.lock_site import BALANCER_S, LockSite
 from tests.clients.running import installed
-from tests.support.processes.http import Reply, ask, try_ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.clients
 

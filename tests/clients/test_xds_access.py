@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.xds_callers import FAILED, Envoy
 from tests.clients.xds_site import SERVICES, XdsSite
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.gate]
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.waiting import wait_until
 from tests.clients.xds_callers import FAILED, Caller
 from tests.clients.xds_site import XdsSite
 from tests.support.figures import FIGURE
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.gate]
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.ports import LOOPBACK
 from registry.protocols.xds.resources import REMOTE_SERVICES_KEY
 from tests.clients.xds_callers import TRANSPORTS, envoy_config
 from tests.clients.xds_site import XdsSite
-from tests.support.processes.ports import LOOPBACK
 
 pytestmark = pytest.mark.clients
 

@@ -14,6 +14,8 @@ import orjson
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from bench.launchers.http import TIMEOUT_S
+from bench.launchers.ports import LOOPBACK
 from registry.protocols.xds.subsets import by_position
 from tests.clients.xds_callers import (
     FAILED,
@@ -24,8 +26,6 @@ from tests.clients.xds_callers import (
 from tests.clients.xds_site import CALLS, XdsSite
 from tests.support.examples import examples
 from tests.support.pages import block_with
-from tests.support.processes.http import TIMEOUT_S
-from tests.support.processes.ports import LOOPBACK
 from tests.support.processes.stranger import many_descriptors
 
 pytestmark = [pytest.mark.clients, pytest.mark.gate]

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from bench.launchers.waiting import wait_until
 from tests.clients.xds_callers import (
     FAILED,
     TRANSPORTS,
@@ -22,7 +23,6 @@ from tests.clients.xds_callers import (
     envoy_config,
 )
 from tests.clients.xds_site import XDS_HOSTS, XdsSite
-from tests.support.processes.waiting import wait_until
 
 # Over REST only time gives the order, which a busy machine can spoil.
 pytestmark = pytest.mark.clients

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.integration.links.certificates import Authority
+from bench.launchers.certificates import Authority
 
 OFFLINE = {"global": {"checkNewVersion": False, "sendAnonymousUsage": False}}
 

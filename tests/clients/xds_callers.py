@@ -16,10 +16,10 @@ from typing import Any
 import orjson
 import yaml
 
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 from tests.clients.running import END_S, installed
 from tests.support.pages import block_with, replaced
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
 ENVOY_PAGE, GRPC_PAGE = "docs/guides/envoy.md", "docs/guides/grpc.md"
 TRANSPORTS = ("rest", "ads", "delta")

@@ -7,8 +7,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import LOOK_EVERY_S
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import LOOK_EVERY_S
 
 # Several calls fit into this time, so they notice responses in a wrong order.
 LATENCY_S = 0.01

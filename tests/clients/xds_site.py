@@ -15,6 +15,12 @@ import grpc
 import httpx
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import TIMEOUT_S, metric
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
 from tests.clients.running import SHOWN_CHARACTERS
 from tests.clients.xds_callers import (
     CALLER_HEADER,
@@ -28,12 +34,6 @@ from tests.clients.xds_callers import (
     envoy_config,
 )
 from tests.clients.xds_link import Link
-from tests.integration.links.certificates import Authority
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import TIMEOUT_S, metric
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
 
 SERVICES = ("web", "shop")
 # gRPC takes one name and one port for all replicas. The first replica's DNS has it.

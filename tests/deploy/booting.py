@@ -6,10 +6,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.beds import container_engine as engine
 from tests.support.pages import block_with, replaced, steps
 from tests.support.processes.doctor import problems
-from tests.support.processes.waiting import wait_until
 
 IMAGE = "service-registry-machine:test"
 DOCKERFILE = Path(__file__).parent / "machine" / "Dockerfile"

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import yaml
 
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 from tests.programs.chaos.beds import container_engine as engine
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
 UP_S = 120.0
 

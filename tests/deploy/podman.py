@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.processes.replica import TOP
-from tests.support.processes.waiting import wait_until
+from bench.launchers.replica import TOP
+from bench.launchers.waiting import wait_until
 
 # `make install-podman` puts it there.
 PREFIX = Path(os.environ.get("PODMAN_PREFIX") or TOP / ".venv/podman")

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.http import instances, try_ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
 from tests.deploy.compose import composed
 from tests.programs.chaos.beds import container_engine as engine
 from tests.support.pages import TOP, Shell, block_with, replaced
 from tests.support.processes.duties import listed, register, wait_listed
-from tests.support.processes.http import instances, try_ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 

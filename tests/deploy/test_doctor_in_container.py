@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from bench.launchers.waiting import wait_until
 from tests.deploy.compose import Composed, composed
 from tests.support.pages import TOP, Shell, block_with, replaced, steps
 from tests.support.processes.doctor import problems
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 

@@ -15,10 +15,10 @@ import pytest
 import yaml
 from testcontainers.core.container import DockerContainer
 
+from bench.launchers.http import try_ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.beds import container_engine as engine
-from tests.support.processes.http import try_ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.docker
 

@@ -12,16 +12,16 @@ from typing import Any
 import pytest
 from testcontainers.core.container import DockerContainer
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import try_ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
 from bench.runs import interpreter
 from tests.programs.chaos.beds import container_engine
 from tests.programs.chaos.beds.container_ground import HTTP_PORT
 from tests.programs.chaos.beds.container_node import harden
-from tests.support.deadlines import expect_within
 from tests.support.pages import TOP
 from tests.support.processes.duties import listed, register
-from tests.support.processes.http import try_ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.docker
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from bench.fakes.clock import LoopClock
+from bench.launchers.certificates import Authority
 from registry.http.access.certificates import Certificates, TlsFiles
-from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import LoopClock
 from tests.support.pages import TOP
 
 _DOCKERFILE = (TOP / "deploy" / "Dockerfile").read_text()

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.replica import TOP
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.replica import TOP
 
 pytestmark = pytest.mark.before_release
 

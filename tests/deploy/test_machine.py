@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from bench.launchers.waiting import wait_until
 from tests.deploy.booting import CREDENTIALS, SETTINGS, Machine, booted
 from tests.support.pages import replaced, steps
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.waiting import wait_until
 from tests.deploy.booting import CREDENTIALS, Machine, booted
 from tests.programs.chaos.beds import container_engine as engine
 from tests.support.machine.installed import build_wheel
 from tests.support.pages import TOP, Shell, block_with, replaced
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 

@@ -5,10 +5,10 @@ from functools import partial
 import pytest
 
 from registry.catalog.commands import SetMaintenance, SetPolicy
-from registry.catalog.policy import Policy, Route, Share, Subset
-from registry.catalog.policy_history import Release, ReleasePhase
+from registry.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.model import BreakerState
-from registry.services.states.series import MAX_DOWN
+from registry.service_states.series import MAX_DOWN
 from tests.deploy.promtool import play
 from tests.support.service_metrics import Platform
 

@@ -12,13 +12,13 @@ from contextlib import closing, suppress
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, instances, try_ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.sync import sync_process
+from bench.launchers.waiting import wait_until
 from registry.copying.sync.docker.engine import Address
 from tests.programs.chaos.beds import container_engine as engine
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask, instances, try_ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.sync import sync_process
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.docker
 

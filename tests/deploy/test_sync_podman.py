@@ -6,12 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, instances
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.sync import WRITES, sync_process
+from bench.launchers.waiting import wait_until
 from tests.deploy.podman import PREFIX, podman_service
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask, instances
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.sync import WRITES, sync_process
-from tests.support.processes.waiting import wait_until
 
 # The image comes from docker.
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]

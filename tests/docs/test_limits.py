@@ -7,21 +7,25 @@ import pytest
 from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
 from registry import errors
+from registry.callers import lookups
+from registry.canaries.verdicts import comparisons
+from registry.canaries.versions import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.catalog import limits
-from registry.catalog.policy_history import MAX_UNDONE
+from registry.catalog.policies.policy_history import MAX_UNDONE
 from registry.client.asking import transport
 from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
 from registry.client.watching.view import HAND_OVER_S
-from registry.commands.syncing.datacenter import MAX_SERVICES_CHARS
+from registry.commands.connect.syncing.datacenter import MAX_SERVICES_CHARS
 from registry.config.settings import Config
 from registry.copying.importing import adapter, eureka
 from registry.copying.sync.datacenter.source import MAX_LOGGED
 from registry.copying.sync.docker.sharing import MAX_OWNERS
 from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.copying.sync.kubernetes.pods import LABELS_S
+from registry.diagnosis import client_troubles, refusals
+from registry.discovery.watch import MAX_REMEMBERED
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
-from registry.health.leases import heartbeats
 from registry.health.probes import bodies as probe_bodies
 from registry.health.probes import http, resolver
 from registry.http import server, watchers
@@ -38,13 +42,20 @@ from registry.http.fast.cached_answers import (
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.http.reading import large_bodies
-from registry.keys.limits import (
+from registry.keys import old_values, trees
+from registry.keys import writes as key_writes
+from registry.keys.state.limits import (
     KEY_LIMITS,
     MAX_KEY_BYTES,
     MAX_OPERATIONS,
     MAX_VALUE_BYTES,
 )
-from registry.locks import limits as lock_limits
+from registry.keys.writes import MAX_DELETE_ROUNDS
+from registry.leases import heartbeats
+from registry.locks import watches as lock_watches
+from registry.locks.state import limits as lock_limits
+from registry.machines import listing as machine_list
+from registry.machines.records import MAX_AT_AN_ADDRESS
 from registry.node import health_checks, issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
@@ -108,33 +119,18 @@ from registry.protocols.xds import (
 )
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.protocols.xds.grpc import stream
+from registry.replication import write_queue
 from registry.routing.outcomes import attribution, pending
 from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
-from registry.services import (
-    client_troubles,
-    lock_watches,
-    machine_list,
-    refusals,
-    write_queue,
-)
-from registry.services.callers import lookups
-from registry.services.callers.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
-from registry.services.keys import old_values, trees
-from registry.services.keys import writes as key_writes
-from registry.services.keys.writes import MAX_DELETE_ROUNDS
-from registry.services.machines import MAX_AT_AN_ADDRESS
-from registry.services.states.series import MAX_DOWN, MAX_VERSIONS
-from registry.services.syncs import (
-    MAX_RIGHTS_BYTES,
-    MAX_WITH_METRICS,
-)
-from registry.services.versions import comparisons, counter, last_hour, marks
-from registry.services.versions.answers import MAX_SHOWN as MAX_SHOWN_VERSIONS
-from registry.services.watch import MAX_REMEMBERED
+from registry.service_states import chart_marks as marks
+from registry.service_states.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
+from registry.service_states.series import MAX_DOWN, MAX_VERSIONS
+from registry.syncs.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
+from registry.traffic import counter, last_hour
 from tests.support.pages import TOP
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from registry.commands.manual.pages import Page
+from registry.commands.get_started.manual.pages import Page
 from tests.support.pages import TOP
 
 DOCS = TOP / "docs"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.commands.manual.pages import Page
+from registry.commands.get_started.manual.pages import Page
 from tests.docs.manual import CODE, PAGES
 from tests.support.pages import TOP
 

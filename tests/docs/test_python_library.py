@@ -2,7 +2,7 @@
 
 import inspect
 
-from registry.catalog.policy import Retry
+from registry.catalog.policies.policy import Retry
 from registry.client import AsyncRegistry, Registry, errors
 from registry.client.aio import TIMEOUT_S
 from registry.client.presence.registrations import DRAIN_S, TTL_S

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.commands.manual.pages import Manual
+from registry.commands.get_started.manual.pages import Manual
 from tests.support.pages import TOP
 
 CITED = Path(__file__).with_name("released_citations.txt").read_text().split()

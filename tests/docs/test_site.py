@@ -10,7 +10,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from markdown_it import MarkdownIt
 
-from registry.commands.manual.pages import Manual
+from registry.commands.get_started.manual.pages import Manual
 from tests.docs.questions import QUESTIONS, unanswered
 from tests.programs.site.building import BrokenManual, build, on_site
 from tests.support.machine.browser import browsing, shared_chromium  # noqa: F401

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.ports import ReservedPorts
 from tests.support.machine.installed import build_wheel
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.ports import ReservedPorts
 
 
 @pytest.fixture(scope="session")

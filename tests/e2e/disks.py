@@ -3,7 +3,7 @@
 import shutil
 from pathlib import Path
 
-from tests.support.processes.replica import ReplicaProcess
+from bench.launchers.replica import ReplicaProcess
 
 
 def lose_disk(replica: ReplicaProcess) -> None:

@@ -9,11 +9,11 @@ from urllib.parse import urlsplit
 import orjson
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from registry.http.connections.connection import GIVES_UP_AFTER_S
 from tests.support.api.http_bytes import request
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
+from bench.launchers.load import Load
 from tests.support.figures import Tell
-from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
-from tests.support.processes.load import Load
 
 pytestmark = pytest.mark.e2e
 

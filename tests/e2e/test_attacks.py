@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import metric
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from bench.load.run import run
 from tests.support.attacks import guarded_replica, guesses, half_requests, steady
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import heartbeat, listed, register
-from tests.support.processes.http import metric
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

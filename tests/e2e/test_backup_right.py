@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import refusing_port
+from bench.launchers.waiting import wait_until
 from registry.commands.root import root
-from tests.integration.cli.own_replica import run
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import refusing_port
-from tests.support.processes.waiting import wait_until
+from tests.integration.registry.commands.own_replica import run
 
 pytestmark = pytest.mark.e2e
 

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from tests.e2e.disks import lose_disk
 from tests.support.pages import Shell
-from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

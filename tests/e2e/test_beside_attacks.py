@@ -8,14 +8,14 @@ from statistics import median
 import orjson
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask, metric
 from bench.load.run import loads, run
 from bench.load.stream import request
 from bench.scenarios import filling
 from registry.catalog.limits import MAX_SERVICES
 from tests.support.attacks import guarded_replica, guesses, half_requests, steady
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import heartbeat, listed, register
-from tests.support.processes.http import ask, metric
 
 pytestmark = [pytest.mark.e2e, pytest.mark.soak]
 

@@ -11,11 +11,12 @@ from itertools import count
 
 import pytest
 
-from tests.support.deadlines import expect_within
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import instances, metric
+from bench.launchers.waiting import at_best_s, wait_until
 from tests.support.figures import Tell
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import findings, listed, register, wait_listed
-from tests.support.processes.http import instances, metric
 from tests.support.processes.routing import (
     breaker,
     order,
@@ -26,7 +27,6 @@ from tests.support.processes.routing import (
     wait_breaker,
     wait_state,
 )
-from tests.support.processes.waiting import at_best_s, wait_until
 from tests.support.services.callers import Call, Callers, Link, callers
 from tests.support.services.failing import FailingServices, Mood
 from tests.support.services.shop import (

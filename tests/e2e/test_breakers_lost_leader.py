@@ -10,8 +10,8 @@ from dataclasses import replace
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
 from tests.support.figures import Tell
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import wait_listed
 from tests.support.processes.routing import (
     breaker,

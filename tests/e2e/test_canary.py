@@ -11,16 +11,16 @@ from functools import partial
 import pytest
 from aiohttp import web
 
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.replica import environment
+from bench.launchers.waiting import wait_until
 from registry.client import AsyncRegistry
 from registry.client.integrations.aiohttp import ServiceSession
-from tests.integration.links.certificates import Authority
 from tests.support.api.tls import files_of
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.replica import environment
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

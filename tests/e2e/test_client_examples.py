@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
 from registry.client import AsyncRegistry, Registry, ServiceRegistryClient, loop_thread
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 
 pytestmark = pytest.mark.e2e
 

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.waiting import PATIENCE_S
 from registry.client import AsyncRegistry, ClientClosed, LockHeld, LockLost, Registry
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import PATIENCE_S
 from tests.support.programs import line, program
 from tests.support.until import until
 

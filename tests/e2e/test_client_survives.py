@@ -13,13 +13,13 @@ from dataclasses import dataclass
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.replica import TOP
+from bench.launchers.waiting import wait_until
 from registry.client import BlockingView, Registry
 from tests.programs.chaos.beds.relay import Relays
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import listed
-from tests.support.processes.replica import TOP
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 

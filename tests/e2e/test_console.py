@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.http import ask
+from bench.launchers.sync import sync_process
 from tests.support.dev.ports import free_base
 from tests.support.dev.running import dev
 from tests.support.machine.browser import browsing, shared_chromium  # noqa: F401
-from tests.support.processes.http import ask
-from tests.support.processes.sync import sync_process
 
 pytestmark = pytest.mark.browser
 

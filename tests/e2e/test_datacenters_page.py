@@ -4,11 +4,11 @@ from contextlib import ExitStack
 
 import pytest
 
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.waiting import PATIENCE_S, wait_until
 from tests.support.pages import Shell, blocks, replaced
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
 

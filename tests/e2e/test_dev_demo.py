@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from tests.support.dev.demo import demo, demo_environment, processes_of
 from tests.support.dev.ports import free_base
 from tests.support.dev.running import COMMAND, dev
 from tests.support.machine.installed import install
 from tests.support.pages import Shell, block_with
-from tests.support.processes.http import ask
 from tests.support.processes.terminal import in_terminal
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -7,18 +7,18 @@ from collections.abc import Iterator
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import Reply, ask
+from bench.launchers.load import Load
+from bench.launchers.replica import COMMAND, ReplicaProcess
+from bench.launchers.waiting import wait_until
 from tests.e2e.disks import lose_disk
 from tests.support.machine.on_call import PreparedMachines, recovery_on_host1
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import TOP, replaced, steps
 from tests.support.processes import newer_registry
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import Heartbeats, listed, register, wait_listed
-from tests.support.processes.http import Reply, ask
 from tests.support.processes.in_use import in_use
-from tests.support.processes.load import Load
-from tests.support.processes.replica import COMMAND, ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -9,12 +9,12 @@ import dns.query
 import dns.rcode
 import pytest
 
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import PATIENCE_S, wait_until
 from registry.http.access import token_file
 from tests.support.machine.lan import lan
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
 

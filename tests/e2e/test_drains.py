@@ -8,8 +8,10 @@ from collections.abc import Iterator
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import Reply, ask, metric
+from bench.launchers.waiting import wait_until
 from registry.commands.root import root
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import (
     cause,
     changes,
@@ -19,8 +21,6 @@ from tests.support.processes.duties import (
     told,
     wait_listed,
 )
-from tests.support.processes.http import Reply, ask, metric
-from tests.support.processes.waiting import wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
 pytestmark = pytest.mark.e2e

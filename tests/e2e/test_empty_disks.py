@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask, metric
+from bench.launchers.replica import environment
+from bench.launchers.waiting import PATIENCE_S
 from tests.e2e.disks import lose_disk
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.doctor import problems
-from tests.support.processes.http import ask, metric
-from tests.support.processes.replica import environment
-from tests.support.processes.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.e2e
 

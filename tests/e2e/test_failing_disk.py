@@ -15,13 +15,13 @@ import orjson
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.load import Load
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from registry.commands.root import root
 from tests.support.machine.small_disk import MIB, small_disk
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.load import Load
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

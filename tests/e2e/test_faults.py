@@ -8,6 +8,10 @@ from datetime import UTC, datetime
 
 import pytest
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import ask, instances, try_ask
+from bench.launchers.load import Load
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.beds.processes import SHIM_VERBS, ProcessBed, process_bed
 from tests.support.bed_questions import (
     TRIED,
@@ -18,11 +22,7 @@ from tests.support.bed_questions import (
     urls,
     write,
 )
-from tests.support.deadlines import expect_within
 from tests.support.processes.duties import listed, register
-from tests.support.processes.http import ask, instances, try_ask
-from tests.support.processes.load import Load
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import ALONE, process_cluster
+from bench.launchers.cluster import ALONE, process_cluster
 
 pytestmark = pytest.mark.e2e
 

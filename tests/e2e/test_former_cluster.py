@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.doctor import problems
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -12,15 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from registry.addresses import host_port
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, reserved_port
+from bench.launchers.replica import environment
+from bench.launchers.waiting import PATIENCE_S, wait_for, wait_until
 from registry.client import Registry
+from registry.names.addresses import host_port
 from tests.support.fakes.web_server import HANG_UP, web_server
 from tests.support.pages import TOP, block_with, blocks, replaced
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, reserved_port
-from tests.support.processes.replica import environment
-from tests.support.processes.waiting import PATIENCE_S, wait_for, wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

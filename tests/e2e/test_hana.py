@@ -7,15 +7,15 @@ from pathlib import Path
 import orjson
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask, try_ask
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.waiting import wait_until
 from registry.telemetry.sinks.entry import LogEntry
 from tests.support.dev.ports import free_base
 from tests.support.pages import Shell, block_with, replaced
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask, try_ask
 from tests.support.processes.make import making
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.waiting import wait_until
 from tests.support.sinks.cap_server import PASSWORD, USER, CapServer, cap_server
 
 pytestmark = [pytest.mark.hana, pytest.mark.e2e]

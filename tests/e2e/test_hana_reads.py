@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.http import ask, metric
-from tests.support.processes.replica import ReplicaProcess
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.http import ask, metric
+from bench.launchers.replica import ReplicaProcess
 
 pytestmark = [pytest.mark.e2e, pytest.mark.soak]
 

@@ -8,8 +8,10 @@ from itertools import pairwise
 
 import pytest
 
-from tests.support.deadlines import expect_within
-from tests.support.processes.cluster import ALONE, process_cluster
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import ask, metric
+from bench.launchers.waiting import at_best_s, wait_until
 from tests.support.processes.duties import (
     cause,
     changes,
@@ -20,8 +22,6 @@ from tests.support.processes.duties import (
     told,
     wait_listed,
 )
-from tests.support.processes.http import ask, metric
-from tests.support.processes.waiting import at_best_s, wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]

@@ -11,18 +11,18 @@ import orjson
 import pytest
 from click.testing import CliRunner
 
-from cluster.links.keys import generate_key
+from bench.launchers.cluster import READY_S, ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
+from cluster.transport.keys import generate_key
 from registry.commands.root import root
 from registry.telemetry.metric_table import COUNTER, GAUGE, GROUPS, METRICS
 from tests.deploy.dashboards import queries
 from tests.support.machine import prometheus
 from tests.support.pages import TOP, replaced
-from tests.support.processes.cluster import READY_S, ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask
 from tests.support.processes.signals import heard
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.issuer import CLUSTER, SHOP, URL
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from registry.node.issuer_keys import FILE_NAME, KEYS_STALE
-from tests.integration.cli.own_replica import run
-from tests.integration.links.certificates import Authority
-from tests.support.api.issuer import CLUSTER, SHOP, URL
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
+from tests.integration.registry.commands.own_replica import run
 
 pytestmark = pytest.mark.e2e
 

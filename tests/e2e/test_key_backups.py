@@ -9,13 +9,13 @@ import orjson
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import Reply, ask
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from registry.commands.root import root
-from tests.integration.cli.own_replica import run
+from tests.integration.registry.commands.own_replica import run
 from tests.support.api.key_tokens import FILE, OPS, SHOP, TWIN
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import Reply, ask
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

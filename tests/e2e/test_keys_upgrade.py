@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.other_version import serve_command, unpack
-from tests.support.processes.replica import COMMAND
-from tests.support.processes.waiting import wait_until
-from tests.support.releases import RELEASES
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.other_version import serve_command, unpack
+from bench.launchers.releases import RELEASES
+from bench.launchers.replica import COMMAND
+from bench.launchers.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from registry.keys.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import connection_to
-from tests.support.processes.waiting import wait_until
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import connection_to
+from bench.launchers.waiting import wait_until
+from registry.keys.state.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
 
 pytestmark = pytest.mark.e2e
 

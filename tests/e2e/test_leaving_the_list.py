@@ -8,9 +8,11 @@ from itertools import count
 
 import pytest
 
-from tests.support.deadlines import expect_within
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import ask
+from bench.launchers.waiting import at_best_s, wait_until
 from tests.support.figures import Tell
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import (
     Heartbeats,
     Watch,
@@ -22,8 +24,6 @@ from tests.support.processes.duties import (
     told,
     wait_listed,
 )
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import at_best_s, wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 from tests.support.services.small_process import SmallServiceProcess
 

@@ -4,7 +4,8 @@ import time
 
 import pytest
 
-from tests.support.processes.cluster import ALONE, process_cluster
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.http import ask
 from tests.support.processes.duties import (
     Heartbeats,
     history,
@@ -12,7 +13,6 @@ from tests.support.processes.duties import (
     told,
     wait_listed,
 )
-from tests.support.processes.http import ask
 from tests.support.services.small import LOOPBACK, SmallServices
 
 pytestmark = pytest.mark.e2e

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import ALONE, process_cluster
+from bench.launchers.cluster import ALONE, process_cluster
 from tests.support.programs import line, program
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.before_release]

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import Reply, ask
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from registry.commands.root import root
-from registry.locks.limits import MAX_TTL_S
-from tests.integration.cli.own_replica import run
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import Reply, ask
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
+from registry.locks.state.limits import MAX_TTL_S
+from tests.integration.registry.commands.own_replica import run
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

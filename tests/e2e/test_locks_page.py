@@ -9,10 +9,10 @@ import dns.message
 import dns.query
 import pytest
 
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import PATIENCE_S, wait_until
 from tests.support.pages import TOP, Shell, block_with, blocks, replaced
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -7,12 +7,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.deadlines import expect_within
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.load import Load
+from bench.launchers.waiting import at_best_s
 from tests.support.figures import Tell
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.load import Load
-from tests.support.processes.waiting import at_best_s
 from tests.support.seed_client import seed_client
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]

@@ -8,10 +8,10 @@ import signal
 
 import pytest
 
-from tests.support.processes.cluster import ProcessCluster
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask
+from bench.launchers.load import Load
 from tests.support.processes.duties import heartbeat, listed, register, wait_listed
-from tests.support.processes.http import ask
-from tests.support.processes.load import Load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.main_job]
 

@@ -10,15 +10,15 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, metric
+from bench.launchers.ports import LOOPBACK, until_exit
+from bench.launchers.waiting import wait_until
 from registry.catalog.limits import MAX_GONE
 from registry.certificates import authority
 from registry.http.access import token_file
 from tests.programs import churn
 from tests.support.machine.memory_limit import memory_limit, memory_mib
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask, metric
-from tests.support.processes.ports import LOOPBACK, until_exit
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

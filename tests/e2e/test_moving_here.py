@@ -10,8 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.replica import TOP, environment
+from bench.launchers.waiting import wait_until
 from tests.support.fakes.earlier_registry import EarlierRegistry, earlier_registry
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import (
     Heartbeats,
     Watch,
@@ -20,10 +23,7 @@ from tests.support.processes.duties import (
     told,
     wait_listed,
 )
-from tests.support.processes.http import ask
-from tests.support.processes.replica import TOP, environment
 from tests.support.processes.signals import heard
-from tests.support.processes.waiting import wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]

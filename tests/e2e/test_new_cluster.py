@@ -7,15 +7,15 @@ from pathlib import Path
 import orjson
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import refusing_port
+from bench.launchers.waiting import wait_until
 from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
 from tests.e2e.disks import lose_disk
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import try_register
-from tests.support.processes.http import ask
-from tests.support.processes.ports import refusing_port
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

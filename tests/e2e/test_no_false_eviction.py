@@ -10,9 +10,11 @@ from random import Random
 
 import pytest
 
-from tests.support.deadlines import expect_within
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import at_best_s, wait_until
 from tests.support.figures import Tell
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import (
     Heartbeats,
     Watch,
@@ -25,8 +27,6 @@ from tests.support.processes.duties import (
     register,
     wait_listed,
 )
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import at_best_s, wait_until
 from tests.support.services.small import LOOPBACK, SmallServices
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]

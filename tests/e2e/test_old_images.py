@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from tests.support.machine.on_call import PreparedMachines, recovery_on_host1
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import steps
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
 from tests.support.processes.duties import listed, register
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

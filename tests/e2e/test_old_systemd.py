@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import process_cluster
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.replica import COMMAND, TOP
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask
-from tests.support.processes.replica import COMMAND, TOP
 
 pytestmark = [
     pytest.mark.e2e,

@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from cluster.links.keys import generate_key
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.load import Load
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
+from cluster.transport.keys import generate_key
 from tests.support.machine.on_call import PREPARE, PreparedMachines
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import block_with, replaced, sections, steps
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
 from tests.support.processes.duties import register
 from tests.support.processes.in_use import WRITES_PER_S, in_use
-from tests.support.processes.load import Load
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 import pytest
 
-from cluster.links.keys import generate_key
+from bench.launchers.replica import COMMAND, TOP, ReplicaProcess
+from bench.launchers.waiting import wait_until
+from cluster.transport.keys import generate_key
 from tests.support.machine.lan import Host, lan
-from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -3,10 +3,10 @@
 import pytest
 import yaml
 
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from tests.support.machine import prometheus
 from tests.support.pages import TOP
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.replica import TOP
 from tests.support.machine.browser import browsing, shared_chromium  # noqa: F401
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.replica import TOP
 
 pytestmark = [pytest.mark.browser, pytest.mark.before_release]
 

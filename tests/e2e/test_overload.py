@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, metric
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from bench.load.run import loads
 from bench.load.spec import Load
 from bench.load.stream import Stream, request
-from tests.support.processes.cluster import process_cluster
 from tests.support.processes.duties import heartbeat, register
-from tests.support.processes.http import ask, metric
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.heavy]
 

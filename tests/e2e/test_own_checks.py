@@ -12,12 +12,12 @@ import dns.message
 import dns.query
 import pytest
 
-from tests.support.deadlines import expect_within
-from tests.support.processes.cluster import process_cluster
+from bench.launchers.cluster import process_cluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import TIMEOUT_S, ask
+from bench.launchers.ports import LOOPBACK, reserved_port, until_exit
+from bench.launchers.waiting import wait_for, wait_until
 from tests.support.processes.duties import register
-from tests.support.processes.http import TIMEOUT_S, ask
-from tests.support.processes.ports import LOOPBACK, reserved_port, until_exit
-from tests.support.processes.waiting import wait_for, wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import Reply, ask
+from bench.launchers.load import Load
+from bench.launchers.waiting import wait_until
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import Reply, ask
-from tests.support.processes.load import Load
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

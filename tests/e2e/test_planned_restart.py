@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import metric
+from bench.launchers.replica import ReplicaProcess
 from registry.client import AsyncRegistry
 from tests.support.api.http_bytes import get, heartbeat
 from tests.support.api.kept import kept
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import register
-from tests.support.processes.http import metric
-from tests.support.processes.replica import ReplicaProcess
 from tests.support.until import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]

@@ -7,10 +7,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from cluster.links.keys import generate_key
+from bench.launchers.replica import COMMAND, TOP, ReplicaProcess, environment
+from bench.launchers.waiting import wait_until
+from cluster.transport.keys import generate_key
 from tests.support.machine.lan import lan
-from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess, environment
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -13,16 +13,16 @@ import pytest
 from click.testing import CliRunner
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from cluster.links.keys import generate_key
-from cluster.links.settings import Tls
+from bench.launchers.certificates import DAY, Authority
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
+from cluster.transport.keys import generate_key
+from cluster.transport.settings import Tls
 from registry.commands.root import root
 from registry.config.settings import ADMIN_SOCKET
-from tests.integration.links.certificates import DAY, Authority
 from tests.programs.chaos.beds.shim import Control, Shim, compile_shim
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

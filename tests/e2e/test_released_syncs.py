@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask, instances
-from tests.support.processes.other_version import serve_command, unpack
-from tests.support.releases import RELEASES
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, instances
+from bench.launchers.other_version import serve_command, unpack
+from bench.launchers.releases import RELEASES
 
 DB = {"name": "db", "host": "127.0.0.1", "port": 5432}
 

@@ -6,12 +6,12 @@ from http.client import HTTPConnection
 
 import pytest
 
-from tests.support.deadlines import expect_within
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.http import ask
-from tests.support.processes.load import Load
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import ask
+from bench.launchers.load import Load
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

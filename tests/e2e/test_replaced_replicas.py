@@ -13,17 +13,17 @@ from pathlib import Path
 import orjson
 import pytest
 
-from cluster.links.keys import generate_key
+from bench.launchers.deadlines import expect_within
+from bench.launchers.replica import COMMAND, ReplicaProcess, environment
+from bench.launchers.waiting import at_best_s, wait_until
+from cluster.transport.keys import generate_key
 from registry.client.asking.addresses import DEFAULT_URL
 from registry.client.asking.plain_http import FAILURES, request
 from registry.client.credentials import Authorization
-from registry.commands.all_replicas import EACH_TIMEOUT_S
+from registry.commands.asking.all_replicas import EACH_TIMEOUT_S
 from registry.config.settings import ADMIN_SOCKET
-from tests.support.deadlines import expect_within
 from tests.support.machine.lan import Host, lan
 from tests.support.processes.doctor import problems
-from tests.support.processes.replica import COMMAND, ReplicaProcess, environment
-from tests.support.processes.waiting import at_best_s, wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 

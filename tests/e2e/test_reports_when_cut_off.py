@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
+from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from registry.commands.root import root
-from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

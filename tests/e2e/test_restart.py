@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import orjson
 import pytest
 
-from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
-from tests.support.processes.http import ask, instances
-from tests.support.processes.replica import environment
-from tests.support.processes.waiting import wait_for
+from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
+from bench.launchers.http import ask, instances
+from bench.launchers.replica import environment
+from bench.launchers.waiting import wait_for
 
 pytestmark = pytest.mark.e2e
 

@@ -8,9 +8,9 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from bench.launchers.replica import COMMAND, ReplicaProcess
+from bench.launchers.waiting import wait_for, wait_until
 from tests.support.machine.lan import lan
-from tests.support.processes.replica import COMMAND, ReplicaProcess
-from tests.support.processes.waiting import wait_for, wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -18,6 +18,13 @@ from typing import Any
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import Reply, ask, instances, metric
+from bench.launchers.load import Load
+from bench.launchers.other_version import compile_packages, serve_command, unpack
+from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
+from bench.launchers.replica import COMMAND, TOP, ReplicaProcess, environment
+from bench.launchers.waiting import wait_for, wait_until
 from cluster.upgrade import NONE_YET
 from registry.catalog.commands import (
     KEYS,
@@ -39,19 +46,8 @@ from tests.support.api.eureka import instance_body
 from tests.support.fakes.web_server import web_server
 from tests.support.figures import Tell
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import ANSWER_S, Heartbeats, history, listed
-from tests.support.processes.http import Reply, ask, instances, metric
-from tests.support.processes.load import Load
-from tests.support.processes.other_version import (
-    compile_packages,
-    serve_command,
-    unpack,
-)
-from tests.support.processes.replica import COMMAND, TOP, ReplicaProcess, environment
-from tests.support.processes.waiting import wait_for, wait_until
 from tests.support.registrations import registration
-from tests.support.releases import LAST_RELEASE, RELEASES, SCHEMAS
 
 pytestmark = pytest.mark.e2e
 

@@ -10,12 +10,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from registry.services.callers.reporter import ROUND_S
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask, metric
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
+from registry.callers.reporter import ROUND_S
 from tests.support.figures import Tell
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.duties import register, wait_listed
-from tests.support.processes.http import ask, metric
-from tests.support.processes.replica import ReplicaProcess
 from tests.support.processes.routing import (
     picks,
     put_policy,
@@ -23,7 +24,6 @@ from tests.support.processes.routing import (
     transitions,
     wait_state,
 )
-from tests.support.processes.waiting import wait_until
 from tests.support.services.callers import Call, Caller, callers
 from tests.support.services.shop import FOR_EVER, SHORT, Shop, shop
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 from tests.support.pages import Shell
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
 
 pytestmark = pytest.mark.e2e
 

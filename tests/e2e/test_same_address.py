@@ -4,10 +4,10 @@ import http.client
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
 from tests.support.seed_client import seed_client
 
 pytestmark = pytest.mark.e2e

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.http import ask, metric, try_ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import COMMAND, END_S, TOP, environment
+from bench.launchers.waiting import wait_until
 from registry.http.connections.open_files import connections_allowed
-from tests.support.deadlines import expect_within
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask, metric, try_ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import COMMAND, END_S, TOP, environment
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 import orjson
 import pytest
 
-from tests.integration.links.certificates import Authority
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from tests.support.api.http_bytes import get, register, request
 from tests.support.api.tls import files_of
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -10,22 +10,22 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.certificates import DAY, Authority
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import metric
+from bench.launchers.waiting import wait_until
 from registry.client import Refused, Registry, RegistryError
 from registry.client.authorities import CA_SETTING
 from registry.client.credentials import FILE_SETTING
-from registry.commands.all_replicas import cluster_state
-from registry.commands.doctor import findings_of
+from registry.commands.asking.all_replicas import cluster_state
+from registry.commands.diagnose.doctor.command import findings_of
 from tests.e2e.strict_tls import strict_by_default
-from tests.integration.cli.own_replica import run
-from tests.integration.links.certificates import DAY, Authority
+from tests.integration.registry.commands.own_replica import run
 from tests.support.machine import prometheus
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import TOP, Shell, block_with, replaced, sections, steps
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import metric
 from tests.support.processes.in_use import in_use
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

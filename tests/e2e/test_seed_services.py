@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import ProcessCluster, process_cluster
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from tests.support.processes.duties import (
     Watch,
     cause,
@@ -18,8 +20,6 @@ from tests.support.processes.duties import (
     told,
     wait_listed,
 )
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 from tests.support.seed_client import seed_client
 from tests.support.services.small import LOOPBACK, SmallServices
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.replica import TOP, environment
+from bench.launchers.waiting import wait_until
 from tests.support.dev.ports import free_base
 from tests.support.machine.installed import copy_sources, install
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.replica import TOP, environment
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [
     pytest.mark.e2e,
@@ -40,7 +40,7 @@ def test_the_wheel_holds_only_the_two_packages_and_the_manual(wheel: Path) -> No
     ).stdout.split()  # fmt: skip
     assets = "registry/console/assets/"
     expected = {n for n in known if n.startswith(assets) or not n.endswith(".md")}
-    manual = "registry/commands/manual/"
+    manual = "registry/commands/get_started/manual/"
     pages = [TOP / "CHANGELOG.md", *TOP.glob("docs/**/*.md")]
     expected.remove(f"{manual}docs")
     expected |= {f"{manual}{page.relative_to(TOP)}" for page in pages}

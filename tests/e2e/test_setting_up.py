@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.http import try_ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
 from registry.client import Refused, Registry
 from tests.e2e.strict_tls import strictly_trusting
 from tests.support.pages import Shell, block_with, replaced, steps
-from tests.support.processes.http import try_ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -6,13 +6,13 @@ import dns.message
 import dns.query
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import PATIENCE_S, wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.support.api.tokens import bearer
-from tests.support.processes.cluster import process_cluster
 from tests.support.processes.duties import try_register
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.replica import ReplicaProcess, environment
+from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.replica import ReplicaProcess, environment
+from bench.launchers.waiting import wait_until
 from tests.support.processes.signals import heard
 from tests.support.processes.terminal import in_terminal
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

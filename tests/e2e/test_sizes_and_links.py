@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.links.certificates import Authority
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask, instances
+from bench.launchers.certificates import Authority
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, instances
 
 pytestmark = pytest.mark.e2e
 

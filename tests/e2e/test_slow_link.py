@@ -14,14 +14,14 @@ import dns.query
 import dns.rcode
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import ReplicaProcess, environment
+from bench.launchers.waiting import PATIENCE_S, wait_until
 from cluster.config import KIB
 from tests.programs.chaos.beds.relay import Relays
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 from tests.support.processes.doctor import problems
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess, environment
-from tests.support.processes.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.e2e
 

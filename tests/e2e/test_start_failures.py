@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
+from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

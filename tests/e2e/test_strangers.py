@@ -9,17 +9,17 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from cluster.links.framing import framed
-from cluster.links.keys import generate_key, parse_keys, read_key_file
-from cluster.links.reasons import HandshakeFailed
-from cluster.links.settings import NoSecurity, Security, SharedKeys
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import metric
+from bench.launchers.load import Load
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from cluster.raft.wire import INCARNATION_BYTES, Append, Forward, Message, encode
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.http import metric
-from tests.support.processes.load import Load
-from tests.support.processes.replica import ReplicaProcess
+from cluster.transport.framing import framed
+from cluster.transport.keys import generate_key, parse_keys, read_key_file
+from cluster.transport.reasons import HandshakeFailed
+from cluster.transport.settings import NoSecurity, Security, SharedKeys
 from tests.support.processes.stranger import Stranger, many_descriptors
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 

@@ -5,11 +5,11 @@ import sys
 
 import pytest
 
-from tests.support.processes.http import ask, instances, metric
-from tests.support.processes.ports import reserved_port
-from tests.support.processes.replica import END_S, environment
-from tests.support.processes.sync import STANDS_BY, WRITES, sync_process
-from tests.support.processes.waiting import wait_until
+from bench.launchers.http import ask, instances, metric
+from bench.launchers.ports import reserved_port
+from bench.launchers.replica import END_S, environment
+from bench.launchers.sync import STANDS_BY, WRITES, sync_process
+from bench.launchers.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

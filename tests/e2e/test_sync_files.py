@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.processes.cluster import READY_S
-from tests.support.processes.replica import TOP
-from tests.support.processes.sync import sync_process
-from tests.support.processes.waiting import wait_until
+from bench.launchers.cluster import READY_S
+from bench.launchers.replica import TOP
+from bench.launchers.sync import sync_process
+from bench.launchers.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -3,12 +3,12 @@
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.waiting import wait_until
 from registry.commands.root import root
 from registry.http.access import token_file
 from tests.support.api.key_tokens import entry
 from tests.support.api.tokens import bearer
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -9,11 +9,11 @@ from contextlib import closing, suppress
 import click
 import pytest
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.waiting import wait_until
 from tests.support.pages import TOP, Shell, blocks
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

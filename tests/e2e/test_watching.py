@@ -7,8 +7,8 @@ from contextlib import suppress
 import pytest
 from aiohttp import ClientError, ClientSession, ClientTimeout
 
+from bench.launchers.cluster import ProcessCluster
 from tests.support.oracles.event_picture import EventPicture
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import register
 from tests.support.until import until
 

@@ -12,13 +12,13 @@ import grpc
 import pytest
 from grpc_health.v1 import health, health_pb2_grpc
 
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import environment
+from bench.launchers.waiting import wait_until
 from registry.protocols.xds.resources import ResourceType
-from tests.support.processes.cluster import ALONE, process_cluster
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import environment
-from tests.support.processes.waiting import wait_until
 from tests.support.xds_client import OPTIONS, XdsStream, ports_of
 
 pytestmark = pytest.mark.e2e

@@ -1,6 +1,6 @@
 """Requests to the replicas that write or open a sample of data directories."""
 
-from tests.support.processes.http import Reply, ask
+from bench.launchers.http import Reply, ask
 from tests.support.registrations import registration
 
 MONTH_S = 2_592_000

@@ -7,8 +7,8 @@ and they last 30 days, so none ends during a test.
 
 from typing import Any
 
+from bench.launchers.waiting import wait_until
 from tests.formats.asking import FIRST, MONTH_S, SECOND, call, send, write
-from tests.support.processes.waiting import wait_until
 
 MONTH = f"{MONTH_S}s"
 # The path at which the checked server answers with a warning.

@@ -24,6 +24,9 @@ from typing import Any
 
 import msgspec
 
+from bench.launchers.releases import RELEASES
+from bench.launchers.replica import TOP, environment
+from bench.launchers.waiting import wait_until
 from cluster.raft import high_water
 from cluster.storage.files import DirectoryFiles
 from tests.formats import features_of_0_4, later_features
@@ -32,9 +35,6 @@ from tests.formats.consul_and_eureka import BUSY, fill_consul, fill_eureka, read
 from tests.formats.logins import ADMIN, guarded_cluster, new_login, without_token
 from tests.formats.replay import read_directory
 from tests.support.fakes.web_server import web_server
-from tests.support.processes.replica import TOP, environment
-from tests.support.processes.waiting import wait_until
-from tests.support.releases import RELEASES
 
 SAMPLES = Path(__file__).parent
 DISKS = "disks.tar.xz"

@@ -6,7 +6,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from registry.catalog import commands
-from registry.catalog.cause_texts import POD_STARTS
+from registry.catalog.causes.cause_texts import POD_STARTS
 from registry.catalog.commands import AnyCommand, Fence
 from registry.catalog.indexes import STANDS_FOR
 from registry.catalog.machine import CatalogMachine

@@ -2,11 +2,11 @@
 
 from base64 import b64encode
 
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from tests.formats.asking import MONTH_S, register, send, write
 from tests.formats.later_features import REPORT, copy
 from tests.formats.logins import with_token
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 
 LINK = {
     "kind": "datacenter",

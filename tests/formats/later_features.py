@@ -6,12 +6,12 @@ snapshot, and ``logged`` for what is in the log.
 
 from typing import Any
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from tests.formats.asking import MONTH_S, call, register, send, write
 from tests.formats.consul_and_eureka import MONTH
 from tests.formats.logins import with_token
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 
 # The path at which the checked server fails, and the body of that answer.
 BROKEN, BODY = "/broken", "the pool is exhausted"

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support.api.issuer import URL, Signer
-from tests.support.processes.cluster import ProcessCluster, process_cluster
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.issuer import URL, Signer
 
 ADMIN = "the-administrator-of-the-samples"
 YEAR_2100_S = 4_102_444_800

@@ -9,7 +9,7 @@ from tests.formats.every_command import EveryCommand
 from tests.support.random_links import WithLinks
 from tests.support.random_locks import WithLocks
 from tests.unit.registry.catalog.varied_commands import VariedCommands
-from tests.unit.registry.keys import random_commands as of_keys
+from tests.unit.registry.keys.state import random_commands as of_keys
 
 SHARE_OF_KEYS = 0.2
 

@@ -7,11 +7,12 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, outcomes, snapshot
+from registry.catalog import commands, outcomes
 from registry.catalog.outcomes import Code
-from registry.keys import commands as key_commands
-from registry.keys.records import NodeSession, Session, Terms, Tie
-from registry.locks import commands as lock_commands
+from registry.catalog.snapshots import snapshot
+from registry.keys.state import commands as key_commands
+from registry.keys.state.records import NodeSession, Session, Terms, Tie
+from registry.locks.state import commands as lock_commands
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants, key_invariants, lock_invariants

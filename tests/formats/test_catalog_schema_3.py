@@ -24,7 +24,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policy import (
+from registry.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,
@@ -38,7 +38,7 @@ from registry.catalog.policy import (
     ZoneUse,
 )
 from registry.catalog.records import PolicyRecord
-from registry.catalog.snapshot import Header
+from registry.catalog.snapshots.snapshot import Header
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
 from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants

@@ -12,7 +12,7 @@ from registry.catalog import outcomes
 from registry.catalog.commands import AnyCommand, Deregister, Shipped, needing
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.snapshot import Header
+from registry.catalog.snapshots.snapshot import Header
 from registry.model import ServiceId
 from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, snapshot
+from registry.catalog import commands
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.snapshots import snapshot
 from registry.model import Check, OtherProbe
 from tests.support.oracles import catalog_invariants
 

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, outcomes, snapshot
+from registry.catalog import commands, outcomes
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.snapshots import snapshot
 from registry.model import CheckFinding, CheckState, NamedCheck, Status
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants

@@ -6,14 +6,14 @@ from typing import get_args
 import msgspec
 import pytest
 
+from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
 from registry.catalog import commands, outcomes
 from registry.catalog.outcomes import Code
-from registry.keys.commands import AnyKeyCommand
-from registry.locks.commands import AnyLockCommand
+from registry.keys.state.commands import AnyKeyCommand
+from registry.locks.state.commands import AnyLockCommand
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats.command_histories import SAMPLES, History, Step, content, read
 from tests.support.one_by_one import apply_one
-from tests.support.releases import LAST_RELEASE, RELEASES, SCHEMAS
 
 # The kinds of chunks that a snapshot of the last release can have.
 SECTIONS = {

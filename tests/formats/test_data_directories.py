@@ -10,12 +10,16 @@ from typing import Any
 import msgspec
 import pytest
 
+from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
+from bench.launchers.http import instances
+from bench.launchers.releases import RELEASES
+from bench.launchers.waiting import wait_until
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.recovery import EndMarker
-from registry.catalog.cause_texts import CRASHED, REPLACED
+from registry.catalog.causes.cause_texts import CRASHED, REPLACED
 from registry.catalog.indexes import stands_for
-from registry.catalog.outages import ServiceState
-from registry.catalog.sections import SECTIONS
+from registry.catalog.outages.outages import ServiceState
+from registry.catalog.snapshots.sections import SECTIONS
 from registry.catalog.state import State
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats import features_of_0_4, later_features
@@ -37,10 +41,6 @@ from tests.formats.data_directories import (
 )
 from tests.formats.logins import Login, guarded_cluster, with_token
 from tests.formats.replay import read_directory
-from tests.support.processes.cluster import ALONE, ProcessCluster, process_cluster
-from tests.support.processes.http import instances
-from tests.support.processes.waiting import wait_until
-from tests.support.releases import RELEASES
 
 # The first release has no `high-water`, no API of Consul or Eureka, and keeps the
 # spellings of an address apart.

@@ -11,11 +11,11 @@ from random import Random
 import msgspec
 import pytest
 
+from bench.launchers.other_version import unpack
+from bench.launchers.releases import RELEASES, SCHEMAS
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats.mixed_commands import MixedCommands
 from tests.support.one_by_one import apply_one
-from tests.support.processes.other_version import unpack
-from tests.support.releases import RELEASES, SCHEMAS
 
 LOGS, COMMANDS = 20, 300
 NEW_FIELDS = (b"origin", b"machine", b"is_separate", b"shares_address", b"bodies")

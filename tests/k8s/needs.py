@@ -12,7 +12,7 @@ from registry.client.authorities import CA_SETTING
 from registry.client.credentials import TOKEN_SETTING
 from registry.config.settings import Config
 from registry.config.table import BY_ENV
-from registry.services.replica_rules import DISK_NEARLY_FULL_BYTES
+from registry.diagnosis.replica_rules import DISK_NEARLY_FULL_BYTES
 from tests.k8s.manifests import (
     Document,
     Manifests,

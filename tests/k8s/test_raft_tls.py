@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.links.keys import generate_key
+from bench.launchers.certificates import Authority
+from cluster.transport.keys import generate_key
 from registry.commands.root import root
-from tests.integration.links.certificates import Authority
 from tests.k8s.applying import applied
 from tests.k8s.manifests import (
     K8S,

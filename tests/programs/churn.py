@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from tests.support.processes.http import login_of
+from bench.launchers.http import login_of
 
 ANSWER_WITHIN_S = 60
 INSTANCES_OF_SERVICE = 5
@@ -58,7 +58,7 @@ class Client:
 
 @asynccontextmanager
 async def connected(url, dns_port=None):
-    """``url`` is as for ``tests.support.processes.http``."""
+    """``url`` is as for ``bench.launchers.http``."""
     parts = urlsplit(url)
     tls = ssl.create_default_context() if parts.scheme == "https" else None
     async with AsyncExitStack() as stack:

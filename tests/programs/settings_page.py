@@ -3,7 +3,7 @@
 The rows are those of `registry config reference`. This program sorts them by subject.
 """
 
-from registry.commands.configuration import reference_lines
+from registry.commands.operate.configuration import reference_lines
 from tests.support.pages import TOP
 
 PAGE = TOP / "docs/reference/configuration.md"

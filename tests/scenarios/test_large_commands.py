@@ -4,12 +4,12 @@ import pytest
 
 from cluster.config import KIB, Limits
 from cluster.ledger import Batch, encode_batch
-from cluster.links.settings import NODE_ID_BYTES, LinkLimits
 from cluster.raft import appends, wire
 from cluster.raft.transport import MAX_UNSYNCED_BYTES
+from cluster.transport.settings import NODE_ID_BYTES, LinkLimits
 from registry.catalog.commands import KEYS
-from registry.keys.commands import Operation, Transact, Verb
-from registry.keys.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
+from registry.keys.state.commands import Operation, Transact, Verb
+from registry.keys.state.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from registry.protocols.consul.keys import options, transactions
 from registry.replication.proposals import encode
 from registry.replication.state_machine import may_be_large

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from bench.fakes.catalog import AgreedMachine
 from cluster.config import ClusterConfig
 from cluster.describe import before_start
 from cluster.status import ClusterView, MemberView, Role
@@ -18,7 +19,6 @@ from tests.programs.simulation.lease_clients import CANARY, REQUEST_S, LeaseWork
 from tests.programs.simulation.lease_judge import LeaseJudge
 from tests.programs.simulation.operators import Operators
 from tests.programs.simulation.timeline import Timeline
-from tests.support.fakes.catalog import AgreedMachine
 from tests.support.simulation.virtual import virtually
 
 

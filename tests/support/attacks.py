@@ -6,6 +6,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from bench.load.spec import Load
 from bench.load.stream import NUMBER, Stream, request
 from registry.http.access import token_file
@@ -15,9 +18,6 @@ from registry.http.connections.open_files import (
     raise_limit,
     read_limit,
 )
-from tests.support.processes.cluster import ALONE, process_cluster
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 # Connections, if this machine allows so many open files.
 CROWD = 5_000

@@ -3,10 +3,10 @@
 import time
 from collections.abc import Iterable
 
+from bench.launchers.http import Reply, ask
+from bench.launchers.load import Load
+from bench.launchers.waiting import PATIENCE_S, wait_for
 from tests.programs.chaos.bed import Bed
-from tests.support.processes.http import Reply, ask
-from tests.support.processes.load import Load
-from tests.support.processes.waiting import PATIENCE_S, wait_for
 
 TRIED = "10.9.9.9"
 BODY = {"name": "tried", "host": TRIED, "port": 80, "ttl_seconds": 0}

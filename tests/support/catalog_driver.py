@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 
 import msgspec
 
+from bench.fakes.catalog import AgreedMachine
 from registry.catalog import outcomes
 from registry.catalog.commands import (
     SCHEMA,
@@ -25,7 +26,7 @@ from registry.catalog.event_log import CatalogEvent
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 from registry.model import (
     BreakerState,
     Check,
@@ -34,7 +35,6 @@ from registry.model import (
     ServiceName,
     Status,
 )
-from tests.support.fakes.catalog import AgreedMachine
 from tests.support.one_by_one import apply_one
 from tests.support.registrations import register_command
 

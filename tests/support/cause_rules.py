@@ -3,8 +3,8 @@
 import ast
 import re
 
-from registry.catalog import cause_texts
-from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes import cause_texts
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from tests.support.import_rules import Module
 
 # cause_texts.py writes causes, cause_kinds.py reads them, cause_wording.py shows them.

@@ -2,8 +2,8 @@
 
 from click.testing import CliRunner, Result
 
+from bench.launchers.ports import LOOPBACK, reserved_port
 from registry.commands.root import root
-from tests.support.processes.ports import LOOPBACK, reserved_port
 
 
 def run(url: str, *arguments: str) -> Result:

@@ -10,6 +10,8 @@ import dns.message
 import dns.rcode
 import msgspec
 
+from bench.fakes.clock import stepping_pacer
+from registry.callers.lookups import Lookups
 from registry.catalog.commands import Key, Register, needing
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
@@ -18,9 +20,7 @@ from registry.health.probes.causes import NotReached
 from registry.model import ServiceId, ServiceName
 from registry.protocols.dns.server import DnsServer
 from registry.protocols.host_addresses import HostAddresses
-from registry.services.callers.lookups import Lookups
 from tests.support.catalog_driver import T0_MS, CatalogDriver
-from tests.support.fakes.clock import stepping_pacer
 
 OWN_ADDRESS = bytes((192, 0, 2, 53))
 

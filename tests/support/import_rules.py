@@ -24,29 +24,34 @@ ROOMS = (
     ("protocols",),
     ("console",),
     ("http",),
-    ("routing", "config"),
-    ("services", "telemetry"),
+    ("config",),
+    ("diagnosis", "telemetry"),
+    ("service_states",),
+    ("canaries",),
+    ("routing",),
+    ("traffic",),
+    ("callers", "locks", "machines", "syncs"),
+    ("discovery", "keys", "registration"),
     ("health",),
+    ("leases",),
     ("replication",),
-    ("cache", "fields", "pacer", "selection"),
-    ("memory_budget",),
-    ("locks",),
-    ("keys",),
+    ("budgets", "diagnosis.advice", "fields", "health.plan", "selection"),
+    ("wire",),
+    ("locks.state",),
+    ("keys.state",),
     ("catalog",),
     (
-        "addresses",
         "balancing",
-        "bounded_body",
         "certificates",
-        "client_tls",
         "errors",
         "kubernetes",
-        "labels",
         "model",
+        "names",
+        "outbound",
+        "parsing",
         "ports",
-        "remote_names",
-        "texts",
         "version",
+        "wording",
     ),
 )
 LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
@@ -79,23 +84,23 @@ PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 # Replicated state must be the same everywhere, so these compute and do nothing else.
 PURE = (
     "registry/catalog/",
-    "registry/keys/",
-    "registry/locks/",
+    "registry/keys/state/",
+    "registry/locks/state/",
     "registry/balancing/",
     "registry/selection/",
-    "registry/labels.py",
+    "registry/names/labels.py",
     "registry/model.py",
-    "registry/addresses.py",
-    "registry/remote_names.py",
+    "registry/names/addresses.py",
+    "registry/names/remote_names.py",
 )
 PURE_LIBRARIES = (
     "abc", "array", "bisect", "collections", "copy", "dataclasses", "enum",
     "functools", "hashlib", "heapq", "ipaddress", "itertools", "math", "msgspec",
     "operator", "re", "string", "struct", "sys.intern", "sys.version_info",
     "types", "typing",
-    "urllib.parse", "zlib", "registry.addresses", "registry.balancing",
-    "registry.catalog", "registry.keys", "registry.locks", "registry.model",
-    "registry.remote_names", "registry.selection",
+    "urllib.parse", "zlib", "registry.names.addresses", "registry.balancing",
+    "registry.catalog", "registry.keys.state", "registry.locks.state", "registry.model",
+    "registry.names.remote_names", "registry.selection",
     "os.path.commonprefix", "sortedcontainers", "copy", "weakref",
 )  # fmt: skip
 
@@ -103,24 +108,24 @@ CLUSTER_USERS = (
     "registry/node/",
     "registry/replication/",
     "registry/ports.py",  # Names the cluster's values for the other rooms.
-    "registry/commands/keygen.py",  # Only the cluster knows what a key is.
+    "registry/commands/operate/keygen.py",  # Only the cluster knows what a key is.
 )
 CLIENT = "registry/client/"
 CLIENT_USERS = ("registry/commands/", "registry/copying/")
 CLIENT_LIBRARIES = (
-    "registry.addresses",
+    "registry.names.addresses",
     "registry.balancing",
-    "registry.bounded_body",
-    "registry.catalog.elections",
-    "registry.catalog.policy",
+    "registry.catalog.instances.elections",
+    "registry.catalog.policies.policy",
     "registry.catalog.records",
     "registry.client",
-    "registry.client_tls",
-    "registry.labels",
+    "registry.outbound",
+    "registry.names.labels",
     "registry.model",
-    "registry.remote_names",
+    "registry.names.remote_names",
     "registry.selection",
-    "registry.texts",
+    "registry.parsing",
+    "registry.wording",
     "aiohttp",
     "msgspec",
 )
@@ -131,7 +136,7 @@ OWNERS = {
     "aiodns": "registry/health/probes/",
     "aiohttp": "registry/",
     "click": "registry/commands/",
-    "cryptography": "cluster/links/ or registry/certificates/",
+    "cryptography": "cluster/transport/ or registry/certificates/",
     "dns": "registry/protocols/dns/",
     "envoy": "registry/protocols/xds/grpc/",
     "google": "registry/protocols/xds/grpc/",
@@ -147,9 +152,9 @@ OWNERS = {
 }
 
 TLS_MAKERS = (
-    "registry/client_tls.py",
+    "registry/outbound/client_tls.py",
     # Certificates grant rights there, so these two verify more narrowly.
-    "cluster/links/tls.py",
+    "cluster/transport/tls.py",
     "registry/http/access/certificates.py",
     # An application's own calls verify as its HTTP library does.
     INTEGRATIONS,
@@ -234,7 +239,10 @@ def rooms_import_downwards(module: Module) -> list[str]:
 
 def _room(name: str) -> str:
     top, _, rest = name.partition(".")
-    return rest.partition(".")[0] if top == "registry" else ""
+    if top != "registry":
+        return ""
+    inner = ".".join(rest.split(".")[:2])
+    return inner if inner in LINE else rest.partition(".")[0]
 
 
 def inner_rooms_import_downwards(module: Module) -> list[str]:

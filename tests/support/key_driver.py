@@ -2,9 +2,10 @@
 
 import msgspec
 
+from bench.fakes.catalog import AgreedMachine
 from registry.catalog import outcomes
 from registry.catalog.outcomes import Code
-from registry.keys.commands import (
+from registry.keys.state.commands import (
     AnyKeyCommand,
     DestroySession,
     OpenSession,
@@ -12,10 +13,9 @@ from registry.keys.commands import (
     Transact,
     Verb,
 )
-from registry.keys.limits import KEY_LIMITS, KeyLimits
-from registry.keys.records import Terms
-from registry.keys.store import Store
-from tests.support.fakes.catalog import AgreedMachine
+from registry.keys.state.limits import KEY_LIMITS, KeyLimits
+from registry.keys.state.records import Terms
+from registry.keys.state.store import Store
 
 
 class KeyDriver:

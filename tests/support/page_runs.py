@@ -7,10 +7,10 @@ from typing import Any
 
 import orjson
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask
 from tests.support.pages import TOP, Shell, blocks
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import listed, register
-from tests.support.processes.http import ask
 
 END_S = 60.0
 

@@ -7,7 +7,7 @@ from asyncio.subprocess import DEVNULL, PIPE, STDOUT, Process
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from tests.support.processes.replica import TOP, environment
+from bench.launchers.replica import TOP, environment
 
 # Only what hangs meets it.
 END_S = 100.0

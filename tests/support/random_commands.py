@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from registry.catalog import commands
 from registry.catalog.commands import AnyCommand, Key, needing
-from registry.catalog.lapsing import Term
+from registry.catalog.expiring import Term
 from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.policy import Policy, Route, Subset
-from registry.catalog.policy_history import Release, ReleasePhase
+from registry.catalog.policies.policy import Policy, Route, Subset
+from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.model import (
     REPORTED_KIND,
     BreakerState,

@@ -6,9 +6,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from registry.catalog.commands import ELECTIONS
-from registry.keys.records import Terms, Tie
-from registry.locks import commands
-from registry.locks.machine import EVERY_LOCK
+from registry.keys.state.records import Terms, Tie
+from registry.locks.state import commands
+from registry.locks.state.machine import EVERY_LOCK
 from registry.model import ServiceId
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.support.random_commands import RandomCommands

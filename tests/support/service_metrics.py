@@ -2,6 +2,10 @@
 
 from dataclasses import replace
 
+from bench.fakes.clock import FakeClock
+from bench.fakes.consensus import LEADING, FakeConsensus
+from bench.fakes.context import replica_context
+from registry.canaries.versions import Versions
 from registry.catalog.commands import (
     SCHEMA,
     CallCounts,
@@ -19,16 +23,12 @@ from registry.catalog.commands import (
     SyncReport,
     VersionCounts,
 )
-from registry.catalog.lapsing import Term
+from registry.catalog.expiring import Term
 from registry.model import Copy
-from registry.services.callers.traffic import TrafficMeter
-from registry.services.states.series import ServiceSeries
-from registry.services.versions.answers import Versions
+from registry.service_states.series import ServiceSeries
 from registry.telemetry.metrics import services_text
+from registry.traffic.meter import TrafficMeter
 from tests.support.catalog_driver import CatalogDriver
-from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import LEADING, FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.support.leading import end_lead, lead
 
 

@@ -14,11 +14,11 @@ from registry.catalog.commands import (
     NoteLooks,
     SetMaintenance,
 )
-from registry.catalog.lapsing import Term
-from registry.catalog.policy import Policy, Route, Share, Subset
+from registry.catalog.expiring import Term
+from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.model import BreakerState, Status
-from registry.services.callers.traffic import Calls
-from registry.services.states.verdict import verdict_of
+from registry.service_states.verdict import verdict_of
+from registry.traffic.meter import Calls
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.support.leading import end_lead, lead
 from tests.support.oracles import catalog_invariants

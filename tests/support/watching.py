@@ -3,15 +3,15 @@
 import asyncio
 from types import SimpleNamespace
 
+from bench.fakes.clock import LoopClock, stepping_pacer
+from bench.fakes.consensus import FakeConsensus
 from registry.catalog.commands import Key
+from registry.discovery.reads import HEALTHY, Discovery
+from registry.discovery.watch import Watch
 from registry.protocols.native.stream.catch_up import Feed
 from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import Block
-from registry.services.discovery import HEALTHY, Discovery
-from registry.services.watch import Watch
 from tests.support.catalog_driver import CatalogDriver
-from tests.support.fakes.clock import LoopClock, stepping_pacer
-from tests.support.fakes.consensus import FakeConsensus
 from tests.support.oracles.event_picture import EventPicture
 
 

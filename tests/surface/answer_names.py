@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import urlsplit
 from xml.etree import ElementTree
 
-from tests.support.processes.http import TIMEOUT_S
+from bench.launchers.http import TIMEOUT_S
 from tests.surface.names import ALWAYS, Names, one_of
 
 JSON_TYPES = {

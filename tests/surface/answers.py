@@ -13,8 +13,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.parse import urlsplit
 
+from bench.launchers.cluster import process_cluster
 from tests.formats.asking import NO_CALLER
-from tests.support.processes.cluster import process_cluster
 
 RECORD = Path(__file__).parent / "answers.txt"
 

@@ -9,8 +9,8 @@ from unittest import mock
 
 import click
 
+from bench.launchers.replica import TOP, environment
 from registry.cli import main
-from tests.support.processes.replica import TOP, environment
 from tests.surface.names import REQUIRED, Names, one_of
 
 

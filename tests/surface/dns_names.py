@@ -5,8 +5,8 @@ import dns.message
 import dns.query
 import dns.rcode
 
-from tests.support.processes.http import TIMEOUT_S
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.http import TIMEOUT_S
+from bench.launchers.ports import LOOPBACK
 from tests.surface.names import Names
 
 SERVICE_NAMES = (

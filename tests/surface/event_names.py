@@ -11,7 +11,7 @@ from http.client import HTTPResponse
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.support.processes.cluster import ALONE, process_cluster
+from bench.launchers.cluster import ALONE, process_cluster
 from tests.surface.answer_names import field_names, head_names, requested
 from tests.surface.names import Names
 from tests.surface.replica import BARE, write

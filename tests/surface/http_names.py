@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from tests.support.processes.replica import TOP
+from bench.launchers.replica import TOP
 from tests.surface.names import ALWAYS, REQUIRED, Names, one_of
 
 BOUNDS = {

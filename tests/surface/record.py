@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.support.processes.http import ask
+from bench.launchers.http import ask
 from tests.surface.client_names import client_names
 from tests.surface.command_names import command_names, setting_names
 from tests.surface.consul_names import consul_names

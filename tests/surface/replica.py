@@ -5,10 +5,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, reserved_port, until_exit
 from tests.support.api import key_tokens
-from tests.support.processes.cluster import process_cluster
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, reserved_port, until_exit
 
 KEY = "config"
 # Between them, the instances have every optional field, and lack it, too. No instance

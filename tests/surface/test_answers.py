@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.cluster import process_cluster
+from bench.launchers.cluster import process_cluster
 from tests.surface.answers import RECORD, answers
 
 pytestmark = pytest.mark.e2e

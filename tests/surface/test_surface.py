@@ -12,14 +12,14 @@ import pytest
 from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import TOP, environment
 from registry.catalog.commands import OUTAGES
 from tests.support.api.consul import running_consul
 from tests.support.api.key_tokens import FABIO
 from tests.support.api.tokens import bearer
 from tests.support.processes.duties import register
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import TOP, environment
 from tests.surface.http_names import labelled
 from tests.surface.key_names import names_without_keys
 from tests.surface.record import Surface, broken, current, recorded

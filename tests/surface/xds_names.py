@@ -10,8 +10,8 @@ import grpc
 from envoy.service.discovery.v3 import discovery_pb2
 from google.protobuf.json_format import MessageToJson
 
-from tests.support.processes.http import TIMEOUT_S
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.http import TIMEOUT_S
+from bench.launchers.ports import LOOPBACK
 from tests.surface.answer_names import document_of, field_names, head_names, requested
 from tests.surface.names import Names
 from tests.surface.replica import Replica

@@ -2,6 +2,7 @@
 
 import pytest
 
+from bench.launchers.deadlines import take_missed_deadlines
 from tests.programs.chaos.checkers.answers import check_answers
 from tests.programs.chaos.checkers.availability import check_availability
 from tests.programs.chaos.checkers.lifetimes import Lifetime
@@ -9,7 +10,6 @@ from tests.programs.chaos.checkers.lives import _lingering
 from tests.programs.chaos.evidence import DONE, UNKNOWN, Call, Evidence, Run
 from tests.programs.chaos.findings import Finding, Late, gathered
 from tests.programs.chaos.run import Outcome
-from tests.support.deadlines import take_missed_deadlines
 
 pytestmark = pytest.mark.gate
 

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.processes.replica import TOP
+from bench.launchers.replica import TOP
 
 WITHIN_S = 300.0
 FILE = "tests/deploy/test_image.py"

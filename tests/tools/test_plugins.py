@@ -20,8 +20,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.deadlines import expect_within
-from tests.support.processes.waiting import wait_until
+from bench.launchers.deadlines import expect_within
+from bench.launchers.waiting import wait_until
 
 tries = collections.Counter()
 

@@ -3,7 +3,7 @@
 import socket
 from contextlib import closing
 
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 
 
 def test_a_port_with_udp_takes_a_server_and_no_second_claim():

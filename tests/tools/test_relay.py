@@ -4,10 +4,10 @@ import socket
 
 import pytest
 
-from cluster.links.framing import framed
-from cluster.links.wire import Mode, Offer
+from bench.launchers.ports import LOOPBACK
+from cluster.transport.framing import framed
+from cluster.transport.wire import Mode, Offer
 from tests.programs.chaos.beds.relay import Relays
-from tests.support.processes.ports import LOOPBACK
 
 
 @pytest.mark.parametrize(("initiator", "arrives"), [("a", True), ("c", False)])

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.deadlines import ELECTION, take_missed_deadlines
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import at_best_s
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.deadlines import ELECTION, take_missed_deadlines
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import at_best_s
 
 pytestmark = pytest.mark.gate
 

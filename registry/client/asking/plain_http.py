@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from registry import client_tls
 from registry.client.credentials import Authorization
+from registry.outbound import client_tls
 
 CONNECT_TIMEOUT_S = 2.0
 # Longer than a replica's own deadline for a request (5 s).

@@ -6,9 +6,7 @@ from urllib.parse import quote, urlencode
 
 from registry.client.errors import InvalidRequest
 from registry.client.instance import MetadataValue
-from registry.labels import (
-    LABEL_NAMES,
-)
+from registry.names.labels import LABEL_NAMES
 
 # One word, or several.
 Words = str | Sequence[str]

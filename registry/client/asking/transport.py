@@ -11,12 +11,12 @@ from typing import Protocol
 import aiohttp
 import msgspec
 
-from registry.bounded_body import read_bounded
 from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
 from registry.client.lookups import has_lookups
+from registry.outbound.bounded_body import read_bounded
 
 CONNECT_S = 1.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024

@@ -27,7 +27,7 @@ from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
 from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
-from registry.remote_names import datacenter_of
+from registry.names.remote_names import datacenter_of
 
 # A call that takes longer counts as slow. The registry has the same default.
 SLOW_S = 2.0

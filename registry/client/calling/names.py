@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from urllib.parse import unquote
 
 from registry.client.errors import InvalidRequest
-from registry.remote_names import is_remote
+from registry.names.remote_names import is_remote
 
 # Two pages are normal: one for each letter case of the first letter.
 PAGE, MAX_PAGES = 100, 20

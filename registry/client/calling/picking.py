@@ -7,10 +7,10 @@ the turns of another. A lane reads the list only when it has changed.
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Protocol
 
-from registry.addresses import canonical_host, host_port
 from registry.balancing import NAMES, POLICIES
 from registry.balancing.policy import BalancingPolicy, Candidate, Pool
 from registry.client.instance import Instance
+from registry.names.addresses import canonical_host, host_port
 
 ROUND_ROBIN = "round_robin"
 MAX_LANES = 64

@@ -16,7 +16,7 @@ import msgspec
 from registry import model
 from registry.balancing import POLICIES
 from registry.balancing.policy import BalancingPolicy, Pool
-from registry.catalog.policy import DEFAULT, Policy, ZoneUse, attribute_name
+from registry.catalog.policies.policy import DEFAULT, Policy, ZoneUse, attribute_name
 from registry.catalog.records import ServiceView, view_of
 from registry.client.calling.picking import (
     BY_POLICY,

@@ -23,11 +23,11 @@ from typing import Any, Unpack
 
 import msgspec
 
-from registry.addresses import is_loopback
 from registry.client.asking.caller import CALLER_SETTING
 from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.crashes import crash_of
 from registry.client.presence.switch import is_off, off_notice
+from registry.names.addresses import is_loopback
 
 # The time for the helper to deregister and to end, without ``drain_s``.
 END_WITHIN_S = 6.0

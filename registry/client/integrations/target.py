@@ -17,7 +17,7 @@ from typing import Any, Self, TypedDict, cast
 
 from msgspec.structs import replace
 
-from registry.catalog.policy import DEFAULT, Retry
+from registry.catalog.policies.policy import DEFAULT, Retry
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.outcomes import NOT_CONNECTED, RESET

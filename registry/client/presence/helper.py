@@ -18,11 +18,11 @@ import socket
 from contextlib import closing, suppress
 from typing import Any
 
-from registry.addresses import is_wildcard
 from registry.client.aio import AsyncRegistry
 from registry.client.asking.caller import NO_CALLER
 from registry.client.errors import RegistryError
 from registry.client.presence.keeper import Kept
+from registry.names.addresses import is_wildcard
 
 LOOK_EVERY_S = 0.25
 ACCEPT_WITHIN_S = 5.0

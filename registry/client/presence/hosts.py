@@ -16,10 +16,10 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.client.asking.asker import Asker, now_s
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, Unavailable
+from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 
 LOOKUP_S = 2.0
 # Names that could not be resolved are looked up again after so long, if others cannot

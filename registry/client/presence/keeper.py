@@ -28,7 +28,6 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from registry.addresses import canonical_host, host_port
 from registry.client.asking.asker import Asker, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.decoding import UNREADABLE, decode
@@ -48,6 +47,7 @@ from registry.client.presence.crashes import crash_of, fatal_error
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.listeners import is_reached_at, listening_hosts
 from registry.client.presence.switch import off_notice
+from registry.names.addresses import canonical_host, host_port
 
 # Time limit for the deregistration. Without it, the lease expires. Up to half of it is
 # for the answer to a first registration that is still under way.

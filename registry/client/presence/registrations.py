@@ -6,7 +6,6 @@ import uuid
 
 import msgspec
 
-from registry.addresses import is_wildcard
 from registry.client.asking.asker import Asker
 from registry.client.asking.caller import Caller
 from registry.client.errors import ClientClosed
@@ -15,6 +14,7 @@ from registry.client.presence.claim import Details, claim_of, number
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.keeper import Keeper
 from registry.client.presence.switch import is_off, warn_of_off
+from registry.names.addresses import is_wildcard
 
 # Short, so that a crashed service soon leaves the list. Heartbeats cost little.
 TTL_S = 15.0

@@ -7,7 +7,7 @@ import logging
 import os
 from functools import lru_cache
 
-from registry.texts.scalars import flag
+from registry.parsing.scalars import flag
 
 REGISTER_SETTING = "SERVICE_REGISTRY_REGISTER"
 

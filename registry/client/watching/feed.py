@@ -32,7 +32,7 @@ from registry.client.watching.listing import Listing, listed_in
 from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
-from registry.remote_names import is_remote
+from registry.names.remote_names import is_remote
 
 # A working replica sends something every 15 s.
 SILENCE_S = 40.0

@@ -6,8 +6,8 @@ from typing import Self
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.elections import without_leader_tag
-from registry.catalog.policy import DEFAULT, Policy
+from registry.catalog.instances.elections import without_leader_tag
+from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.client.instance import Instance
 from registry.model import CUT_OFF, BreakerState, Status
 

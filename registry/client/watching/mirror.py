@@ -19,8 +19,7 @@ import time
 
 import msgspec
 
-from registry.addresses import canonical_host
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 from registry.client.instance import Instance
 from registry.client.watching.event_stream import Event, Garbage
 from registry.client.watching.listing import (
@@ -30,6 +29,7 @@ from registry.client.watching.listing import (
     PolicyEvent,
     Routing,
 )
+from registry.names.addresses import canonical_host
 
 # Services that use this library register again sooner, at their next heartbeat.
 HELD_S = 20.0

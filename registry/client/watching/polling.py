@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.catalog.elections import LEADER
+from registry.catalog.instances.elections import LEADER
 from registry.client.asking.asker import TRY_S, Asker, decoded, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.asking.queries import service_path

@@ -14,7 +14,7 @@ from typing import Self
 
 from msgspec.structs import replace
 
-from registry.catalog.policy import DEFAULT, Policy, Retry
+from registry.catalog.policies.policy import DEFAULT, Policy, Retry
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.picking import (
     BY_POLICY,

@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-from registry import client_tls
 from registry.client import RegistryError
 from registry.client.asking.asker import now_s
 from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
@@ -42,6 +41,7 @@ from registry.copying.importing.source import (
     Source,
 )
 from registry.copying.importing.target_warnings import TargetWarnings
+from registry.outbound import client_tls
 
 # An import reads all services, but calls none of them.
 AGENT = {"User-Agent": "registry-import", CALLER_HEADER: NO_CALLER}

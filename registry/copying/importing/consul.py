@@ -23,10 +23,9 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.addresses import canonical_host, is_wildcard
-from registry.catalog.elections import LEADER
+from registry.catalog.instances.elections import LEADER
+from registry.catalog.instances.named_checks import NOT_REPORTED, no_report_for
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
-from registry.catalog.named_checks import NOT_REPORTED, no_report_for
 from registry.client import Refused
 from registry.copying.importing.adapter import (
     CONCURRENT_QUESTIONS,
@@ -40,8 +39,9 @@ from registry.copying.importing.adapter import (
 from registry.copying.importing.sides import DENIED, ApiAdapter, Side
 from registry.copying.importing.source import TOKEN_SETTING
 from registry.model import COPY_MARK, EXPORT_MARK
+from registry.names.addresses import canonical_host, is_wildcard
 from registry.protocols.consul.writing.ids import Client, plain_id, private_id
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 API = "Consul"
 # The TTL of a copy's checks. It must also cover the gaps in the service's own reports.

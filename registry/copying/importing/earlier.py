@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.catalog.elections import LEADER
+from registry.catalog.instances.elections import LEADER
 from registry.client import Refused, RegistryError
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import ReplicaResponse, Transport
@@ -29,11 +29,9 @@ from registry.copying.importing.adapter import (
     for_each,
 )
 from registry.copying.importing.losses import GONE
-from registry.labels import (
-    PLAIN_NAMES,
-)
-from registry.remote_names import is_remote
-from registry.texts.spelling import Names
+from registry.names.labels import PLAIN_NAMES
+from registry.names.remote_names import is_remote
+from registry.parsing.spelling import Names
 
 # Two heartbeat intervals of the clients in the earlier registry's documentation.
 FRESH_S = 60.0

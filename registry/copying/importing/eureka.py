@@ -26,7 +26,7 @@ from registry.copying.importing.sides import DENIED, ApiAdapter, Reply, Side
 from registry.copying.importing.source import Source
 from registry.model import COPY_MARK, EXPORT_MARK, MARK
 from registry.protocols.eureka.stored import service_id_of
-from registry.texts.redaction import has_hidden
+from registry.wording.redaction import has_hidden
 
 API = "Eureka"
 HERE = "/eureka"

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.rules import rules_of
 
 GONE = "gone"

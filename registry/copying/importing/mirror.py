@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Generic
 
-from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.client import Refused
 from registry.copying.importing import losses
 from registry.copying.importing.adapter import (

@@ -17,8 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.addresses import canonical_host, host_port
-from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.client import Refused, RegistryError, UnknownServiceId
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import FAILURES, Transport
@@ -46,7 +45,8 @@ from registry.copying.importing.mirror import (
     Tracked,
 )
 from registry.copying.importing.transitions import EARLIER_TRANSITIONS, Trigger
-from registry.texts import redaction
+from registry.names.addresses import canonical_host, host_port
+from registry.wording import redaction
 
 PROBE_S = 2.0
 ADDRESS_DENIED = "address_denied"

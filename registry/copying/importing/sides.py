@@ -13,7 +13,7 @@ import aiohttp
 import msgspec
 from yarl import URL
 
-from registry.catalog.elections import LEADER
+from registry.catalog.instances.elections import LEADER
 from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
 from registry.client.asking.reasons import reason
@@ -35,7 +35,7 @@ from registry.copying.importing.adapter import (
 )
 from registry.copying.importing.losses import GONE, Upgrade
 from registry.copying.importing.source import ConsulToken, Login, Source
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 CONNECT_S = 3.0
 # Between two rounds over the addresses of a side.

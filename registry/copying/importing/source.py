@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from registry.client.credentials import MAX_FILE_BYTES
 from registry.copying.errors import UnusableSetting
-from registry.texts.text_files import decode
+from registry.parsing.text_files import decode
 
 EARLIER, EUREKA, CONSUL = "earlier", "eureka", "consul"
 # Consul's own commands read the same settings.

@@ -8,7 +8,7 @@ import msgspec
 
 from registry.client.asking.transport import WarningLog
 from registry.copying.importing.adapter import Warn
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 MAX_GROUPS = 100
 MAX_SHOWN_CHARS = 1_000

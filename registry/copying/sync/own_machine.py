@@ -3,8 +3,8 @@
 import os
 from collections.abc import Sequence
 
-from registry.addresses import is_loopback
 from registry.client.presence.hosts import Network, Route, best_host, own_addresses
+from registry.names.addresses import is_loopback
 
 # Reserved for documentation, so only a default route leads there. Nothing is sent.
 _FAR_AWAY = (("192.0.2.1", 9), ("2001:db8::1", 9))

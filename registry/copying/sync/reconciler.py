@@ -22,7 +22,7 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.catalog import limits
-from registry.catalog.syncs import REPORT_EACH_S, checksum_of
+from registry.catalog.syncs.syncs import REPORT_EACH_S, checksum_of
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted, stored
 from registry.copying.sync.target_registry import (
@@ -33,7 +33,7 @@ from registry.copying.sync.target_registry import (
     is_too_large,
 )
 from registry.errors import BodyTooLarge, CatalogFull, SelfRegistered
-from registry.remote_names import is_remote
+from registry.names.remote_names import is_remote
 
 # How many refused copies are tried again with each report.
 MAX_RETRIED = 500

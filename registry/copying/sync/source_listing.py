@@ -9,9 +9,9 @@ from typing import Self
 import msgspec
 
 from registry.catalog import limits
-from registry.catalog.elections import is_leader_tag
 from registry.catalog.indexes import host_value
-from registry.texts.visible import visible
+from registry.catalog.instances.elections import is_leader_tag
+from registry.wording.visible import visible
 
 _DIGEST_CHARS = 12
 _NOT_IN_IDS = re.compile(r"^[^A-Za-z0-9_]+|[^A-Za-z0-9._-]+")

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from registry.addresses import host_port
 from registry.copying.errors import UnusableSetting
+from registry.names.addresses import host_port
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

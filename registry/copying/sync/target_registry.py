@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from registry.catalog import limits
-from registry.catalog.syncs import TAKE_OVER_S
+from registry.catalog.syncs.syncs import TAKE_OVER_S
 from registry.client import Refused, Unavailable
 from registry.client.asking.addresses import path_of
 from registry.client.asking.asker import Asker
@@ -18,8 +18,8 @@ from registry.client.credentials import FILE_SETTING, Authorization
 from registry.copying.sync.source_listing import Wanted
 from registry.errors import NotFound, SyncHeld, TokenRequired, UnknownToken
 from registry.model import MARK
-from registry.remote_names import datacenter_of, remote_name
-from registry.texts import scalars
+from registry.names.remote_names import datacenter_of, remote_name
+from registry.parsing import scalars
 
 TIMEOUT_S = 8.0
 _HINTS = {

@@ -13,10 +13,10 @@ from contextlib import suppress
 import aiohttp
 from aiohttp.http_exceptions import HttpProcessingError
 
-from registry.addresses import canonical_host
 from registry.catalog.limits import MAX_BODY_LENGTH
 from registry.fields import remark
 from registry.health.networks import Network, is_in
+from registry.names.addresses import canonical_host
 
 # A character has up to four bytes.
 MAX_READ_BYTES = 4 * MAX_BODY_LENGTH

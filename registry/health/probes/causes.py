@@ -10,7 +10,7 @@ from dataclasses import replace
 from enum import Enum
 
 from registry.ports import ProbeResult
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 REFUSED = "connect refused"
 NO_ROUTE = "no route to host"

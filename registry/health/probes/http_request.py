@@ -14,10 +14,10 @@ from dataclasses import dataclass, replace
 
 from yarl import URL
 
-from registry.addresses import host_port
-from registry.cache import Cache
+from registry.budgets.cache import Cache
 from registry.health.probes.resolver import NUMBER_MARK
 from registry.model import PROBE_HEADER, WRITTEN_AS
+from registry.names.addresses import host_port
 from registry.ports import ProbeTarget
 
 USER_AGENT = "service-registry-health-check"

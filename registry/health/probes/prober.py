@@ -7,7 +7,6 @@ import asyncio
 import ssl
 from collections.abc import Sequence
 
-from registry import client_tls
 from registry.health.networks import NetworkRules, parse_network
 from registry.health.probes import PROBES
 from registry.health.probes.causes import (
@@ -21,8 +20,9 @@ from registry.health.probes.causes import (
 from registry.health.probes.kind import Tools
 from registry.health.probes.resolver import Resolver
 from registry.health.probes.tls import unverified
+from registry.outbound import client_tls
+from registry.parsing.pem_files import CERTIFICATE, require_pem
 from registry.ports import ProbeResult, ProbeTarget
-from registry.texts.pem_files import CERTIFICATE, require_pem
 
 # Connections kept between checks.
 MAX_KEPT = 2000

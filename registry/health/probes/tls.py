@@ -5,8 +5,8 @@ import socket
 import ssl
 from functools import cache
 
-from registry import client_tls
 from registry.health.probes.causes import HANDSHAKE_FAILED, NotReached
+from registry.outbound import client_tls
 from registry.ports import ProbeTarget
 
 

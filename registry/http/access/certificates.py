@@ -14,10 +14,10 @@ from pathlib import Path
 from socket import AF_UNIX
 from typing import Any, cast
 
-from registry.addresses import is_loopback
 from registry.http.access.as_a_client import Flaws, flaws_of
 from registry.http.request import Caller
-from registry.texts.pem_files import CERTIFICATE, KEY, require_pem
+from registry.names.addresses import is_loopback
+from registry.parsing.pem_files import CERTIFICATE, KEY, require_pem
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,7 +33,7 @@ from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
 from registry.http.access.token_file import KEYS_PREFIX, MAX_HOLDERS, Tokens, digest_of
 from registry.http.request import Caller
-from registry.texts.text_files import toml_texts
+from registry.parsing.text_files import toml_texts
 
 LOCAL = Grant("this machine", {}, is_admin=True)
 MAX_TOKEN_CHARS = 4_096

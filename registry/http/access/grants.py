@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from registry.model import MARK
-from registry.remote_names import datacenter_of, is_remote, plain_name
+from registry.names.remote_names import datacenter_of, is_remote, plain_name
 
 # In a token's entry: all services. In a request: something about all of them.
 EVERY = "*"

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from registry.http.access.grants import EVERY, Right
-from registry.keys.limits import MAX_KEY_BYTES
+from registry.keys.state.limits import MAX_KEY_BYTES
 
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
 # {namespace} comes first, and is followed by a character that no namespace contains.

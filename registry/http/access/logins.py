@@ -17,7 +17,7 @@ from typing import Annotated, Any, NamedTuple
 import jwt
 import msgspec
 
-from registry.cache import Cache
+from registry.budgets.cache import Cache
 from registry.errors import KeysMissing, UnknownToken
 from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource, joined
 from registry.http.access.grants import Grant, Right

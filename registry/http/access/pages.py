@@ -23,9 +23,9 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from registry.addresses import canonical_host, is_loopback
 from registry.http.request import Request
-from registry.texts.visible import visible
+from registry.names.addresses import canonical_host, is_loopback
+from registry.wording.visible import visible
 
 READS = frozenset(("GET", "HEAD"))
 # No page sent the request: the user did, for example in the address bar.

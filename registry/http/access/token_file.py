@@ -58,16 +58,16 @@ from registry.http.access.grants import (
     RateLimit,
     Right,
 )
-from registry.locks.limits import ELECTION_PREFIX
-from registry.remote_names import (
+from registry.locks.state.limits import ELECTION_PREFIX
+from registry.names.remote_names import (
     DATACENTER_PATTERN,
     DATACENTER_RULE,
     is_remote,
     plain_name,
 )
-from registry.texts.redaction import HIDDEN, redact
-from registry.texts.spelling import Names
-from registry.texts.text_files import decode, parse_toml, toml_texts
+from registry.parsing.spelling import Names
+from registry.parsing.text_files import decode, parse_toml, toml_texts
+from registry.wording.redaction import HIDDEN, redact
 
 MAX_HOLDERS = 10_000
 MAX_PER_SECOND = 1_000_000

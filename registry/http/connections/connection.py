@@ -19,12 +19,12 @@ from aiohttp.abc import AbstractAccessLogger
 from aiohttp.http_exceptions import LineTooLong
 
 from registry.errors import HeadTooLarge, RegistryError
-from registry.health.leases.patience import Pace
 from registry.http.answers import NODE_HEADER, UNMATCHED
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
 from registry.http.connections.sockets import LINGER_S, close, hang_up, has_unread
 from registry.http.problems import from_status, problem_response, unexpected
+from registry.leases.batch_delay import Pace
 from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024

@@ -18,7 +18,7 @@ from time import perf_counter, time
 
 import msgspec
 
-from registry.cache import Cache
+from registry.budgets.cache import Cache
 from registry.http.access.grants import Grant, RateLimit
 from registry.http.answers import (
     Barrier,

@@ -12,12 +12,12 @@ from typing import Any
 import httptools
 from multidict import CIMultiDict, CIMultiDictProxy
 
+from registry.budgets.memory_budget import CACHES, Evictable
 from registry.http.access.forwarded import FORWARDED
 from registry.http.access.pages import is_by_browser
 from registry.http.callers import origin_in, said_in
 from registry.http.problems import MAX_BODY_BYTES
 from registry.http.request import Head, Sent
-from registry.memory_budget import CACHES, Evictable
 
 # These stay below aiohttp's limits for one line, and for the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2

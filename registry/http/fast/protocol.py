@@ -18,7 +18,6 @@ from functools import cached_property
 from math import inf
 from typing import cast
 
-from registry.health.leases.patience import Pace
 from registry.http.access.certificates import caller_at
 from registry.http.connections import sockets
 from registry.http.connections.connection import (
@@ -32,6 +31,7 @@ from registry.http.fast import encoding
 from registry.http.fast.fast_path import HANDLER_COSTS, SENT_BYTES, FastPath
 from registry.http.fast.parser import Borders
 from registry.http.request import Caller, Sent
+from registry.leases.batch_delay import Pace
 
 # What may arrive during a request. Beyond it reading pauses.
 MAX_HELD_BYTES = 64 * 1024

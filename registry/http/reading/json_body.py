@@ -14,7 +14,7 @@ import orjson
 
 from registry.errors import InvalidJson
 from registry.fields import kind_of
-from registry.texts import text_files
+from registry.parsing import text_files
 
 Fields = dict[str, object]
 

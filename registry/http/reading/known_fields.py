@@ -7,7 +7,7 @@ from registry.errors import InvalidField
 from registry.fields import Table, other_words
 from registry.http.reading.json_body import Fields
 from registry.http.warnings import Warn, ignore
-from registry.texts.spelling import MAX_SEARCHED, Names
+from registry.parsing.spelling import MAX_SEARCHED, Names
 
 Parsed = TypeVar("Parsed")
 

@@ -20,7 +20,7 @@ from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
 from registry.http.request import Request
 from registry.http.warnings import ignore
-from registry.locks.limits import elected_service
+from registry.locks.state.limits import elected_service
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)

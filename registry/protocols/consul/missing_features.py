@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from aiohttp import web
 
+from registry.diagnosis.client_troubles import NOT_OFFERED, ClientTrouble
 from registry.errors import KeysMissing, NotFound, NotOffered, Unauthenticated
 from registry.http.access.rules import OPEN
 from registry.http.answers import Answer, Held
@@ -26,7 +27,6 @@ from registry.protocols.consul.reading.live_query import FIRST_INDEX
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import plain_error
-from registry.services.client_troubles import NOT_OFFERED, ClientTrouble
 
 # A client without a valid token must not take the place of a watcher, so it waits only
 # long enough to slow it down.

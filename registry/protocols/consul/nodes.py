@@ -9,12 +9,12 @@ from typing import Any
 
 from registry.catalog.commands import Key
 from registry.catalog.indexes import host_value
-from registry.catalog.machines import matches
+from registry.catalog.instances.machines import matches
 from registry.catalog.views import Catalog
+from registry.discovery.reads import as_text
+from registry.machines.records import is_maintenance
 from registry.model import Registration
 from registry.protocols.consul import annotations
-from registry.services.discovery import as_text
-from registry.services.machines import is_maintenance
 
 # The id of the check that shows the maintenance of a node.
 MAINTENANCE = "_node_maintenance"

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
+from registry.callers.lookups import DNS, Lookups
 from registry.protocols.dns.listings import TYPES
 from registry.protocols.dns.zone import Zone
-from registry.services.callers.lookups import DNS, Lookups
 
 # All protocols share the room for look-ups. A flood of invented names gets a tenth.
 MAX_UNKNOWN_PER_S = 1_000

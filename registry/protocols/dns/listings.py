@@ -8,8 +8,8 @@ from random import randrange
 from sys import getsizeof
 from typing import NamedTuple
 
-from registry.cache import Cache
-from registry.catalog.name_claims import SPELLING, barred_by
+from registry.budgets.cache import Cache
+from registry.catalog.instances.name_claims import SPELLING, barred_by
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
 from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer

@@ -23,8 +23,9 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from registry.catalog.indexes import host_value
-from registry.catalog.name_claims import SPELLING, WHOLE
+from registry.catalog.instances.name_claims import SPELLING, WHOLE
 from registry.fields import NAME
+from registry.names.remote_names import UNNAMED, datacenter_of, link_name, plain_name
 from registry.protocols.dns import listings, scopes
 from registry.protocols.dns.known_names import KnownNames
 from registry.protocols.dns.listings import Instances, Listings, Names
@@ -42,7 +43,6 @@ from registry.protocols.dns.records import (
     Renderer,
 )
 from registry.protocols.dns.service_names import ServiceNames
-from registry.remote_names import UNNAMED, datacenter_of, link_name, plain_name
 
 SERVICES_LABEL = "service"
 NODES_LABEL = "node"

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from aiohttp import web
 
+from registry.discovery.reads import Discovery
 from registry.errors import (
     NoLeader,
     NotFound,
@@ -18,7 +19,6 @@ from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.http.warnings import bounded
 from registry.protocols.plain_errors import plain_error
-from registry.services.discovery import Discovery
 
 PREFIX = "/eureka/"
 # Holds the cause of a 404, because that answer has no body.

@@ -5,7 +5,7 @@ from registry.protocols.eureka import conventions, stored
 from registry.protocols.eureka.reading.paths import Reads
 from registry.protocols.eureka.writing.endpoints import Writes
 from registry.protocols.frontend import Context, Frontend
-from registry.services.short_ids import Derivation
+from registry.registration.short_ids import Derivation
 
 
 class EurekaFrontend(Frontend):

@@ -10,8 +10,8 @@ import re
 
 import msgspec
 
-from registry.addresses import canonical_host, is_loopback, is_wildcard
-from registry.catalog import limits, name_claims
+from registry.catalog import limits
+from registry.catalog.instances import name_claims
 from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_host
 from registry.model import (
@@ -21,6 +21,7 @@ from registry.model import (
     ServiceId,
     ServiceName,
 )
+from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.protocols.registrations.eureka_original import (
     EurekaStatus as EurekaStatus,
 )

@@ -16,7 +16,6 @@ from typing import Any
 
 import msgspec
 
-from registry.addresses import host_port
 from registry.catalog import limits
 from registry.fields import (
     FLAG,
@@ -44,10 +43,11 @@ from registry.http.reading.json_body import Fields
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.warnings import Warn
 from registry.model import REPORTED_KIND, NamedCheck
+from registry.names.addresses import host_port
+from registry.parsing import scalars
+from registry.parsing.spelling import Names
 from registry.protocols.registrations import checks
-from registry.services.registration import DEFAULT_KIND
-from registry.texts import scalars
-from registry.texts.spelling import Names
+from registry.registration.registrar import DEFAULT_KIND
 
 MAX_TEXT_LENGTH = 512
 MAX_HEADERS = 64

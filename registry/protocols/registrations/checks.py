@@ -13,7 +13,6 @@ from urllib.parse import urlsplit
 import msgspec
 import orjson
 
-from registry.addresses import canonical_host, host_port, is_loopback, is_wildcard
 from registry.catalog import limits
 from registry.errors import InvalidField
 from registry.fields import (
@@ -37,9 +36,10 @@ from registry.http.reading.json_body import Fields
 from registry.http.reading.known_fields import KnownFields, parse_leniently
 from registry.http.warnings import Warn
 from registry.model import Check, OtherProbe
-from registry.services.registration import DEFAULT_KIND
-from registry.texts.redaction import redact_url
-from registry.texts.spelling import Names
+from registry.names.addresses import canonical_host, host_port, is_loopback, is_wildcard
+from registry.parsing.spelling import Names
+from registry.registration.registrar import DEFAULT_KIND
+from registry.wording.redaction import redact_url
 
 # Bounds of the fields.
 MAX_KIND_LENGTH = 32

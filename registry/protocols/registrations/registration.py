@@ -12,9 +12,8 @@ from urllib.parse import urlsplit
 import msgspec
 import orjson
 
-from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.catalog import commands, limits
-from registry.catalog.elections import LEADER
+from registry.catalog.instances.elections import LEADER
 from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import InvalidField
 from registry.fields import (
@@ -47,10 +46,6 @@ from registry.http.reading.hosts import ENDPOINT_RULE, HOST_RULE, is_endpoint, i
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
-from registry.labels import (
-    PLAIN_NAMES,
-    ZONE,
-)
 from registry.model import (
     Check,
     CheckState,
@@ -62,9 +57,11 @@ from registry.model import (
     Status,
     description_of,
 )
+from registry.names.addresses import canonical_host, is_loopback, is_wildcard
+from registry.names.labels import PLAIN_NAMES, ZONE
 from registry.protocols.registrations import check_list, checks
 from registry.protocols.registrations.typical_registration import typical
-from registry.services.registration import DEFAULT_KIND, Settings
+from registry.registration.registrar import DEFAULT_KIND, Settings
 
 # The statuses that a registration may begin with.
 INITIAL = {status.value: status for status in (Status.HEALTHY, Status.STARTING)}

@@ -8,8 +8,8 @@ import asyncio
 from collections.abc import Callable, Hashable, Sequence
 
 from registry.catalog.commands import Key
+from registry.catalog.instances.name_claims import PORT
 from registry.catalog.machine import Listener
-from registry.catalog.name_claims import PORT
 from registry.catalog.records import PolicyRecord
 from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY

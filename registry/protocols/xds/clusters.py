@@ -6,7 +6,7 @@ A48 (least request), A50 (outlier detection) and A52 (lists of balancing policie
 
 from collections.abc import Sequence
 
-from registry.catalog.policy import (
+from registry.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,

@@ -12,11 +12,11 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from registry.catalog.policy import Balancing, Policy, Subset, ZoneUse
+from registry.budgets.pacer import Lane
+from registry.catalog.policies.policy import Balancing, Policy, Subset, ZoneUse
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Instance, Registration, Status
-from registry.pacer import Lane
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.former_policies import FormerPolicies
 from registry.protocols.xds.resources import Client, Document, Resource, ResourceType

@@ -12,7 +12,7 @@ from itertools import islice
 
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
-from registry.catalog.policy import DEFAULT, Policy
+from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
 

@@ -6,7 +6,7 @@ from time import monotonic
 import structlog
 
 from registry.protocols.xds.resources import ResourceType
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 MAX_REASON_CHARS = 1_000
 MAX_NAME_CHARS = 200

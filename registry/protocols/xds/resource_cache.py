@@ -14,11 +14,12 @@ from hashlib import sha256
 from itertools import count
 from typing import NamedTuple
 
-from registry.cache import Cache
-from registry.catalog.callers import EVERYTHING
-from registry.catalog.name_claims import PORT
-from registry.catalog.policy import Policy
+from registry.budgets.cache import Cache
+from registry.catalog.instances.name_claims import PORT
+from registry.catalog.outages.callers import EVERYTHING
+from registry.catalog.policies.policy import Policy
 from registry.http.access.grants import EVERY
+from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
 from registry.protocols.xds import clusters, routes
@@ -41,7 +42,6 @@ from registry.protocols.xds.subsets import (
     service_in,
     subset_clusters,
 )
-from registry.remote_names import is_remote
 
 # Beyond this size, the resources that were not read for longest are dropped, and built
 # again when they are needed.

@@ -3,7 +3,7 @@
 gRPC gets only what it knows: gRFC A28 (matches, splits), A42 (hashing), A44 (retries).
 """
 
-from registry.catalog.policy import Policy, Retry, Route, attribute_name
+from registry.catalog.policies.policy import Policy, Retry, Route, attribute_name
 from registry.protocols.xds.clusters import ADS
 from registry.protocols.xds.resources import (
     Client,

@@ -21,8 +21,8 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from registry.catalog import limits
-from registry.catalog.policy import Policy, Route, Subset, attribute_name
-from registry.remote_names import SUFFIX_PATTERN
+from registry.catalog.policies.policy import Policy, Route, Subset, attribute_name
+from registry.names.remote_names import SUFFIX_PATTERN
 from registry.selection.steps import subsets_of
 
 # A subset whose stable name would be longer keeps its name by position.

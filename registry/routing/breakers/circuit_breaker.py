@@ -22,10 +22,10 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.catalog.cause_texts import BreakerCause
+from registry.catalog.causes.cause_texts import BreakerCause
 from registry.catalog.commands import Counts
 from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.catalog.policy import BreakerMode, BreakerSettings
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.sliding_window import SlidingWindow
 from registry.routing.breakers.thresholds import (

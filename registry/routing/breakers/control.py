@@ -16,8 +16,8 @@ from heapq import nsmallest
 import structlog
 from msgspec.structs import replace
 
-from registry.addresses import host_port, split_host_port
-from registry.catalog.cause_texts import BreakerCause, with_reason
+from registry.budgets.pacer import SLICE
+from registry.catalog.causes.cause_texts import BreakerCause, with_reason
 from registry.catalog.commands import Key, SetBreaker
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import key_of
@@ -29,7 +29,7 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.pacer import SLICE
+from registry.names.addresses import host_port, split_host_port
 from registry.ports import Applied
 from registry.replication.context import ReplicaContext
 

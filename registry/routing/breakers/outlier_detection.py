@@ -22,18 +22,18 @@ from itertools import islice
 import msgspec
 import structlog
 
-from registry.addresses import host_port
+from registry.budgets.pacer import SLICE
 from registry.catalog.commands import Heard, Key, Outcomes, SetBreaker
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import BreakerMode, BreakerSettings
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.errors import RegistryError
-from registry.health.leases.deadlines import Deadlines
-from registry.health.supervise import supervise
+from registry.leases.deadlines import Deadlines
 from registry.model import BreakerState, Instance
-from registry.pacer import SLICE
+from registry.names.addresses import host_port
 from registry.ports import ClusterView
 from registry.replication.context import ReplicaContext
+from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue, wait_for_event
 from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
 from registry.routing.breakers.transitions import Step

@@ -14,7 +14,7 @@ than half of the calls counts for no more than all others together.
 from dataclasses import dataclass
 
 from registry.catalog.commands import Counts
-from registry.catalog.policy import Window, WindowType
+from registry.catalog.policies.policy import Window, WindowType
 
 MAX_REPORTERS = 16
 # All further reporters together have this name.

@@ -8,8 +8,8 @@ and each quiet span as long as the last opening takes one step back.
 
 from collections.abc import Callable
 
-from registry.catalog.cause_texts import BreakerCause
-from registry.catalog.policy import BreakerSettings
+from registry.catalog.causes.cause_texts import BreakerCause
+from registry.catalog.policies.policy import BreakerSettings
 from registry.routing.breakers.sliding_window import SlidingWindow
 
 # Scaled counts may be off by a rounding error.

@@ -9,13 +9,13 @@ Calls to another datacenter count for no version: they say nothing about ours.
 
 from collections import OrderedDict
 
-from registry.addresses import canonical_host, split_host_port
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance
+from registry.names.addresses import canonical_host, split_host_port
+from registry.names.remote_names import is_remote
 from registry.ports import Clock
-from registry.remote_names import is_remote
 
 # The addresses whose last registration is known.
 MAX_ENDED = 10_000

@@ -13,7 +13,7 @@ from enum import StrEnum
 from functools import lru_cache
 
 from registry.catalog.commands import Counts
-from registry.catalog.policy import BreakerMode, BreakerSettings
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 
 NOTHING = Counts()
 OK = Counts(ok=1)

@@ -19,7 +19,7 @@ import structlog
 
 from registry.catalog.commands import Counts, Key, Outcomes, PickReport
 from registry.catalog.machine import Listener
-from registry.catalog.policy import BreakerSettings
+from registry.catalog.policies.policy import BreakerSettings
 from registry.catalog.records import key_of
 from registry.errors import NotReplicated, OutcomeUnknown, RegistryError
 from registry.model import BreakerState, Instance

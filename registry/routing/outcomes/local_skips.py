@@ -10,7 +10,7 @@ from collections import OrderedDict
 from dataclasses import dataclass
 
 from registry.catalog.commands import Counts, Key
-from registry.catalog.policy import BreakerMode, BreakerSettings
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 
 # Instances with failures to connect. Beyond it, the oldest failure is dropped.
 MAX_SKIPS = 10_000

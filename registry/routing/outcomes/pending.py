@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from registry.catalog.commands import Counts, Heard, Key, PickReport
-from registry.catalog.policy import Window, WindowType
+from registry.catalog.policies.policy import Window, WindowType
 from registry.routing.outcomes.counting import OK, Tally, calls, fails
 
 MAX_INSTANCES = 100_000

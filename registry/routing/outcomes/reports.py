@@ -26,14 +26,14 @@ from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
-from registry.addresses import canonical_host, split_host_port
 from registry.catalog.commands import Counts, InstanceKey, PickReport
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
-from registry.catalog.policy import BreakerSettings, WindowType
+from registry.catalog.policies.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.remote_names import plain_name
+from registry.names.addresses import canonical_host, split_host_port
+from registry.names.remote_names import plain_name
 from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.attribution import Attribution, Called
 from registry.routing.outcomes.counting import (
@@ -47,7 +47,7 @@ from registry.routing.outcomes.counting import (
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
-from registry.services.versions.counter import CallCounter
+from registry.traffic.counter import CallCounter
 
 CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 # From here on, a status may be an error by the policy of a service that is not known.

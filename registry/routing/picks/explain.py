@@ -7,8 +7,9 @@ from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 
 from registry.catalog.commands import Key
-from registry.catalog.policy import Subset, ZoneUse
+from registry.catalog.policies.policy import Subset, ZoneUse
 from registry.catalog.records import key_of
+from registry.discovery.reads import EVERY
 from registry.model import Instance, Status
 from registry.routing.picks.request import PickRequest, Verdict
 from registry.selection.choosing import Choice
@@ -23,7 +24,6 @@ from registry.selection.steps import (
     is_in,
     reason_of,
 )
-from registry.services.discovery import EVERY
 
 MAX_EXPLAINED = 1_000
 # For people, the reasons that do not explain themselves behind a number of instances.

@@ -13,11 +13,11 @@ from dataclasses import replace
 
 import msgspec
 
-from registry.addresses import canonical_host, split_host_port
 from registry.balancing import POLICIES
 from registry.catalog.commands import Key
-from registry.catalog.policy import ZoneUse, attribute_name
+from registry.catalog.policies.policy import ZoneUse, attribute_name
 from registry.catalog.records import key_of
+from registry.discovery.reads import EVERY
 from registry.errors import (
     InvalidField,
     NoAvailableInstance,
@@ -25,7 +25,8 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Instance, ServiceName
-from registry.remote_names import plain_name
+from registry.names.addresses import canonical_host, split_host_port
+from registry.names.remote_names import plain_name
 from registry.replication.context import ReplicaContext
 from registry.routing.picks.explain import IN_WORDS, reasons, verdicts
 from registry.routing.picks.leases import PickLease, PickLeases, epoch_of
@@ -46,7 +47,6 @@ from registry.selection.routes import (
     trial_parts,
 )
 from registry.selection.steps import is_in
-from registry.services.discovery import EVERY
 
 # Policies that use the calls in flight. Their answers show the number.
 BY_LOAD = frozenset(("least_connections", "p2c"))

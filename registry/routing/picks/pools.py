@@ -4,9 +4,9 @@ from collections import OrderedDict
 from collections.abc import Callable
 from functools import partial
 
+from registry.budgets.memory_budget import Worth
 from registry.catalog.commands import Key
 from registry.catalog.views import Catalog
-from registry.memory_budget import Worth
 from registry.routing.picks.slow_start import SlowStart
 from registry.selection.pools import ServicePools, address_of
 

@@ -5,13 +5,10 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from registry.catalog.policy import Retry
+from registry.catalog.policies.policy import Retry
+from registry.discovery.reads import EVERY, InstanceFilter
 from registry.model import Instance
 from registry.routing.picks.leases import PickLease
-from registry.services.discovery import (
-    EVERY,
-    InstanceFilter,
-)
 
 # Instances in one answer, the one to call among them.
 MAX_PICKED = 10

@@ -7,7 +7,7 @@ from enum import StrEnum
 
 import msgspec
 
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 
 Document = dict[str, object]
 

@@ -15,7 +15,7 @@ import msgspec
 from registry.catalog import limits
 from registry.errors import InvalidField
 from registry.fields import Field, Kind, invalid, list_schema, map_schema, object_schema
-from registry.texts.spelling import Names
+from registry.parsing.spelling import Names
 
 # How much of an unknown name a mistake shows.
 MAX_SHOWN_CHARS = 64

@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from registry.catalog.policy import DEFAULT
-from registry.catalog.policy_history import PolicyChange, ReleasePhase
+from registry.catalog.policies.policy import DEFAULT
+from registry.catalog.policies.policy_history import PolicyChange, ReleasePhase
 from registry.catalog.views import Catalog
 from registry.routing.policies import wording
 from registry.routing.policies.document import full

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from registry.catalog.commands import SetPolicy
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import Policy
-from registry.catalog.policy_history import PolicyChange, Release
+from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy_history import PolicyChange, Release
 from registry.catalog.records import PolicyRecord
 from registry.errors import (
     InternalRefusal,
@@ -21,7 +21,7 @@ from registry.errors import (
     UpgradePending,
 )
 from registry.model import ServiceName
-from registry.remote_names import is_remote
+from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.routing.policies.rules import read
 

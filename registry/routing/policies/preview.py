@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from registry.catalog.policy import Policy, Route, Share, Subset
-from registry.catalog.policy_texts import (
+from registry.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.catalog.policies.policy_texts import (
     Conditions,
     conditions_of,
     routes_of,
     subset_text,
 )
-from registry.remote_names import datacenter_of
+from registry.names.remote_names import datacenter_of
+from registry.parsing.spelling import Names
 from registry.routing.policies import wording
 from registry.selection.shares import RouteShares
 from registry.selection.steps import is_in
-from registry.texts.spelling import Names
 
 if TYPE_CHECKING:  # The command line reads the structs, and starts without the server.
     from registry.replication.context import ReplicaContext

@@ -14,7 +14,7 @@ import msgspec
 
 from registry.balancing import POLICIES
 from registry.catalog import limits
-from registry.catalog.policy import (
+from registry.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,
@@ -40,6 +40,7 @@ from registry.fields import (
     text,
     whole,
 )
+from registry.parsing.spelling import Names
 from registry.routing.policies.fields import (
     MAX_MISTAKES,
     many,
@@ -47,7 +48,6 @@ from registry.routing.policies.fields import (
     once_each,
     struct,
 )
-from registry.texts.spelling import Names
 
 # The size of a policy as JSON, without defaults.
 MAX_POLICY_BYTES = 16 * 1024

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Mapping
 
-from registry.catalog import policy_texts as texts
-from registry.catalog.policy import DEFAULT, Policy, Route, Subset
-from registry.texts.enumerations import in_words, listed
+from registry.catalog.policies import policy_texts as texts
+from registry.catalog.policies.policy import DEFAULT, Policy, Route, Subset
+from registry.wording.enumerations import in_words, listed
 
 # The versions that one sentence names.
 MAX_NAMED = 10

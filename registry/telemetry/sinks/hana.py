@@ -26,7 +26,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from msgspec.structs import astuple
 
-from registry.addresses import is_loopback
+from registry.names.addresses import is_loopback
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import (
     Destination,

@@ -24,8 +24,8 @@ from typing import NamedTuple, TypeVar
 import aiohttp
 import orjson
 
-from registry import client_tls
-from registry.bounded_body import read_bounded
+from registry.outbound import client_tls
+from registry.outbound.bounded_body import read_bounded
 from registry.telemetry.sinks import odata_batch
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.odata_batch import JSON

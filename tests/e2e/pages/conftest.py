@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
 from tests.support.pages import Shell
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 
 
 @pytest.fixture(scope="module")

@@ -5,9 +5,9 @@ import re
 import orjson
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
 from tests.support.page_runs import at_this_cluster, run_every_command
 from tests.support.pages import Shell, blocks
-from tests.support.processes.cluster import ProcessCluster
 
 pytestmark = pytest.mark.e2e
 

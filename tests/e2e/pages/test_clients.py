@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.waiting import wait_until
 from registry.client import AsyncRegistry, Registry
 from tests.support.page_runs import END_S, block_counts, registered, run_program
 from tests.support.pages import TOP, Shell, block_with, replaced
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import listed
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
 from tests.support.page_runs import run_every_command
 from tests.support.pages import Shell
-from tests.support.processes.cluster import ProcessCluster
 
 pytestmark = pytest.mark.e2e
 

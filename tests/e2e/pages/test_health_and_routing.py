@@ -3,6 +3,10 @@
 import orjson
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import wait_until
 from tests.support.page_runs import (
     END_S,
     at_this_cluster,
@@ -13,11 +17,7 @@ from tests.support.page_runs import (
     run_lines,
 )
 from tests.support.pages import Shell, block_with, blocks
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import listed, register
-from tests.support.processes.http import ask
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -4,6 +4,8 @@ import signal
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.ports import LOOPBACK
 from tests.support.fakes.earlier_registry import earlier_registry
 from tests.support.page_runs import (
     END_S,
@@ -11,9 +13,7 @@ from tests.support.page_runs import (
     run_every_command,
 )
 from tests.support.pages import Shell, blocks, replaced
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.processes.duties import wait_listed
-from tests.support.processes.ports import LOOPBACK
 
 pytestmark = pytest.mark.e2e
 

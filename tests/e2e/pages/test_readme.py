@@ -4,10 +4,10 @@ import subprocess
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import ask
 from tests.support.page_runs import block_counts, documents, run_lines
 from tests.support.pages import TOP, Shell, block_with, blocks
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.http import ask
 
 pytestmark = pytest.mark.e2e
 

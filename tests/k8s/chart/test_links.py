@@ -8,18 +8,18 @@ import httpx
 import pytest
 import yaml
 
+from bench.launchers import issuer
+from bench.launchers.ports import reserved_port
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.sync import STANDS_BY, WRITES, sync_process
+from bench.launchers.waiting import wait_until
 from registry.certificates.authority import issue, new_authority
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.k8s.chart.rendering import rendered
 from tests.k8s.manifests import volume_files
-from tests.support.api import issuer
 from tests.support.api.tokens import ENTRIES, SHOP, TOKENS, by
 from tests.support.pages import steps
-from tests.support.processes.ports import reserved_port
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.sync import STANDS_BY, WRITES, sync_process
-from tests.support.processes.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.before_release]
 

@@ -8,12 +8,12 @@ import subprocess
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.api_server import api_server
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.grants import EVERY, Right
 from registry.kubernetes.pod import Pod
 from registry.kubernetes.secrets import ApiFailed, Secrets
-from tests.clients.api_server import api_server
 from tests.k8s.chart.rendering import rendered
 
 pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("set-up job")]

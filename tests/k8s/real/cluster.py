@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from bench.launchers.waiting import wait_until
 from tests.k8s.manifests import K8S
 from tests.k8s.real.layout import (
     CONTAINERD,
@@ -27,7 +28,6 @@ from tests.k8s.real.layout import (
 from tests.k8s.real.provider import objects
 from tests.programs.chaos.beds.container_engine import IMAGE, build_images
 from tests.support.pages import Shell
-from tests.support.processes.waiting import wait_until
 
 START_S = 180.0
 BLOCK_S = 600.0

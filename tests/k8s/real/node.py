@@ -9,6 +9,8 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from bench.launchers.http import try_ask
+from bench.launchers.waiting import wait_until
 from registry.certificates.authority import issue, new_authority
 from tests.k8s.real.layout import (
     API,
@@ -23,8 +25,6 @@ from tests.k8s.real.layout import (
     cgroups,
     started_file,
 )
-from tests.support.processes.http import try_ask
-from tests.support.processes.waiting import wait_until
 
 START_S = 120.0
 LINES = 20

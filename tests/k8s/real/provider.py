@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.integration.links.certificates import Authority
+from bench.launchers.certificates import Authority
 from tests.k8s.manifests import CUSTOM, Document
 from tests.k8s.real.layout import API, NODE, STORAGE_CLASS, access_file
 

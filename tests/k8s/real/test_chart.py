@@ -12,11 +12,11 @@ from dataclasses import dataclass
 import pytest
 import yaml
 
+from bench.launchers.waiting import wait_until
 from tests.k8s.manifests import K8S
 from tests.k8s.real.client import calling
 from tests.k8s.real.cluster import Kubernetes, running
 from tests.support.pages import replaced, steps
-from tests.support.processes.waiting import wait_until
 
 pytestmark = pytest.mark.kubernetes
 

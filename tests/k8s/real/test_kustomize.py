@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.deadlines import expect_within
+from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
 from tests.k8s.manifests import (
     COMPONENTS,
@@ -25,10 +27,8 @@ from tests.k8s.manifests import (
 )
 from tests.k8s.real.client import calling
 from tests.k8s.real.cluster import Kubernetes, running
-from tests.support.deadlines import expect_within
 from tests.support.figures import FIGURE
 from tests.support.pages import replaced, steps
-from tests.support.processes.waiting import wait_until
 from tests.support.registrations import registration
 
 pytestmark = pytest.mark.kubernetes

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Protocol
 
+from bench.launchers.http import ask
+from bench.launchers.load import Load
 from tests.support.processes.background import Background
 from tests.support.processes.duties import listed, register, wait_listed
-from tests.support.processes.http import ask
-from tests.support.processes.load import Load
 
 # Instances that are there all the while.
 STEADY = 5

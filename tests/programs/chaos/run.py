@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from bench.launchers.deadlines import note_missed_deadline
 from tests.programs.chaos.bed import Bed
 from tests.programs.chaos.checkers import CHECKERS, judge
 from tests.programs.chaos.evidence import Evidence, Recorder, Run, Stuck
@@ -21,7 +22,6 @@ from tests.programs.chaos.recorded import NeverReady, Recorded
 from tests.programs.chaos.timeline import timeline
 from tests.programs.chaos.workload import Workload
 from tests.programs.chaos.workload.endings import record_endings
-from tests.support.deadlines import note_missed_deadline
 from tests.support.processes.background import Background
 
 TTL_S = 3.0

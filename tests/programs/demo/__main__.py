@@ -8,10 +8,10 @@ from pathlib import Path
 
 from rich.console import Console
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
 from tests.programs.demo.page import page
 from tests.programs.demo.recording import CALL, READ, WRITE, Recording
 from tests.programs.demo.story import play
-from tests.support.processes.cluster import ProcessCluster, process_cluster
 
 SETTINGS = {"HEALTH_CHECK_INTERVAL": "1", "HEALTH_CHECK_TIMEOUT": "0.5"}
 

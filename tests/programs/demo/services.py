@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from tests.support.processes.replica import TOP, environment
+from bench.launchers.replica import TOP, environment
 
 STARTS_S = 30.0
 

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, suppress
 
 import aiohttp
 
+from bench.launchers.cluster import ProcessCluster
 from tests.programs.demo.client import SERVICE, Client
 from tests.programs.demo.recording import (
     CALL,
@@ -17,7 +18,6 @@ from tests.programs.demo.recording import (
     Recording,
 )
 from tests.programs.demo.services import Service, services
-from tests.support.processes.cluster import ProcessCluster
 from tests.support.until import until
 
 INSTANCES = 3

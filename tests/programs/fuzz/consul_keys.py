@@ -8,11 +8,11 @@ from registry.catalog.outcomes import Code
 from registry.errors import InvalidField
 from registry.http.reading.json_body import optional_object
 from registry.http.request import PlainRequest, Sent, url_of
-from registry.keys.commands import STORING, OpenSession, Transact, decode
-from registry.keys.limits import KEY_LIMITS, MAX_KEY_BYTES
-from registry.keys.records import Session
-from registry.keys.store import Store
-from registry.keys.transactions import transact
+from registry.keys.state.commands import STORING, OpenSession, Transact, decode
+from registry.keys.state.limits import KEY_LIMITS, MAX_KEY_BYTES
+from registry.keys.state.records import Session
+from registry.keys.state.store import Store
+from registry.keys.state.transactions import transact
 from registry.protocols.consul.keys import options, session_terms, transactions
 from registry.protocols.consul.keys.documents import pair_document, session_document
 from registry.protocols.consul.writing.document import Document

@@ -15,13 +15,14 @@ from tempfile import TemporaryDirectory
 
 import msgspec
 
+from bench.launchers import issuer
 from cluster.errors import DiskCorrupt, StartRefused
-from cluster.links import wire as link_wire
-from cluster.links.reasons import HandshakeFailed
 from cluster.raft import hello
 from cluster.raft import wire as raft_wire
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
+from cluster.transport import wire as link_wire
+from cluster.transport.reasons import HandshakeFailed
 from registry.catalog.commands import UnknownCommandError, decode
 from registry.catalog.machine import CatalogMachine
 from registry.config.load import load
@@ -47,7 +48,6 @@ from tests.programs.fuzz import (
     fast_path,
     http,
 )
-from tests.support.api import issuer
 from tests.support.simulation.files import SimFiles
 
 FORMATS = FOLDER.parent

@@ -13,14 +13,14 @@ from itertools import cycle
 from pathlib import Path
 from random import Random
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.beds.relay import Relays
 from tests.programs.locks.judge import Evidence, Fault, violations
 from tests.programs.locks.site import NODE_IDS, Site, running
 from tests.programs.locks.worker import SERVICE, TTL_S
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 
 # A fault ends at the latest after this time. The judge then misses the next turn.
 PROGRESS_S = 30.0

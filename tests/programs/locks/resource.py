@@ -18,8 +18,8 @@ from queue import Empty, SimpleQueue
 from random import Random
 from typing import NamedTuple
 
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.waiting import PATIENCE_S
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import PATIENCE_S
 
 # The longest turn without a fault.
 TURN_S = 0.3

@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.replica import END_S, TOP, environment
 from registry.certificates import authority
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.programs.chaos.beds.relay import Relays
 from tests.programs.locks import worker as program
 from tests.programs.locks.resource import Resource, serving
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.replica import END_S, TOP, environment
 
 NODE_IDS = "abc"
 

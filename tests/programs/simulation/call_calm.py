@@ -13,11 +13,11 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.config import Timing
-from registry.addresses import canonical_host
 from registry.catalog.commands import AnyCommand, SetPolicy, Undrain
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import BreakerSettings, Policy
+from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import CUT_OFF, BreakerState, Status
+from registry.names.addresses import canonical_host
 from registry.routing.outcomes.reports import Report
 from tests.programs.simulation.call_judge import BY_HAND
 from tests.programs.simulation.call_replica import CallReplica

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from random import Random
 
-from registry.catalog.merging import canonical
+from registry.catalog.instances.merging import canonical
 from registry.catalog.outcomes import Code
 from registry.model import ServiceName
 from registry.node.routing import Routing

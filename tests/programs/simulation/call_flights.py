@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from registry.catalog.commands import Heard, Key
-from registry.catalog.merging import canonical
+from registry.catalog.instances.merging import canonical
 from registry.catalog.views import Catalog
 from registry.model import Status
 from registry.routing.outcomes.reports import Report

@@ -18,10 +18,10 @@ from registry.catalog.commands import (
     SetBreaker,
     SetPolicy,
 )
+from registry.catalog.instances.merging import canonical
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.merging import canonical
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policy import BreakerMode, BreakerSettings
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import BreakerState, ServiceName, Status
 from registry.routing.picks.permit_exchange import is_transfer
 from tests.programs.simulation.call_flights import Flights

@@ -10,7 +10,7 @@ from random import Random
 
 from registry.catalog.commands import Deregister, Drain, SetPolicy, SetStatus, Undrain
 from registry.catalog.outcomes import Code
-from registry.catalog.policy_history import PolicyChange
+from registry.catalog.policies.policy_history import PolicyChange
 from registry.model import BreakerState, ServiceName, Status
 from tests.programs.simulation.call_judge import BY_HAND
 from tests.programs.simulation.call_replica import CallReplica

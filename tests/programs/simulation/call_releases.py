@@ -8,13 +8,13 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from random import Random
 
+from registry.canaries.keeper import planner_of
+from registry.canaries.plans import Plan, Planner
 from registry.catalog.commands import Deregister, Register, SetPolicy
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import Policy, Route, Share, Subset
+from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.model import ServiceId
 from registry.routing.picks.request import PickRequest
-from registry.routing.releases.keeper import planner_of
-from registry.routing.releases.plans import Plan, Planner
 from tests.programs.simulation.call_replica import STRATEGY, CallReplica
 from tests.programs.simulation.call_ways import CallWays
 from tests.programs.simulation.release_judge import RELEASED, pcts_of

@@ -9,9 +9,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
 
-from registry.addresses import host_port
 from registry.catalog.commands import Key, Register
-from registry.catalog.policy import (
+from registry.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,
@@ -20,6 +19,7 @@ from registry.catalog.policy import (
     WindowType,
 )
 from registry.model import ServiceId, ServiceName
+from registry.names.addresses import host_port
 from tests.programs.simulation.spellings import spelled
 
 SERVICES = 3

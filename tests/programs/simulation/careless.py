@@ -14,7 +14,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from cluster.batcher import Waiter
-from cluster.links.addresses import AddressBook
 from cluster.raft.change_rules import ChangeRules
 from cluster.raft.core import RaftCore
 from cluster.raft.gateway import Gateway
@@ -25,41 +24,41 @@ from cluster.raft.nearness import Nearness
 from cluster.raft.read_index import ReadIndex
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
-from registry.catalog import (
-    caller_handlers,
-    failing_over,
-    handlers,
-    machine,
-    records,
-    state_handlers,
-    sync_handlers,
-    views,
-)
+from cluster.transport.addresses import AddressBook
+from registry.callers.reporter import CallerReporter
+from registry.catalog import handlers, machine, records, views
 from registry.catalog.commands import EndSync, Key, Outcomes
-from registry.catalog.elections import LockEnd
-from registry.catalog.failovers import Failovers
-from registry.catalog.history import History as CatalogHistory
-from registry.catalog.name_claims import NameClaims
+from registry.catalog.failovers import failing_over
+from registry.catalog.failovers.failovers import Failovers
+from registry.catalog.instances.elections import LockEnd
+from registry.catalog.instances.history import History as CatalogHistory
+from registry.catalog.instances.name_claims import NameClaims
+from registry.catalog.outages import caller_handlers, state_handlers
+from registry.catalog.outages.setbacks import Setbacks
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import BreakerSettings
+from registry.catalog.policies.policy import BreakerSettings
 from registry.catalog.records import Lease
-from registry.catalog.setbacks import Setbacks
 from registry.catalog.state import State
+from registry.catalog.syncs import sync_handlers
+from registry.discovery.watch import Watch
 from registry.health.check_writes import CheckRenewals
-from registry.health.leases.clock import LeaseClock
-from registry.health.leases.expiry import LeaseExpiry
-from registry.health.leases.expiry_queue import ExpiryQueue, Term
-from registry.health.leases.locks import LockExpiry
-from registry.health.leases.sessions import SessionExpiry
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
-from registry.keys import transactions
-from registry.keys.commands import Verb
-from registry.keys.records import Session
-from registry.keys.store import Store
-from registry.locks.commands import ExpireLocks, ReleaseLock, TakeLock
-from registry.locks.machine import LocksMachine
+from registry.keys.barriers import SharedBarriers
+from registry.keys.state import transactions
+from registry.keys.state.commands import Verb
+from registry.keys.state.records import Session
+from registry.keys.state.store import Store
+from registry.keys.watches import KeyWatches, Kind
+from registry.leases.clock import LeaseClock
+from registry.leases.expiry import LeaseExpiry
+from registry.leases.expiry_queue import ExpiryQueue, Term
+from registry.leases.sessions.expiry import SessionExpiry
+from registry.leases.sessions.lock_expiry import LockExpiry
+from registry.locks.requests import Lock, Locks
+from registry.locks.state.commands import ExpireLocks, ReleaseLock, TakeLock
+from registry.locks.state.machine import LocksMachine
 from registry.model import Breaker, Status
 from registry.protocols.consul.keys import session_terms
 from registry.replication.respelling import Respelling
@@ -68,12 +67,7 @@ from registry.replication.state_machine import ReplicatedCatalog
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
-from registry.services.callers.reporter import CallerReporter
-from registry.services.keys.barriers import SharedBarriers
-from registry.services.keys.watches import KeyWatches, Kind
-from registry.services.locks import Lock, Locks
-from registry.services.syncs import silence_s
-from registry.services.watch import Watch
+from registry.syncs.coordinator import silence_s
 from registry.telemetry.catalog_events import CatalogEventLogger
 from tests.programs.simulation.seeds import Seed, run_seed
 

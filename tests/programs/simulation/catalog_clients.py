@@ -28,8 +28,8 @@ from registry.catalog.commands import (
     Suspicion,
     Undrain,
 )
+from registry.catalog.instances.new_instances import is_register
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.new_instances import is_register
 from registry.catalog.outcomes import Code, Outcome
 from registry.model import Check, ServiceId, ServiceName, Status
 from tests.programs.simulation.clients import Answered, Ask, Caller

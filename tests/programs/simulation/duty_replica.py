@@ -9,23 +9,24 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from random import Random
 
+from bench.fakes.context import replica_context
 from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
 from cluster.replica import Replica
 from cluster.state_machine import Applied, StateMachine, Withdrawn
 from registry.catalog.outcomes import Code
 from registry.catalog.views import Catalog
+from registry.discovery.reads import Discovery
+from registry.discovery.watch import Watch
 from registry.errors import NotReplicated, UnknownServiceId
-from registry.health.leases.patience import BUSY_PROOFS, SHORT_WAIT_S, Pace, Sender
 from registry.health.plan import CheckSettings
+from registry.leases.batch_delay import BUSY_PROOFS, SHORT_WAIT_S, Pace, Sender
 from registry.model import CheckFinding, ServiceId
 from registry.node.leader_duties import Duties
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.protocols.native.stream.catch_up import Feed
+from registry.registration.registrar import CheckRules, Registrar, Settings
 from registry.replication.consensus import ReplicaConsensus
-from registry.services.discovery import Discovery
-from registry.services.registration import CheckRules, Registrar, Settings
-from registry.services.watch import Watch
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import LeaseJudge
 from tests.programs.simulation.lease_machine import SimLeaseCatalog
@@ -33,7 +34,6 @@ from tests.programs.simulation.services import PASSING, Mood, SimService
 from tests.programs.simulation.told_judge import ToldJudge
 from tests.programs.simulation.watch_truth import TruthEar, WatchTruth
 from tests.programs.simulation.watched_machine import inner_of
-from tests.support.fakes.context import replica_context
 from tests.support.simulation.network import SimNetwork
 
 SETTINGS = CheckSettings(

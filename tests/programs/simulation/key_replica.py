@@ -17,7 +17,7 @@ from registry.errors import RegistryError, SessionRefused, UnknownSession
 from registry.http.answers import Held, Reply
 from registry.http.request import Caller, Head, PlainRequest, Sent, url_of
 from registry.http.watchers import Watchers
-from registry.keys.commands import TYPE_OFFSET, TYPE_PREFIX
+from registry.keys.state.commands import TYPE_OFFSET, TYPE_PREFIX
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys.key_reads import KeyReads
 from registry.protocols.consul.keys.key_writes import KeyWritePaths

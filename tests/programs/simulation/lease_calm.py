@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from cluster.config import Timing
 from registry.catalog.commands import Key
-from registry.catalog.merging import canonical
+from registry.catalog.instances.merging import canonical
 from registry.catalog.records import key_of
 from registry.model import Status
 from tests.programs.simulation.duty_replica import DutyReplica

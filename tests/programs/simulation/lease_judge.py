@@ -12,7 +12,6 @@ from itertools import count
 
 import msgspec
 
-from registry.addresses import canonical_host
 from registry.catalog import outcomes
 from registry.catalog.commands import (
     AnyCommand,
@@ -24,10 +23,11 @@ from registry.catalog.commands import (
     Renew,
     SetStatus,
 )
+from registry.catalog.instances.merging import canonical
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.merging import canonical
 from registry.catalog.outcomes import Code, Outcome
 from registry.model import ServiceId, Status
+from registry.names.addresses import canonical_host
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.services import SimService
 

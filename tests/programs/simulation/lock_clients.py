@@ -22,11 +22,11 @@ from registry.catalog.commands import (
 )
 from registry.catalog.outcomes import Code
 from registry.errors import LockHeld, LockNotHeld
-from registry.keys.commands import Operation, Transact, Verb
-from registry.keys.snapshot import without_keys
+from registry.keys.state.commands import Operation, Transact, Verb
+from registry.keys.state.snapshot import without_keys
+from registry.locks.requests import Contender, Lock, Locks
 from registry.model import ServiceId, ServiceName, Status
 from registry.replication.proposals import Proposable
-from registry.services.locks import Contender, Lock, Locks
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.lease_calm import replica_of

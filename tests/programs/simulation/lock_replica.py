@@ -12,11 +12,11 @@ from cluster.ledger import Ledger
 from cluster.state_machine import POSITIONS_PER_INDEX
 from registry.catalog.commands import KEYS, SCHEMA
 from registry.catalog.machine import CatalogMachine
-from registry.keys.commands import TYPE_OFFSET
-from registry.locks import commands
+from registry.keys.barriers import SharedBarriers
+from registry.keys.state.commands import TYPE_OFFSET
+from registry.locks.requests import Locks
+from registry.locks.state import commands
 from registry.replication.state_machine import ReplicatedCatalog
-from registry.services.keys.barriers import SharedBarriers
-from registry.services.locks import Locks
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.key_replica import SimKeysCatalog

@@ -21,7 +21,8 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from registry.catalog.callers import ITSELF
+from registry.callers.lookups import READ, WATCH, Lookups, Seen
+from registry.callers.reporter import CallerReporter
 from registry.catalog.commands import (
     Deregister,
     Dismiss,
@@ -31,9 +32,8 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
+from registry.catalog.outages.callers import ITSELF
 from registry.model import Status
-from registry.services.callers.lookups import READ, WATCH, Lookups, Seen
-from registry.services.callers.reporter import CallerReporter
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.lease_calm import replica_of

@@ -26,8 +26,8 @@ from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.model import Status
-from registry.services.callers.traffic import Calls
-from registry.services.states.verdict import verdict_of
+from registry.service_states.verdict import verdict_of
+from registry.traffic.meter import Calls
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import Decision, LeaseJudge
 

@@ -7,7 +7,7 @@ from itertools import takewhile
 from random import Random
 from typing import TYPE_CHECKING
 
-from registry.catalog.named_checks import NOT_PROBED
+from registry.catalog.instances.named_checks import NOT_PROBED
 from registry.catalog.views import Catalog
 from registry.model import CheckState, NamedCheck
 from registry.ports import ProbeResult, ProbeTarget

@@ -7,7 +7,7 @@ from itertools import chain
 from random import Random
 
 from registry.catalog.commands import Key
-from registry.catalog.merging import canonical
+from registry.catalog.instances.merging import canonical
 from registry.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 

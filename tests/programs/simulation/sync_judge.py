@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
 
-from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.commands import (
     AnyCommand,
     Deregister,
@@ -26,7 +26,7 @@ from registry.catalog.commands import (
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import key_of
-from registry.catalog.syncs import GONE_S
+from registry.catalog.syncs.syncs import GONE_S
 from registry.model import Registration, Status
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import (

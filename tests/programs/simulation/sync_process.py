@@ -18,14 +18,14 @@ from registry.copying.sync import following, reconciler, source
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted
 from registry.copying.sync.target_registry import Known, Remark, TargetRegistry
+from registry.discovery.reads import CONSISTENT
 from registry.errors import NotPermitted, SelfRegistered, ServiceIdTaken
 from registry.http.warnings import ignore
 from registry.protocols.native.messages import syncs as messages
 from registry.protocols.registrations.registration import Terms
-from registry.services.discovery import CONSISTENT
-from registry.services.registration import Registrar, Settings
-from registry.services.reservations import ReservedNames
-from registry.services.syncs import SyncWriter
+from registry.registration.registrar import Registrar, Settings
+from registry.syncs.coordinator import SyncWriter
+from registry.syncs.reservations import ReservedNames
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.sync_judge import NAMES
 

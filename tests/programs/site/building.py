@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 import click
 import yaml
 
-from registry.commands.manual.pages import CONTENTS, LINK, Manual, Page
+from registry.commands.get_started.manual.pages import CONTENTS, LINK, Manual, Page
 
 TOP = Path(__file__).parents[3]
 GENERATOR = TOP / ".venv/docs/bin/zensical"

@@ -1,6 +1,6 @@
 // Appended to the worker of Zensical's search, which only finds sections that have every typed word, and ranks them by
 // where the words stand. People type questions, such as "my disk died". So this code answers in its place, with the ranking
-// of `registry docs`: registry/commands/manual/search.py explains the numbers.
+// of `registry docs`: registry/commands/get_started/manual/search.py explains the numbers.
 // It reads and sends the worker's own messages; tests/docs/test_site.py notices if they change.
 (() => {
   const SETUP = 0;

@@ -13,6 +13,9 @@ import orjson
 from aiohttp import ClientSession, ClientTimeout
 from multidict import CIMultiDict
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import LoopClock
+from bench.launchers.ports import ReservedPorts
 from registry.catalog.commands import SCHEMA
 from registry.catalog.limits import LIMITS, Limits
 from registry.config.settings import Config
@@ -21,12 +24,9 @@ from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
 from registry.http.server import ApiServer
 from registry.protocols.frontend import Context, Frontend
-from registry.services.registration import Settings
+from registry.registration.registrar import Settings
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import LoopClock
-from tests.support.processes.ports import ReservedPorts
 from tests.support.registrations import registration
 from tests.support.until import STEP_DEADLINE_S
 

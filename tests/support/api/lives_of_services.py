@@ -19,7 +19,7 @@ from registry.model import Status
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.xds.frontend import XdsFrontend
-from registry.services.registration import Settings
+from registry.registration.registrar import Settings
 from tests.support.api.outages import Bed
 from tests.support.api.protocols import running_protocol
 from tests.support.until import until

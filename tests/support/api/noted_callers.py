@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from math import log
 
-from registry.catalog.callers import ADDRESS, ITSELF
 from registry.catalog.commands import CallCounts, Dependency, NoteCallers, NoteTraffic
-from registry.services.callers.latencies import BUCKET_FACTOR
+from registry.catalog.outages.callers import ADDRESS, ITSELF
+from registry.traffic.latencies import BUCKET_FACTOR
 from tests.support.api.harness import Harness
 
 SPAN_S = 10

@@ -3,15 +3,15 @@
 from math import log
 from typing import NamedTuple
 
+from registry.canaries.verdicts.judging import add_counts
 from registry.catalog.commands import (
     InstanceCounts,
     NoteVersions,
     ServiceCounts,
     VersionCounts,
 )
-from registry.services.callers.latencies import BUCKET_FACTOR
-from registry.services.versions.instance_rows import packed
-from registry.services.versions.judging import add_counts
+from registry.traffic.instance_rows import packed
+from registry.traffic.latencies import BUCKET_FACTOR
 from tests.support.api.harness import Harness
 from tests.support.api.noted_callers import SPAN_S
 

@@ -3,11 +3,11 @@
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from registry.catalog.state_handlers import LOOKS_OF_A_MISS
-from registry.services.callers.reporter import ROUND_S, CallerReporter
+from bench.fakes.clock import LoopClock
+from registry.callers.reporter import ROUND_S, CallerReporter
+from registry.catalog.outages.state_handlers import LOOKS_OF_A_MISS
 from tests.support.api.harness import running
 from tests.support.api.tokens import by, gate_of
-from tests.support.fakes.clock import LoopClock
 
 
 class _Hurried(LoopClock):

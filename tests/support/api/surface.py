@@ -6,6 +6,7 @@ from typing import Any
 from aiohttp import web
 from msgspec.structs import replace
 
+from registry.canaries.versions import Versions
 from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.access.rules import OPEN
@@ -19,8 +20,7 @@ from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.frontend import NativeFrontend
 from registry.protocols.native.rules import WITHOUT_HEAD
-from registry.services.callers.traffic import TrafficMeter
-from registry.services.versions.answers import Versions
+from registry.traffic.meter import TrafficMeter
 from tests.support.api.use_cases import UseCases
 
 

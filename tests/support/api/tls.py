@@ -3,13 +3,13 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from bench.fakes.clock import LoopClock
+from bench.launchers.certificates import Authority
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
-from tests.integration.links.certificates import Authority
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import LoopClock
 
 
 def files_of(authority: Authority, name: str = "server") -> TlsFiles:

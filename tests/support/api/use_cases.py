@@ -6,11 +6,19 @@ from math import inf
 from random import Random
 from typing import Any
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import FakeClock
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from registry.catalog.commands import SCHEMA, AnyCommand, Renew
 from registry.catalog.outcomes import Code, Outcome
-from registry.health.leases.heartbeats import HeartbeatBatcher
+from registry.diagnosis.refusals import Refusals
+from registry.diagnosis.why.explainer import Why
+from registry.discovery.reads import Discovery
+from registry.discovery.watch import Watch
 from registry.health.networks import NetworkRules
 from registry.health.plan import CheckSettings
+from registry.leases.heartbeats import HeartbeatBatcher
 from registry.model import (
     RegistrationRequest,
     ServiceId,
@@ -19,24 +27,16 @@ from registry.model import (
 from registry.node.routing import Routing
 from registry.ports import Applied, Clock, Vitals
 from registry.protocols import known_ids
-from registry.replication.proposals import Proposals
-from registry.services.discovery import Discovery
-from registry.services.drains import Drains
-from registry.services.refusals import Refusals
-from registry.services.registration import (
+from registry.registration.drains import Drains
+from registry.registration.registrar import (
     CheckRules,
     Registrar,
     Settings,
     StatusReport,
 )
-from registry.services.watch import Watch
-from registry.services.why import Why
+from registry.replication.proposals import Proposals
 from registry.telemetry.activity import Activity
 from registry.telemetry.metrics import Metrics
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.support.registrations import registration
 
 DENIED_HOST = "169.254.169.254"

@@ -7,8 +7,13 @@ import signal
 import sys
 from pathlib import Path
 
-from registry.commands.dev.cluster import NODE_IDS, DevCluster, DevDirectory, plan
-from registry.commands.dev.command import run
+from registry.commands.get_started.dev.cluster import (
+    NODE_IDS,
+    DevCluster,
+    DevDirectory,
+    plan,
+)
+from registry.commands.get_started.dev.command import run
 
 FAKE_REPLICA = (sys.executable, "-m", "tests.support.dev.replica")
 

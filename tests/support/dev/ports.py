@@ -2,9 +2,9 @@
 
 from random import Random
 
-from registry.commands.dev.cluster import plan, taken_ports
-from registry.commands.dev.command import BASE_PORT_STEP
-from tests.support.processes.ports import until_exit
+from bench.launchers.ports import until_exit
+from registry.commands.get_started.dev.cluster import plan, taken_ports
+from registry.commands.get_started.dev.command import BASE_PORT_STEP
 
 # Below the ports that the system gives to the near ends of connections: other tests
 # open thousands. One `registry dev` needs less than a step.

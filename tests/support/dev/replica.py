@@ -12,7 +12,7 @@ import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from registry.commands.serve import watch_parent
+from registry.commands.operate.serve import watch_parent
 from registry.config.load import load
 
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.processes.replica import TOP, environment
-from tests.support.processes.waiting import wait_until
+from bench.launchers.replica import TOP, environment
+from bench.launchers.waiting import wait_until
 
 COMMAND = (sys.executable, "-m", "registry", "dev")
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from registry.commands.all_replicas import (
+from registry.commands.asking.all_replicas import (
     ClusterState,
     MemberStatus,
     Replica,

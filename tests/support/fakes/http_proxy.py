@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import aiohttp
 from aiohttp import web
 
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.ports import LOOPBACK
 
 _OWN_HEADERS = {"transfer-encoding", "content-length", "connection", "content-encoding"}
 _HTML = "<html><head><title>504 Gateway Time-out</title></head></html>"

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.ports import LOOPBACK
 
 WAIT_S = 60.0
 CLUSTER = "c0ffee00"

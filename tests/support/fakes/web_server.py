@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import MappingProxyType
 
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.ports import LOOPBACK
 
 # An answer that is none: the connection is closed after the request was read.
 HANG_UP = (0, "")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
-from tests.support.processes.replica import TOP
+from bench.launchers.replica import TOP
 
 SOURCES = (
     *("registry", "cluster", "docs"),

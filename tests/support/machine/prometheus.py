@@ -10,9 +10,9 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.support.processes.http import ask, try_ask
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import wait_until
+from bench.launchers.http import ask, try_ask
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
 
 STOP_S = 30.0
 

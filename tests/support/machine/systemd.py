@@ -13,10 +13,10 @@ import threading
 from collections.abc import Mapping
 from pathlib import Path
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import ReplicaProcess
 from tests.support.pages import Shell
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import ReplicaProcess
 
 _IN_PLACE = """
 place() {  # what a machine calls PATH, here

@@ -4,8 +4,8 @@ import asyncio
 import re
 from dataclasses import dataclass
 
+from bench.fakes.clock import START_WALL_MS
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import START_WALL_MS
 
 # Names of metrics that requests change.
 COUNTED = (

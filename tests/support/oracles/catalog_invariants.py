@@ -10,20 +10,19 @@ from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from registry.addresses import canonical_host
-from registry.catalog.cause_texts import in_maintenance, of_machine
+from registry.catalog.causes.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
-from registry.catalog.history import History
+from registry.catalog.expiring import Lapsing, Term
 from registry.catalog.indexes import INDEXED, stands_for
-from registry.catalog.lapsing import Lapsing, Term
-from registry.catalog.name_claims import claims_of
-from registry.catalog.named_checks import shown_status
-from registry.catalog.policy_history import MAX_UNDONE, size_of
+from registry.catalog.instances.history import History
+from registry.catalog.instances.name_claims import claims_of
+from registry.catalog.instances.named_checks import shown_status
+from registry.catalog.outages.setbacks import MAX_ADDRESSES
+from registry.catalog.policies.policy_history import MAX_UNDONE, size_of
 from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Service, Slot
-from registry.catalog.setbacks import MAX_ADDRESSES
 from registry.catalog.state import State
-from registry.catalog.syncs import CopyIndex, checksum_of
+from registry.catalog.syncs.syncs import CopyIndex, checksum_of
 from registry.catalog.views import Catalog
 from registry.model import (
     CUT_OFF,
@@ -35,6 +34,7 @@ from registry.model import (
     Status,
     Transition,
 )
+from registry.names.addresses import canonical_host
 from tests.support.oracles import naive_failovers
 
 

@@ -49,9 +49,9 @@ from registry.catalog.commands import (
     Suspect,
     Undrain,
 )
-from registry.catalog.named_checks import MarkedResult
+from registry.catalog.instances.named_checks import MarkedResult
+from registry.catalog.instances.tombstones import Gone
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.tombstones import Gone
 from registry.model import CheckFinding, CheckState, Registration, Status
 from registry.model import Drain as Drained
 from tests.support.oracles import naive_checks

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.named_checks import MarkedResult
+from registry.catalog.instances.named_checks import MarkedResult
 from registry.model import CheckFinding, CheckResult, CheckState, Status
 from tests.support.oracles.naive_memory import Entry, Health, Now
 

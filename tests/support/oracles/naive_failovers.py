@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import EndCopies, EndSync, Key, Register
 from registry.catalog.state import State
-from registry.catalog.syncs import GONE_S, TAKE_OVER_S
+from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S
 from registry.catalog.views import Catalog
 from registry.model import Bar, BreakerState, Instance, Registration, Status
 

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from registry.catalog.outcomes import Code
-from registry.keys.commands import (
+from registry.keys.state.commands import (
     AnyKeyCommand,
     DestroySession,
     ExpireSessions,
@@ -13,8 +13,8 @@ from registry.keys.commands import (
     Transact,
     Verb,
 )
-from registry.keys.limits import KeyLimits
-from registry.keys.records import LockDelay, NodeSession, Pair, Session
+from registry.keys.state.limits import KeyLimits
+from registry.keys.state.records import LockDelay, NodeSession, Pair, Session
 
 Pairs = dict[str, Pair]
 

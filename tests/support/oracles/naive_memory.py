@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from registry.catalog.tombstones import Gone
+from registry.catalog.instances.tombstones import Gone
 from registry.model import (
     CheckResult,
     Drain,

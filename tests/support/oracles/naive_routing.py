@@ -6,11 +6,15 @@ this is a part of.
 
 from msgspec.structs import replace
 
-from registry.catalog.cause_texts import policy_changed
+from registry.catalog.causes.cause_texts import policy_changed
 from registry.catalog.commands import SetBreaker, SetPolicy
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import Policy
-from registry.catalog.policy_history import PolicyChange, default_route, size_of
+from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy_history import (
+    PolicyChange,
+    default_route,
+    size_of,
+)
 from registry.catalog.records import PolicyRecord
 from registry.model import Breaker, Instance, ServiceId, Status
 from tests.support.oracles.naive_memory import Address

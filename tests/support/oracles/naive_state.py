@@ -9,12 +9,12 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from registry.catalog.commands import SCHEMA
+from registry.catalog.instances.tombstones import Gone
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.outcomes import Code
-from registry.catalog.policy_history import PolicyChange
+from registry.catalog.policies.policy_history import PolicyChange
 from registry.catalog.records import PolicyRecord
-from registry.catalog.syncs import SyncRecord
-from registry.catalog.tombstones import Gone
+from registry.catalog.syncs.syncs import SyncRecord
 from registry.model import Breaker, Drain, Instance, Registration, Status, Transition
 from tests.support.oracles.naive_checks import with_results
 from tests.support.oracles.naive_claims import NaiveClaims, permits

@@ -12,7 +12,7 @@ from registry.catalog.commands import (
     ReserveNames,
 )
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.syncs import SyncRecord
+from registry.catalog.syncs.syncs import SyncRecord
 from registry.model import Registration, Status
 from tests.support.oracles.naive_memory import Address, Entry, address_of, respelled
 from tests.support.oracles.naive_state import NaiveState

@@ -5,6 +5,7 @@ from itertools import zip_longest
 
 import msgspec
 
+from bench.fakes.catalog import AgreedMachine
 from registry.catalog import outcomes
 from registry.catalog.commands import (
     SCHEMA,
@@ -24,7 +25,6 @@ from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.model import Drain, Instance, ServiceId, ServiceName
-from tests.support.fakes.catalog import AgreedMachine
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy

@@ -18,7 +18,7 @@ import weakref
 
 import pytest
 
-from tests.support.processes.ports import ReservedSocket
+from bench.launchers.ports import ReservedSocket
 
 # A thread of a fake server may close its socket just after the test.
 MOMENT_S, GRACE_S = 0.05, 5.0

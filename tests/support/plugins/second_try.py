@@ -9,7 +9,7 @@ import os
 import pytest
 from _pytest.runner import runtestprotocol
 
-from tests.support.deadlines import MissedDeadline, take_missed_deadlines
+from bench.launchers.deadlines import MissedDeadline, take_missed_deadlines
 from tests.support.plugins.turns import turn
 
 # The property of a test's report that says which deadline its first try has missed.

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any
 
+from bench.launchers.http import TIMEOUT_S, Reply, ask, instances
+from bench.launchers.replica import ReplicaProcess
+from bench.launchers.waiting import wait_until
 from tests.support.processes.background import Background
-from tests.support.processes.http import TIMEOUT_S, Reply, ask, instances
-from tests.support.processes.replica import ReplicaProcess
-from tests.support.processes.waiting import wait_until
 from tests.support.registrations import registration
 
 LOOK_EVERY_S = 0.03

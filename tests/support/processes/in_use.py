@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from bench.launchers.cluster import ProcessCluster
+from bench.launchers.http import try_ask
+from bench.launchers.load import Load
 from tests.support.processes.background import Background
-from tests.support.processes.cluster import ProcessCluster
-from tests.support.processes.http import try_ask
-from tests.support.processes.load import Load
 
 WRITES_PER_S = 50.0
 

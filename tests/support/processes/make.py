@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.processes.replica import TOP, environment
-from tests.support.processes.waiting import wait_until
+from bench.launchers.replica import TOP, environment
+from bench.launchers.waiting import wait_until
 
 # On a fresh machine the environment is made first.
 INSTALLED_AND_READY_S = 300.0

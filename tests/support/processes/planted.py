@@ -25,11 +25,11 @@ from registry.catalog.commands import Deregister
 from registry.catalog.outcomes import Code, Outcome, encode
 from registry.catalog.state import State
 from registry.cli import main
-from registry.health.leases.clock import LeaseClock
+from registry.discovery.reads import Consistency, Discovery, Provenance
+from registry.keys.barriers import SharedBarriers
+from registry.leases.clock import LeaseClock
 from registry.node.leader_duties import Duties
 from registry.protocols.consul.keys import session_terms
-from registry.services.discovery import Consistency, Discovery, Provenance
-from registry.services.keys.barriers import SharedBarriers
 
 # How long the hasty one waits for the log before it answers all the same.
 HASTE_S = 0.001

@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import partial
 
+from bench.launchers.http import ask
+from bench.launchers.waiting import wait_until
 from tests.support.processes.duties import history
-from tests.support.processes.http import ask
-from tests.support.processes.waiting import wait_until
 
 BREAKER = "breaker:"
 

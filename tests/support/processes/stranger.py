@@ -9,10 +9,10 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from cluster.links.framing import framed
-from cluster.links.handshake import Established, Initiator, Party
-from cluster.links.settings import Security
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.ports import LOOPBACK
+from cluster.transport.framing import framed
+from cluster.transport.handshake import Established, Initiator, Party
+from cluster.transport.settings import Security
 
 DEADLINE_S = 30.0
 

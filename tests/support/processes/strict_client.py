@@ -17,8 +17,8 @@ from typing import Self
 
 import orjson
 
+from bench.launchers.http import connection_to, login_of
 from tests.support.processes.duties import register, wait_listed
-from tests.support.processes.http import connection_to, login_of
 
 # Seconds between the starts of two requests, one connection for each. The registry asks
 # for a use every 5 s; the rest is room for a busy machine.

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from tests.support.processes.replica import END_S, TOP
+from bench.launchers.replica import END_S, TOP
 
 LINES = 50
 TRIES = 20

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 
 import orjson
 
+from bench.launchers.http import Reply
+from bench.launchers.waiting import wait_until
 from tests.support.processes.background import Background
-from tests.support.processes.http import Reply
-from tests.support.processes.waiting import wait_until
 
 # A caller's patience with a service: it waits as well when this machine is busy.
 CALL_S = 1.0

@@ -16,12 +16,12 @@ import httpx
 from aiohttp import web
 from requests.adapters import HTTPAdapter
 
+from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry, Registry
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.integrations.httpx import AsyncRegistryTransport, RegistryTransport
 from registry.client.integrations.requests import ServiceSession as RequestsSession
 from tests.support.fakes.scripted_registry import ScriptedRegistry
-from tests.support.processes.ports import LOOPBACK
 
 # httpx takes a tenth of a second to load the authorities of the system.
 NO_AUTHORITIES = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

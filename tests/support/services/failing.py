@@ -15,8 +15,8 @@ from typing import Self
 
 import msgspec
 
-from tests.support.processes.ports import LOOPBACK
-from tests.support.processes.replica import TOP
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.replica import TOP
 
 END_S = 30.0
 # How long a slow one thinks.

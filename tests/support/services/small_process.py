@@ -10,8 +10,8 @@ import subprocess
 import sys
 from typing import Self
 
-from tests.support.processes.ports import reserved_port
-from tests.support.processes.replica import TOP
+from bench.launchers.ports import reserved_port
+from bench.launchers.replica import TOP
 from tests.support.services.small import LOOPBACK, SmallService
 
 END_S = 30.0

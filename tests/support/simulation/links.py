@@ -11,9 +11,9 @@ the shipped address book are dialled, too.
 from collections.abc import Callable
 
 from cluster.errors import StartRefused
-from cluster.links.addresses import AddressBook, render
-from cluster.links.race import NEXT_ATTEMPT_S
 from cluster.ports import LinkEvents
+from cluster.transport.addresses import AddressBook, render
+from cluster.transport.race import NEXT_ATTEMPT_S
 from tests.support.simulation.connection import LATE_FRAMES, Connection
 from tests.support.simulation.network import SimNetwork
 from tests.support.simulation.node_loop import NodeLoop

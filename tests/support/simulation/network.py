@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING
 
-from cluster.links.addresses import literal
+from cluster.transport.addresses import literal
 from tests.support.simulation.loop import SimLoop
 
 if TYPE_CHECKING:

@@ -14,11 +14,11 @@ from typing import Any
 
 import orjson
 
+from bench.launchers.ports import ReservedPorts
+from bench.launchers.replica import TOP
+from bench.launchers.waiting import wait_until
 from registry.telemetry.sinks import cap
 from registry.telemetry.sinks.entry import FIELDS, LogEntry
-from tests.support.processes.ports import ReservedPorts
-from tests.support.processes.replica import TOP
-from tests.support.processes.waiting import wait_until
 
 USER, PASSWORD = "LOGGER", "Secret1234"
 PACKAGES = TOP / ".venv" / "cap" / "node_modules"

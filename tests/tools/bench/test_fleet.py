@@ -7,9 +7,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
+from bench.launchers.ports import LOOPBACK
 from bench.load.fleet import Group, fleet, group
 from bench.load.stream import request
-from tests.support.processes.ports import LOOPBACK
 
 
 class Server(ThreadingHTTPServer):

@@ -9,9 +9,9 @@ import pytest
 
 from bench import gate
 from bench.gate_limits import RATIOS, STEP_LIMIT, Rows, Verdict, limit, verdict
+from bench.launchers.releases import LAST_RELEASE, RELEASES
 from bench.load.sockets import NoLeader, RequestFailed
 from bench.peers.versions import BASELINE
-from tests.support.releases import LAST_RELEASE, RELEASES
 
 EQUAL = dict.fromkeys(gate.KINDS, 1.0)
 

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from bench.__main__ import main
+from bench.launchers.replica import ReplicaProcess
 from bench.running import LEFT_OUT
 from bench.runs.results import load
 from bench.scenarios import ALIASES, SCENARIOS
 from tests.support.pages import TOP
-from tests.support.processes.replica import ReplicaProcess
 
 
 @pytest.fixture(autouse=True)

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from bench.__main__ import main
+from bench.launchers.other_version import serve_command
+from bench.launchers.replica import TOP
 from bench.load.run import as_sample
 from bench.load.spec import Result
 from bench.peers import versions
-from tests.support.processes.other_version import serve_command
-from tests.support.processes.replica import TOP
 
 
 def serve(tree: Path, *packages: str) -> subprocess.CompletedProcess[str]:

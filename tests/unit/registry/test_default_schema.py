@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.consensus import LEADING
 from registry.catalog.commands import SCHEMA
 from registry.catalog.machine import CatalogMachine
 from tests.programs.simulation.list_machine import ListMachine
@@ -10,14 +12,12 @@ from tests.support.api.harness import running
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.dns_bed import DnsBed
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.consensus import LEADING
 from tests.support.oracles.pair import Pair
+from tests.unit.registry.callers import world as callers
 from tests.unit.registry.health import world as health
-from tests.unit.registry.health.leases import world as leases
+from tests.unit.registry.leases import world as leases
 from tests.unit.registry.routing.breakers import outlier_world
 from tests.unit.registry.routing.outcomes import outcomes_world
-from tests.unit.registry.services.callers import world as callers
 
 TESTS = Path(__file__).parents[2]
 WORLDS = (health, leases, outlier_world, outcomes_world, callers)

@@ -13,7 +13,7 @@ import { Mark, plural, Since } from "./words.js";
 const ASK_EACH_MS = 5_000;
 // For the sizes of folders the registry looks at each key, so they come in an answer of their own.
 const SIZES_EACH_MS = 30_000;
-const NEARLY_FULL = 0.8; // as in registry/commands/findings/keys.py
+const NEARLY_FULL = 0.8; // as in registry/commands/diagnose/doctor/keys.py
 
 const count = (number) => number.toLocaleString("en");
 

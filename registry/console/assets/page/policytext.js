@@ -3,7 +3,7 @@
 
 import { plural } from "./words.js";
 
-// The defaults of registry/catalog/policy.py. A document may leave out any field that has its default.
+// The defaults of registry/catalog/policies/policy.py. A document may leave out any field that has its default.
 export const DEFAULTS = {
   balancing: { policy: "", zone: "prefer", spill_factor: 1.4, slow_start_ms: 0, slow_start_min_pct: 10, panic_pct: 0 },
   breaker: {

@@ -4,7 +4,7 @@ import { html, useEffect, useState } from "./dom.js";
 
 export { address } from "../stream.js";
 
-// The labels of an instance, as in registry/labels.py.
+// The labels of an instance, as in registry/names/labels.py.
 export const LABELS = ["zone", "version"];
 export const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
 
@@ -62,7 +62,7 @@ export function Since({ time }) {
   return html`<time datetime=${time} title=${exactTime(time)}>${ago(time)}</time>`;
 }
 
-// The replica fills in the table of registry/catalog/cause_wording.py, and the text between an expiry and the cause before it.
+// The replica fills in the table of registry/catalog/causes/cause_wording.py, and the text between an expiry and the cause before it.
 const { rewordings, before: BEFORE } = { /* wording of causes */ };
 const CAUSES = rewordings.map(([pattern, words]) => [new RegExp(`^${pattern}`), words]);
 

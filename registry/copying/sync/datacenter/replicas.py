@@ -12,7 +12,6 @@ from typing import Any
 import aiohttp
 import msgspec
 
-from registry import client_tls
 from registry.client.asking.addresses import path_of
 from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
 from registry.client.asking.reasons import NOT_A_REGISTRY, UNKNOWN_AUTHORITY, reason
@@ -22,7 +21,8 @@ from registry.client.credentials import file_name, header_from, shown_name
 from registry.client.errors import problem_of
 from registry.copying.errors import UnusableSetting
 from registry.errors import NotFound, TokenRequired, UnknownToken
-from registry.texts.visible import visible
+from registry.outbound import client_tls
+from registry.wording.visible import visible
 
 TOKEN_OPTION, CA_OPTION = "--from-token-file", "--from-ca-file"
 # With TLS a connection takes three round trips, perhaps around the world.

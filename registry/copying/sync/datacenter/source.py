@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from registry.catalog import limits
-from registry.catalog.elections import without_leader_tag
+from registry.catalog.instances.elections import without_leader_tag
 from registry.copying.sync.datacenter.replicas import (
     Exported,
     Page,
@@ -33,8 +33,8 @@ from registry.copying.sync.source_listing import (
     stored,
 )
 from registry.copying.sync.target_registry import Known
-from registry.remote_names import LINK_KIND, link_name, plain_name, remote_name
-from registry.texts.visible import visible
+from registry.names.remote_names import LINK_KIND, link_name, plain_name, remote_name
+from registry.wording.visible import visible
 
 # How long there may be no page, of which a replica holds each back for up to 5 s, and
 # how long none may be complete.

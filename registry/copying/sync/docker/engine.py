@@ -20,9 +20,6 @@ import aiohttp
 import msgspec
 from aiohttp.http import HttpProcessingError
 
-from registry import client_tls
-from registry.addresses import host_port
-from registry.bounded_body import read_bounded
 from registry.copying.errors import UnusableSetting
 from registry.copying.sync.docker.answers import (
     NEVER,
@@ -32,6 +29,9 @@ from registry.copying.sync.docker.answers import (
     Summary,
     decode,
 )
+from registry.names.addresses import host_port
+from registry.outbound import client_tls
+from registry.outbound.bounded_body import read_bounded
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 TIMEOUT_S = 10.0

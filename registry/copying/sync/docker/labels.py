@@ -12,14 +12,14 @@ from typing import Any
 
 import msgspec
 
-from registry.addresses import is_wildcard
 from registry.catalog import limits
-from registry.catalog.declarations import EXPECT, OWNER, RUNBOOK
+from registry.catalog.outages.declarations import EXPECT, OWNER, RUNBOOK
 from registry.http.reading.hosts import is_host
-from registry.labels import LABEL_NAMES
-from registry.texts import scalars
-from registry.texts.check_settings import CHECK_KINDS, check_of
-from registry.texts.spelling import MAX_COMPARED_CHARS, Names
+from registry.names.addresses import is_wildcard
+from registry.names.labels import LABEL_NAMES
+from registry.parsing import scalars
+from registry.parsing.check_settings import CHECK_KINDS, check_of
+from registry.parsing.spelling import MAX_COMPARED_CHARS, Names
 
 PREFIX = "service-registry."
 HOST_RULE = "a name or an IP address that callers can reach, without a port"

@@ -4,10 +4,10 @@ import socket
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from registry.addresses import is_loopback, is_wildcard
 from registry.client.presence.hosts import Route, best_host
 from registry.copying.sync.docker.answers import Binding, Container, Info, Summary
 from registry.copying.sync.docker.labels import Service
+from registry.names.addresses import is_loopback, is_wildcard
 
 
 class MachineUnknown(ValueError):

@@ -17,7 +17,7 @@ from functools import partial
 
 import aiohttp
 
-from registry.catalog.cause_texts import CONTAINER_ENDS, CONTAINER_STARTS
+from registry.catalog.causes.cause_texts import CONTAINER_ENDS, CONTAINER_STARTS
 from registry.client.presence.hosts import Network, own_addresses
 from registry.copying.sync.docker.answers import NEVER, Container, Event, Info, Summary
 from registry.copying.sync.docker.engine import Address, Engine, EngineFailed

@@ -9,13 +9,13 @@ from typing import Any
 
 import orjson
 
-from registry.addresses import is_loopback, is_wildcard
 from registry.fields import invalid, other_words
 from registry.health.probes import PROBES
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.warnings import Warn
+from registry.names.addresses import is_loopback, is_wildcard
+from registry.parsing.spelling import Names
 from registry.protocols.registrations import check_list, checks, registration
-from registry.texts.spelling import Names
 
 Body = dict[str, Any]
 

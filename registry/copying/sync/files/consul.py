@@ -13,12 +13,12 @@ from registry.copying.sync.files.bodies import NO_HOST, STAYS, Body
 from registry.copying.sync.files.formats import letters
 from registry.errors import InvalidField
 from registry.http.warnings import Warn
-from registry.labels import LABEL_NAMES
 from registry.model import CheckState, NamedCheck, RegistrationRequest
+from registry.names.labels import LABEL_NAMES
+from registry.parsing.spelling import Names
 from registry.protocols.consul.writing import checks, services, spelling
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import Address
-from registry.texts.spelling import Names
 
 # How the names of the agent's settings begin.
 _SETTINGS = """

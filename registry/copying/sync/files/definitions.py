@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from posixpath import dirname
 from typing import Self
 
-from registry.addresses import canonical_host
 from registry.copying.sync.files import bodies, consul
 from registry.copying.sync.files.bodies import Body
 from registry.copying.sync.files.formats import Mistake, Place, Text, format_of, letters
@@ -21,8 +20,9 @@ from registry.copying.sync.source_listing import Wanted, stored
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import kind_of
 from registry.http.warnings import Warn, bounded
-from registry.texts.text_files import decode
-from registry.texts.visible import visible
+from registry.names.addresses import canonical_host
+from registry.parsing.text_files import decode
+from registry.wording.visible import visible
 
 _CONSULS_ENDINGS = (".json", ".hcl")
 ENDINGS = (*_CONSULS_ENDINGS, ".yaml", ".yml", ".toml")

@@ -30,7 +30,7 @@ from registry.copying.sync.files.definitions import (
 )
 from registry.copying.sync.files.writers import Writers
 from registry.copying.sync.source_listing import SourceListing
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 SETTLE_S = 0.4
 PATIENCE_S = 10.0

@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from registry.texts.text_files import decode, parse_json, parse_toml
+from registry.parsing.text_files import decode, parse_json, parse_toml
 
 MAX_DEPTH = 32
 # The size of a YAML file with its aliases written out.

@@ -13,14 +13,14 @@ from urllib.parse import urlsplit
 import aiohttp
 import msgspec
 
-from registry import client_tls
-from registry.addresses import is_loopback
-from registry.bounded_body import read_bounded
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES
 from registry.client.authorities import trusting
-from registry.texts import text_files
-from registry.texts.scalars import whole_number
+from registry.names.addresses import is_loopback
+from registry.outbound import client_tls
+from registry.outbound.bounded_body import read_bounded
+from registry.parsing import text_files
+from registry.parsing.scalars import whole_number
 
 CONNECT_S = 5.0
 ANSWER_S = 40.0

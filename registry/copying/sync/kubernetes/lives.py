@@ -19,7 +19,7 @@ from itertools import chain
 from math import inf
 from typing import NamedTuple
 
-from registry.catalog.cause_texts import POD_STARTS
+from registry.catalog.causes.cause_texts import POD_STARTS
 from registry.copying.sync.kubernetes.objects import Slice
 
 MOVE_S = 0.5

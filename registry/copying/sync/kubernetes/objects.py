@@ -4,7 +4,7 @@ import re
 
 import msgspec
 
-from registry.catalog.declarations import EXPECT
+from registry.catalog.outages.declarations import EXPECT
 
 PREFIX = "service-registry/"
 # Also what people write instead of the prefix, so that they can be told.

@@ -8,10 +8,10 @@ from typing import TypeVar
 import msgspec
 
 from registry.catalog import limits
-from registry.catalog.declarations import EXPECT, OWNER, RUNBOOK
+from registry.catalog.outages.declarations import EXPECT, OWNER, RUNBOOK
 from registry.copying.sync.kubernetes.objects import LIKE_PREFIX, PREFIX, Service
-from registry.texts.scalars import flag, whole_number
-from registry.texts.spelling import Names
+from registry.parsing.scalars import flag, whole_number
+from registry.parsing.spelling import Names
 
 _ESSENTIAL = ("sync", "from", "name", "port")
 # The keys that are fields of a registration. A pod may have them, too.

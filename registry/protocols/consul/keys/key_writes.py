@@ -4,8 +4,8 @@ from registry.catalog.outcomes import Code
 from registry.errors import InvalidField, SessionRefused
 from registry.http.answers import Answer
 from registry.http.request import Request
-from registry.keys.commands import Operation, Verb
-from registry.keys.limits import MAX_VALUE_BYTES
+from registry.keys.state.commands import Operation, Verb
+from registry.keys.state.limits import MAX_VALUE_BYTES
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import boolean_reply
 from registry.protocols.frontend import Context

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import orjson
 
-from registry.keys.limits import KIB
-from registry.keys.records import Pair
+from registry.keys.state.limits import KIB
+from registry.keys.state.records import Pair
 from registry.protocols.consul.keys.documents import pair_document
 
 # A piece ends after so many pairs, or once their keys and values have this size.

@@ -13,8 +13,8 @@ from registry.http.access.grants import Right
 from registry.http.answers import Headers
 from registry.http.request import Request
 from registry.http.warnings import header_of
-from registry.keys.records import NodeSession, Session, Terms
-from registry.keys.sessions import may_destroy
+from registry.keys.state.records import NodeSession, Session, Terms
+from registry.keys.state.sessions import may_destroy
 from registry.protocols.consul import agents
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.writing.node_writes import for_each

@@ -15,10 +15,10 @@ from registry.errors import InvalidField
 from registry.http.access.pages import READS
 from registry.http.reading import parse
 from registry.http.request import Request
-from registry.keys.limits import MAX_KEY_BYTES
+from registry.keys.state.limits import MAX_KEY_BYTES
+from registry.parsing.spelling import MAX_SEARCHED, Names
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
-from registry.texts.spelling import MAX_SEARCHED, Names
 
 MAX_NUMBER = 2**64 - 1
 # Longer than every id that the registry makes.

@@ -19,6 +19,7 @@ from registry.http.guard import judged_grant
 from registry.http.mounts import Route, RouteHandler
 from registry.http.request import Request
 from registry.http.warnings import warn
+from registry.keys.watches import Kind
 from registry.ports import ClusterView
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys import rights
@@ -31,7 +32,6 @@ from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.frontend import Context
 from registry.replication.readiness import is_leader_silent
 from registry.replication.upgrade import FINALIZE
-from registry.services.keys.watches import Kind
 
 # The handlers check the rights for each key.
 _RULE = Rule(Right.READ_KEYS, is_optional=True, is_secret=True)

@@ -3,12 +3,12 @@
 from collections.abc import AsyncGenerator, Callable, Iterator
 from functools import partial
 
+from registry.budgets.pacer import Lane
 from registry.http.answers import JSON_TYPE, Answer, Headers, Stream
 from registry.http.request import Request
-from registry.keys.commands import Verb
-from registry.keys.records import Pair
-from registry.keys.store import common_prefix
-from registry.pacer import Lane
+from registry.keys.state.commands import Verb
+from registry.keys.state.records import Pair
+from registry.keys.state.store import common_prefix
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.keys.documents import json_reply, pair_document
 from registry.protocols.consul.keys.long_lists import PIECE_BYTES, PIECE_PAIRS, piece_of

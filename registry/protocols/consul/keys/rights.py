@@ -2,21 +2,21 @@
 
 from collections.abc import Callable, Sequence
 
+from registry.diagnosis.client_troubles import (
+    KEYS_NEED_BACKUP,
+    KEYS_UNKNOWN_TOKEN,
+    ClientTrouble,
+)
 from registry.errors import KeysMissing, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access.gate import demand, demand_tree
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import grant_of, judged_grant
 from registry.http.reading import parse
 from registry.http.request import Request
-from registry.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
+from registry.keys.state.commands import ON_TREES, STORING, WRITING, Operation, Verb
 from registry.protocols.consul import conventions
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
-from registry.services.client_troubles import (
-    KEYS_NEED_BACKUP,
-    KEYS_UNKNOWN_TOKEN,
-    ClientTrouble,
-)
 
 # Why a client gets no keys. The npm client shows only texts below 80 characters.
 NO_TOKEN = "No token was sent, and keys and sessions need one."

@@ -3,7 +3,7 @@
 from typing import cast
 
 from registry.errors import SessionRefused
-from registry.keys.records import Terms
+from registry.keys.state.records import Terms
 from registry.protocols.consul.writing.document import Document, go_seconds
 from registry.protocols.consul.writing.spelling import judge_session
 from registry.protocols.plain_errors import shown

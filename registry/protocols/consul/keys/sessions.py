@@ -11,7 +11,8 @@ from registry.http.guard import judged_grant
 from registry.http.reading.json_body import optional_object
 from registry.http.request import Request
 from registry.http.warnings import bounded, header_of
-from registry.keys.records import Session, Tie
+from registry.keys.state.records import Session, Tie
+from registry.keys.watches import ALL_SESSIONS, Kind
 from registry.protocols.consul import agents
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import (
@@ -29,7 +30,6 @@ from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
-from registry.services.keys.watches import ALL_SESSIONS, Kind
 
 # With more sessions, a list is made as its client reads. All may take 25 MB.
 MAX_UNSTREAMED = 500

@@ -8,9 +8,9 @@ from registry.errors import BodyTooLarge, InvalidField, InvalidJson, NotPermitte
 from registry.http.answers import Answer, Headers
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
-from registry.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
-from registry.keys.limits import KIB, MAX_OPERATIONS
-from registry.keys.transactions import Failure, Report, transact
+from registry.keys.state.commands import ON_TREES, STORING, WRITING, Operation, Verb
+from registry.keys.state.limits import KIB, MAX_OPERATIONS
+from registry.keys.state.transactions import Failure, Report, transact
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import json_reply
 from registry.protocols.consul.keys.queries import Queries
@@ -18,7 +18,7 @@ from registry.protocols.consul.keys.results import results_answer
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 # A body of this size cannot hold a value that is too large.
 MAX_BODY_BYTES = 512 * KIB

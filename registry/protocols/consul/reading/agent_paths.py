@@ -13,6 +13,7 @@ from hashlib import blake2b
 import orjson
 from aiohttp import web
 
+from registry.budgets.pacer import Lane
 from registry.catalog.records import instance_key
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
 from registry.http.access.grants import Right
@@ -21,8 +22,8 @@ from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import admit_again, judged_grant, may
 from registry.http.mounts import Route
+from registry.machines.records import is_within
 from registry.model import Registration
-from registry.pacer import Lane
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.conventions import authorization, json_response
 from registry.protocols.consul.reading import documents, options
@@ -46,7 +47,6 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
 from registry.protocols.writes import Rights
-from registry.services.machines import is_within
 
 # Answers about many registrations that are rendered at the same time.
 MAX_AT_ONCE = 2

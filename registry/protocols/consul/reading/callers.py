@@ -10,17 +10,17 @@ from collections.abc import Iterable
 from functools import partial
 from math import inf
 
-from registry.cache import Cache
-from registry.catalog.callers import EVERYTHING
+from registry.budgets.cache import Cache
+from registry.callers.lookups import BY_CONSUL
+from registry.catalog.outages.callers import EVERYTHING
 from registry.http.callers import CALLER_HEADER, note
 from registry.http.request import Request
+from registry.names.remote_names import is_remote
 from registry.protocols.consul.reading import queries
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, CoveredServices
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
-from registry.remote_names import is_remote
-from registry.services.callers.lookups import BY_CONSUL
 
 MAX_FOLLOWERS = 10_000
 _GO_AGENTS = ("Go-http-client", "consul-template", "Consul Template")

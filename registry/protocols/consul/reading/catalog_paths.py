@@ -10,7 +10,9 @@ from math import inf
 import orjson
 from msgspec import structs
 
+from registry.callers.lookups import READ, WATCH
 from registry.catalog.indexes import host_value
+from registry.discovery.reads import Consistency
 from registry.errors import IndexUnknownHistory, InvalidField
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN, Rule
@@ -45,8 +47,6 @@ from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.replication.readiness import SILENT_AFTER_S
-from registry.services.callers.lookups import READ, WATCH
-from registry.services.discovery import Consistency
 
 # A share of the wait, so that clients that came together do not return together.
 JITTER = 1 / 16

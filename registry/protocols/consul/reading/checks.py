@@ -16,12 +16,8 @@ For Fabio one passing check is enough, unless it sees a maintenance. So
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from registry.catalog import cause_kinds, cause_texts
-from registry.catalog.cause_kinds import (
-    SAID,
-    CauseKind,
-    kind_of,
-)
+from registry.catalog.causes import cause_kinds, cause_texts
+from registry.catalog.causes.cause_kinds import SAID, CauseKind, kind_of
 from registry.model import Check, CheckState, Instance, NamedCheck, Status
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading.entries import ServiceEntry

@@ -5,9 +5,9 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.addresses import host_port
 from registry.http.access.rules import KNOWN, OPEN
 from registry.http.mounts import Route
+from registry.names.addresses import host_port
 from registry.ports import ClusterView, MemberView
 from registry.protocols.consul import agents
 from registry.protocols.consul.conventions import json_response

@@ -10,8 +10,9 @@ from uuid import NAMESPACE_DNS, uuid5
 
 import orjson
 
-from registry.labels import labels_of
+from registry.discovery.reads import as_text
 from registry.model import Registration
+from registry.names.labels import labels_of
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.durations import duration
 from registry.protocols.consul.reading.checks import (
@@ -20,7 +21,6 @@ from registry.protocols.consul.reading.checks import (
     machine_checks,
 )
 from registry.protocols.consul.reading.entries import ServiceEntry
-from registry.services.discovery import as_text
 
 Document = dict[str, Any]
 

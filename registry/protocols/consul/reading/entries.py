@@ -2,8 +2,9 @@
 
 import msgspec
 
-from registry.catalog import cause_texts, named_checks
+from registry.catalog.causes import cause_texts
 from registry.catalog.commands import InstanceKey
+from registry.catalog.instances import named_checks
 from registry.catalog.records import POSITION_BITS, instance_key, is_machine
 from registry.catalog.views import Catalog, is_listed
 from registry.model import NO_SERVICE, Drain, Instance, Registration, ServiceId, Status

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from registry.catalog.machines import matches
+from registry.catalog.instances.machines import matches
 from registry.errors import InvalidField
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import judged_grant

@@ -10,13 +10,14 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 
-from registry.cache import Cache
+from registry.budgets.cache import Cache
+from registry.budgets.pacer import Pacer
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
 from registry.catalog.records import instance_key, is_machine
 from registry.catalog.views import Catalog
 from registry.errors import Overloaded
-from registry.pacer import Pacer
+from registry.names.remote_names import datacenter_of, is_remote, link_name
 from registry.ports import Clock
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.entries import entry_at, keys_on
@@ -28,7 +29,6 @@ from registry.protocols.consul.reading.live_query import (
 )
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.spellings import Spellings
-from registry.remote_names import datacenter_of, is_remote, link_name
 
 # The services that one name may stand for.
 MAX_SPELLINGS = 100

@@ -18,8 +18,8 @@ from registry.fields import kind_of
 from registry.http.reading.explanations import kept_text, parsed
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import Warn, ignore
-from registry.texts import scalars
-from registry.texts.visible import visible
+from registry.parsing import scalars
+from registry.wording.visible import visible
 
 MAX_SHOWN_KEY_CHARS = 64
 # How many fields one warning names.

@@ -18,6 +18,7 @@ from registry.http.reading import explanations, parse
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
+from registry.parsing import scalars
 from registry.protocols.consul import agents, remote
 from registry.protocols.consul.conventions import NOT_COPIED, PREFIX
 from registry.protocols.consul.keys.node_sessions import end_sessions
@@ -40,7 +41,6 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights
-from registry.texts import scalars
 
 # Ids may have slashes.
 _SERVICE, _CHECK = "{service_id:.+}", "{check_id:.+}"

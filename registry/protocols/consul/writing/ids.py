@@ -25,13 +25,13 @@ from itertools import chain, islice
 
 from msgspec import Struct
 
-from registry.addresses import canonical_host
-from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.instances.named_checks import place_of
 from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
-from registry.catalog.named_checks import place_of
 from registry.catalog.views import Catalog
 from registry.fields import SERVICE_ID
 from registry.model import Registration, ServiceId
+from registry.names.addresses import canonical_host
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing.checks import ID_PREFIX
 from registry.protocols.consul.writing.services import Service

@@ -10,6 +10,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from registry.catalog.indexes import LEFT, host_value
+from registry.machines.left_machines import is_vacant
+from registry.machines.records import is_maintenance
 from registry.model import CheckState, NamedCheck, Registration, Status
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import changes, look_ups
@@ -19,8 +21,6 @@ from registry.protocols.consul.writing.node_writes import for_each
 from registry.protocols.consul.writing.nodes import with_checks
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.writes import repeated
-from registry.services.left_machines import is_vacant
-from registry.services.machines import is_maintenance
 
 
 async def leave(writer: Writer) -> str:

@@ -7,15 +7,15 @@ check is repeated behind a barrier. It finds only what the client's token may re
 from collections.abc import Callable
 from itertools import islice
 
-from registry.catalog.machines import matches, record_id
+from registry.catalog.instances.machines import matches, record_id
 from registry.errors import UnknownCheck, UnknownServiceId
+from registry.machines.records import is_within
 from registry.model import Registration
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import ids
 from registry.protocols.consul.writing.ids import Found, has_check
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.plain_errors import shown
-from registry.services.machines import is_within
 
 # How many owners of a check are looked at, only to explain a refusal.
 MAX_EXPLAINED = 100

@@ -8,11 +8,11 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
+from registry.machines.records import record_request
 from registry.model import NamedCheck, Registration, RegistrationRequest, Status
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import changes
 from registry.protocols.consul.writing.services import Node
-from registry.services.machines import record_request
 
 
 def described(

@@ -8,12 +8,12 @@ registrations that it may change anyway, or a host that it could send as ``Addre
 from functools import lru_cache
 from urllib.parse import urlsplit
 
-from registry.addresses import canonical_host, is_loopback, is_wildcard
 from registry.config.settings import Address, Config
 from registry.http.access.forwarded import named_address
 from registry.http.guard import is_forwarded
 from registry.http.reading.hosts import is_host
 from registry.http.request import Request
+from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.protocols.consul.annotations import SOCKET, machine_at
 from registry.protocols.consul.writing.ids import Client
 

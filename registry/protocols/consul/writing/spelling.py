@@ -10,8 +10,8 @@ from ``Document``, unless the registry fills it in itself.
 """
 
 from registry.catalog import limits
+from registry.parsing.spelling import MAX_SEARCHED, Names
 from registry.protocols.consul.writing.document import Document, key_set
-from registry.texts.spelling import MAX_SEARCHED, Names
 
 _EVERYWHERE = """
     CreateIndex Datacenter Locality ModifyIndex Namespace Partition PeerName Token

@@ -9,13 +9,13 @@ from msgspec.structs import replace
 from registry.catalog.indexes import LEFT
 from registry.errors import UpgradePending
 from registry.http.warnings import Warn
+from registry.machines.writer import MachineWriter
 from registry.model import Registration, RegistrationRequest
 from registry.protocols.consul.writing import changes
 from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.frontend import Context
 from registry.protocols.writes import BaseWriter, Rights
-from registry.services.machine_writer import MachineWriter
 
 FINALIZE = "`registry upgrade finalize`"
 

@@ -5,17 +5,17 @@ from collections.abc import Callable
 import msgspec
 
 from registry.catalog.commands import InstanceKey
-from registry.catalog.name_claims import SPELLING
+from registry.catalog.instances.name_claims import SPELLING
 from registry.catalog.views import Catalog, is_listed
+from registry.discovery.reads import as_text
 from registry.model import Instance, Registration, Status
+from registry.names.remote_names import is_remote, plain_name, remote_name
 from registry.protocols.eureka.stored import (
     EurekaStatus,
     Original,
     original_of,
     override_of,
 )
-from registry.remote_names import is_remote, plain_name, remote_name
-from registry.services.discovery import as_text
 
 # The application and the id.
 Identity = tuple[str, str]

@@ -18,14 +18,20 @@ from math import inf
 
 from msgspec.structs import replace
 
+from registry.budgets.pacer import Pacer
 from registry.catalog.commands import InstanceKey
-from registry.catalog.failovers import FAILED_OVER
+from registry.catalog.failovers.failovers import FAILED_OVER
+from registry.catalog.instances.name_claims import barred_by
 from registry.catalog.machine import Listener
-from registry.catalog.name_claims import barred_by
 from registry.catalog.records import instance_key, is_machine, key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, ServiceName, Status, Transition
-from registry.pacer import Pacer
+from registry.names.remote_names import (
+    datacenter_of,
+    is_remote,
+    plain_name,
+    remote_name,
+)
 from registry.ports import Clock
 from registry.protocols.eureka.reading.entries import (
     Mirrored,
@@ -34,7 +40,6 @@ from registry.protocols.eureka.reading.entries import (
     entry_of,
     sighting_at,
 )
-from registry.remote_names import datacenter_of, is_remote, plain_name, remote_name
 
 # How long a change stays in the delta, as in Netflix's server.
 DELTA_S = 180.0

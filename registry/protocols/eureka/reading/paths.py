@@ -6,7 +6,8 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable
 from dataclasses import replace
 from functools import partial
 
-from registry.catalog.callers import EVERYTHING
+from registry.callers.lookups import BY_EUREKA, READ
+from registry.catalog.outages.callers import EVERYTHING
 from registry.catalog.records import instance_key
 from registry.errors import NotFound, Overloaded, UnknownServiceId
 from registry.http.access.grants import EVERY, Right
@@ -24,8 +25,7 @@ from registry.protocols.eureka.reading.documents import JSON, XML, Format
 from registry.protocols.eureka.reading.mirror import By, Mirror, RemoteMirror, term_of
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
-from registry.services.callers.lookups import BY_EUREKA, READ
-from registry.texts.visible import visible
+from registry.wording.visible import visible
 
 ANSWER_WITHIN_S = 30.0
 # Without a leader, deltas end after this time. It is the clients' default for polling,

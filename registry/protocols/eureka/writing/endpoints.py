@@ -21,7 +21,7 @@ from registry.protocols.eureka.writing.translation import request_of
 from registry.protocols.eureka.writing.writer import Writer
 from registry.protocols.frontend import Context
 from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
-from registry.texts.redaction import has_hidden
+from registry.wording.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
 # Clients repeat these in their queries. Where no handler reads one, it means nothing to

@@ -17,9 +17,9 @@ from registry.errors import InvalidField
 from registry.fields import invalid, kind_of, printable, whole_number
 from registry.http.reading.json_body import Fields
 from registry.http.warnings import Warn, ignore
+from registry.parsing import scalars
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.plain_errors import shown
-from registry.texts import scalars
 
 # These are Eureka's defaults.
 DEFAULT_LEASE_S = 90

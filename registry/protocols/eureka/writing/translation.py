@@ -12,14 +12,12 @@ from typing import Any
 import msgspec
 import orjson
 
-from registry.addresses import canonical_host, is_wildcard
 from registry.catalog import limits
-from registry.catalog.declarations import EXPECT, OWNER, RUNBOOK
+from registry.catalog.outages.declarations import EXPECT, OWNER, RUNBOOK
 from registry.errors import InvalidField
 from registry.fields import FLAG, invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.warnings import Warn, ignore
-from registry.labels import LABEL_NAMES, ZONE
 from registry.model import (
     REPORTED_KIND,
     NamedCheck,
@@ -27,14 +25,16 @@ from registry.model import (
     RegistrationRequest,
     Status,
 )
+from registry.names.addresses import canonical_host, is_wildcard
+from registry.names.labels import LABEL_NAMES, ZONE
+from registry.parsing import scalars
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import SentInstance
 from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address, requesting
 from registry.protocols.writes import by_our_rule, labels_in
-from registry.texts import scalars
-from registry.texts.redaction import has_hidden, redact_url, restored_url
+from registry.wording.redaction import has_hidden, redact_url, restored_url
 
 # With this key of the metadata an instance asks to be probed.
 PROBE_KEY = "registry.check"

@@ -10,7 +10,7 @@ from registry.http.request import Request
 from registry.model import ServiceId
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages import parameters
-from registry.services.linked import refuse_copy
+from registry.syncs.linked import refuse_copy
 
 Method = TypeVar("Method")
 

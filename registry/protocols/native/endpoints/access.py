@@ -9,14 +9,14 @@ import re
 import orjson
 from aiohttp import web
 
+from registry.discovery import reads as discovery
 from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
 from registry.http.answers import json_response
 from registry.http.guard import grant_of, page_obstacle
 from registry.model import Instance
 from registry.protocols.hidden_values import may_hold_secret
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.services import discovery
-from registry.texts.redaction import redact_url
+from registry.wording.redaction import redact_url
 
 # A URL in the JSON of an annotation.
 _URL = re.compile(r'"(https?://[^"]*)')

@@ -9,16 +9,16 @@ from functools import partial
 import orjson
 from aiohttp import web
 
-from registry.addresses import canonical_host, split_host_port
-from registry.catalog.cause_texts import BreakerCause
+from registry.catalog.causes.cause_texts import BreakerCause
+from registry.discovery.reads import CONSISTENT
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance, ServiceName
+from registry.names.addresses import canonical_host, split_host_port
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.render import cause_fields, timestamp
-from registry.services.discovery import CONSISTENT
-from registry.services.linked import refuse_copy
+from registry.syncs.linked import refuse_copy
 
 
 class BreakerApi(Endpoints):

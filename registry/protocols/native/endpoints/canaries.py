@@ -9,11 +9,15 @@ from functools import partial
 import msgspec
 from aiohttp import web
 
+from registry.canaries.keeper import planner_of
+from registry.canaries.plans import Plan, Planner
+from registry.discovery.reads import CONSISTENT
 from registry.errors import PolicyChanged, UnknownService, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response
 from registry.http.guard import may, permit
 from registry.http.warnings import warn
+from registry.names.nearest import nearest_names
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policies import own_name
 from registry.protocols.native.endpoints.policy_conditions import (
@@ -23,10 +27,6 @@ from registry.protocols.native.endpoints.policy_conditions import (
 from registry.protocols.native.endpoints.traffic import traffic_answer
 from registry.protocols.native.messages import orders
 from registry.routing.policies.policies import NONE, WHATEVER
-from registry.routing.releases.keeper import planner_of
-from registry.routing.releases.plans import Plan, Planner
-from registry.services.discovery import CONSISTENT
-from registry.services.nearest import nearest_names
 
 # How often a step without If-Match is planned again after another change of the policy.
 MAX_TRIES = 3

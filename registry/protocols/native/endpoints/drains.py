@@ -10,17 +10,17 @@ from functools import partial
 import orjson
 from aiohttp import web
 
+from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
 from registry.http.answers import INDEX_HEADER, Reply, json_response
 from registry.http.guard import judged_service
 from registry.http.warnings import warn
-from registry.locks.limits import ELECTION_PREFIX
+from registry.locks.requests import Lock
+from registry.locks.state.limits import ELECTION_PREFIX
+from registry.names.remote_names import only_its_link
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import orders, parameters, render
-from registry.remote_names import only_its_link
-from registry.services.discovery import CONSISTENT, Consistency
-from registry.services.drains import Drained, DrainRequest
-from registry.services.locks import Lock
+from registry.registration.drains import Drained, DrainRequest
 
 # How many services the answer for a host names.
 MAX_NAMED = 100

@@ -13,6 +13,11 @@ from aiohttp import web
 from msgspec.structs import asdict, replace
 
 from registry.catalog.records import POSITION_BITS
+from registry.diagnosis.client_troubles import ClientTrouble
+from registry.diagnosis.refusals import Refusal
+from registry.diagnosis.why.explainer import Why
+from registry.diagnosis.why.findings import Explanation
+from registry.diagnosis.why.why_links import link_states
 from registry.errors import UnknownServiceId
 from registry.fields import ANY_NAME
 from registry.health.plan import Plan
@@ -21,7 +26,10 @@ from registry.http.answers import json_response, read_headers
 from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
 from registry.http.warnings import warn
+from registry.machines.records import Sees
 from registry.model import Drain, Instance, Transition
+from registry.names.hidden_names import cause_for, line_for
+from registry.names.remote_names import is_remote
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.messages.explained import (
@@ -36,18 +44,10 @@ from registry.protocols.native.messages.render import (
     without_secrets,
 )
 from registry.protocols.registrations.checks import lenient_fields
-from registry.remote_names import is_remote
 from registry.replication.readiness import degraded
-from registry.services.callers.dependencies import Dependencies
-from registry.services.client_troubles import ClientTrouble
-from registry.services.findings import Explanation
-from registry.services.hidden_names import cause_for, line_for
-from registry.services.machines import Sees
-from registry.services.refusals import Refusal
-from registry.services.states.answers import States
-from registry.services.states.verdict import HealthState
-from registry.services.why import Why
-from registry.services.why_links import link_states
+from registry.service_states.answers import States
+from registry.service_states.dependencies import Dependencies
+from registry.service_states.verdict import HealthState
 
 MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.

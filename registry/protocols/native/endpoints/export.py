@@ -12,7 +12,7 @@ from registry.http.guard import admit_again, judged_grant
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import export
-from registry.services.export import Cursor, Export, Page, Scope
+from registry.syncs.export import Cursor, Export, Page, Scope
 
 # After a change that the reader does not get, it looks again so much later. Otherwise
 # each write would cost something for each link.

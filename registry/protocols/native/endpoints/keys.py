@@ -17,13 +17,13 @@ from aiohttp import web
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import json_response, read_headers
 from registry.http.guard import judged_grant, may
-from registry.keys.records import Pair, Session
+from registry.keys.folders import Folders
+from registry.keys.state.records import Pair, Session
+from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import timestamp
-from registry.services.hidden_names import token_name_for
-from registry.services.keys.folders import Folders
 
 # The default limit of a page.
 SHOWN = 100

@@ -11,6 +11,8 @@ import msgspec
 from aiohttp import web
 
 from registry.catalog.records import POSITION_BITS
+from registry.diagnosis.barred_names import barred_warnings
+from registry.discovery.reads import CONSISTENT
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -24,16 +26,14 @@ from registry.http.reading.parse import SUBJECT
 from registry.http.request import Client
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
-from registry.locks.limits import elected_service
-from registry.locks.machine import EVERY_LOCK
+from registry.keys.watches import ALL_SESSIONS, Kind, Subject
+from registry.locks.requests import Contender, Lock
+from registry.locks.state.limits import elected_service
+from registry.locks.state.machine import EVERY_LOCK
+from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import locks, options, parameters
-from registry.services.barred_names import barred_warnings
-from registry.services.discovery import CONSISTENT
-from registry.services.hidden_names import token_name_for
-from registry.services.keys.watches import ALL_SESSIONS, Kind, Subject
-from registry.services.locks import Contender, Lock
 
 _encode = msgspec.json.Encoder().encode
 

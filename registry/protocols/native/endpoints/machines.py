@@ -11,22 +11,16 @@ import msgspec
 import orjson
 from aiohttp import web
 
-from registry.addresses import split_host_port
 from registry.catalog.indexes import host_value
+from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, NotPermitted, UnknownMachine, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import may
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
-from registry.model import Registration
-from registry.protocols.native.endpoints import Endpoints, handles
-from registry.protocols.native.messages import explained, options, orders, parameters
-from registry.protocols.writes import Rights
-from registry.services.discovery import CONSISTENT
-from registry.services.machine_list import MachineList
-from registry.services.machine_writer import MachineWriter
-from registry.services.machines import (
+from registry.machines.listing import MachineList
+from registry.machines.records import (
     MAX_AT_AN_ADDRESS,
     Machine,
     Record,
@@ -35,7 +29,13 @@ from registry.services.machines import (
     is_maintenance,
     machines_known_as,
 )
-from registry.services.syncs import sync_findings
+from registry.machines.writer import MachineWriter
+from registry.model import Registration
+from registry.names.addresses import split_host_port
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.messages import explained, options, orders, parameters
+from registry.protocols.writes import Rights
+from registry.syncs.coordinator import sync_findings
 
 _WIDER = "was written with a token for more services, and only such a token"
 

@@ -3,11 +3,11 @@
 import orjson
 from aiohttp import web
 
+from registry.diagnosis.advice import ADVICE, COMPLAINTS
 from registry.http.answers import json_response
 from registry.ports import Roster
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages.parameters import NODE_ID
-from registry.services.advice import ADVICE, COMPLAINTS
 
 # Refusals from before the replica was added, which no longer apply.
 ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})

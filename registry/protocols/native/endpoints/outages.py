@@ -6,24 +6,24 @@ from functools import partial
 import msgspec
 from aiohttp import web
 
-from registry.cache import Cache
+from registry.budgets.cache import Cache
+from registry.callers.suggestions import Suggestions
 from registry.catalog.commands import Dismiss
-from registry.catalog.outages import ServiceState
+from registry.catalog.outages.outages import ServiceState
 from registry.catalog.outcomes import Code
+from registry.diagnosis.failures import failures_of
+from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import NotDown, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant, may
+from registry.machines.records import Sees
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
-from registry.services.callers.dependencies import Dependencies
-from registry.services.callers.suggestions import Suggestions
-from registry.services.discovery import CONSISTENT, Consistency
-from registry.services.failures import failures_of
-from registry.services.machines import Sees
-from registry.services.states.answers import can_dismiss, ends_elections
-from registry.services.states.verdict import HealthState, verdict_of
+from registry.service_states.answers import can_dismiss, ends_elections
+from registry.service_states.dependencies import Dependencies
+from registry.service_states.verdict import HealthState, verdict_of
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
 # Each open console asks for the failures, and counting them reads the whole catalog. So

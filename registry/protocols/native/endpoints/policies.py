@@ -13,9 +13,10 @@ import msgspec
 import orjson
 from aiohttp import web
 
-from registry.catalog.name_claims import WITH_PORT
-from registry.catalog.policy import DEFAULT, Policy
+from registry.catalog.instances.name_claims import WITH_PORT
+from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.catalog.records import PolicyRecord
+from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     InvalidField,
     InvalidPolicy,
@@ -34,6 +35,8 @@ from registry.http.guard import may, permit
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
 from registry.model import ServiceName
+from registry.names.remote_names import is_remote, plain_name
+from registry.parsing.spelling import Names
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policy_conditions import (
     author_of,
@@ -43,13 +46,10 @@ from registry.protocols.native.endpoints.policy_conditions import (
 )
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.render import timestamp
-from registry.remote_names import is_remote, plain_name
 from registry.routing.policies.document import full
 from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
 from registry.routing.policies.preview import Previewer
-from registry.services.discovery import CONSISTENT
-from registry.texts.spelling import Names
 
 # Fields that an answer has in addition to the policy.
 _ANSWERED = Names(("service_name", "default", "position", "updated_at", "warnings"))

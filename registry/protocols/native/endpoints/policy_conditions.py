@@ -6,6 +6,7 @@ from functools import partial
 
 from aiohttp import web
 
+from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, PolicyChanged
 from registry.fields import STRING, Kind, one_of, pattern_schema
 from registry.http.access.gate import LOCAL
@@ -13,11 +14,10 @@ from registry.http.access.grants import Right
 from registry.http.answers import without_encoding
 from registry.http.guard import judged_grant, may
 from registry.model import ServiceName
+from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages.parameters import Header
 from registry.routing.policies.policies import NONE, WHATEVER
-from registry.services.discovery import CONSISTENT
-from registry.services.hidden_names import token_name_for
 
 # The name of a service account comes from its issuer, and may be longer.
 MAX_AUTHOR_LENGTH = 100

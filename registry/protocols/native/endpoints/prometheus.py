@@ -17,19 +17,17 @@ from itertools import chain
 import orjson
 from aiohttp import web
 
-from registry.addresses import host_port
+from registry.discovery.reads import PLAIN, InstanceFilter, as_text
 from registry.errors import InvalidField, Overloaded
 from registry.http.answers import pieces_response, read_headers
 from registry.http.warnings import warn
-from registry.labels import (
-    labels_of,
-)
 from registry.model import Instance
+from registry.names.addresses import host_port
+from registry.names.labels import labels_of
+from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options
-from registry.remote_names import is_remote
-from registry.services.discovery import PLAIN, InstanceFilter, as_text
 
 # Far more than one Prometheus can scrape.
 MAX_TARGETS = 50_000

@@ -11,6 +11,8 @@ from itertools import compress
 
 import orjson
 
+from registry.callers.lookups import PICK
+from registry.callers.naming import Client
 from registry.errors import InvalidField, NotPermitted
 from registry.fields import ANY_NAME
 from registry.http.access.grants import EVERY, Right
@@ -25,8 +27,6 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
 from registry.routing.outcomes.reports import AddTraffic, Report, ReportAnswer
-from registry.services.callers.lookups import PICK
-from registry.services.callers.naming import Client
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024

@@ -12,7 +12,9 @@ import orjson
 from aiohttp import web
 from msgspec.structs import asdict
 
-from registry.cache import Cache
+from registry.budgets.cache import Cache
+from registry.callers.lookups import FOUND, PICK
+from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
 from registry.http.answers import (
@@ -29,10 +31,8 @@ from registry.http.guard import permit
 from registry.http.problems import problem_document, problem_response
 from registry.http.request import Request
 from registry.http.warnings import warn
-from registry.labels import (
-    labels_of,
-)
 from registry.model import BreakerState, Instance
+from registry.names.labels import labels_of
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import (
@@ -43,9 +43,7 @@ from registry.protocols.native.messages import (
 )
 from registry.routing.picks.request import Picked, PickRequest, Verdict
 from registry.selection.pools import ROUND_ROBIN
-from registry.services.callers.lookups import FOUND, PICK
-from registry.services.discovery import EVERY, PLAIN, Consistency
-from registry.services.linked import source_of
+from registry.syncs.linked import source_of
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}

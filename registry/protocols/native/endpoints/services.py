@@ -6,7 +6,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from registry.callers.lookups import FOUND, READ, WATCH
 from registry.catalog.records import POSITION_BITS
+from registry.diagnosis.barred_names import barred_warnings
+from registry.discovery.reads import EVERY as EVERY_INSTANCE
+from registry.discovery.reads import HEALTHY, PLAIN, InstanceFilter
+from registry.discovery.watch import Watched
 from registry.errors import Overloaded
 from registry.fields import SERVICE_ID
 from registry.http.access.grants import EVERY, Right
@@ -34,6 +39,7 @@ from registry.http.reading.parse import SUBJECT
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
+from registry.machines.records import maintenance_warnings
 from registry.model import NamedCheck
 from registry.protocols.frontend import Context
 from registry.protocols.hidden_values import checks_at_address, is_written_back
@@ -52,13 +58,7 @@ from registry.protocols.registrations import registration
 from registry.protocols.registrations.check_list import may_have_results
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, current_formers, with_secrets
-from registry.services.barred_names import barred_warnings
-from registry.services.callers.lookups import FOUND, READ, WATCH
-from registry.services.discovery import EVERY as EVERY_INSTANCE
-from registry.services.discovery import HEALTHY, PLAIN, InstanceFilter
-from registry.services.linked import link_age_ms, source_of
-from registry.services.machines import maintenance_warnings
-from registry.services.watch import Watched
+from registry.syncs.linked import link_age_ms, source_of
 
 POLICY_HEADER = "X-Registry-Policy"
 HIDDEN_HEADER = "X-Registry-Hidden"

@@ -25,7 +25,7 @@ from registry.errors import Overloaded
 from registry.http.answers import INDEX_HEADER, NODE_HEADER, age_headers, json_response
 from registry.http.connections.connection import ApiProtocol
 from registry.http.guard import judged_grant, secrets_obstacle
-from registry.keys.snapshot import without_keys
+from registry.keys.state.snapshot import without_keys
 from registry.ports import Clock
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles

@@ -15,8 +15,8 @@ from registry.http.warnings import warn
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
-from registry.services.states.answers import States
-from registry.services.states.expectations import Expectation, expectations_of
+from registry.service_states.answers import States
+from registry.service_states.expectations import Expectation, expectations_of
 
 SHOWN_STATES = 100
 

@@ -12,10 +12,10 @@ from dataclasses import replace
 import orjson
 from aiohttp import web
 
-from registry.addresses import canonical_host
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import json_response
 from registry.http.guard import may
+from registry.names.addresses import canonical_host
 from registry.ports import ClusterView
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -23,11 +23,11 @@ from registry.protocols.native.endpoints.keys import readable_keys
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import activity_body, cluster_body
 from registry.replication.readiness import DISK_FAILED, degraded, unready
-from registry.services.states.series import ServiceSeries
+from registry.service_states.series import ServiceSeries
 from registry.telemetry import logs
 from registry.telemetry.metrics import CONTENT_TYPE, Metrics, services_text
 
-# As in COMPLAINTS of ``registry.services.advice``.
+# As in COMPLAINTS of ``registry.diagnosis.advice``.
 TASK_FAILING = "task_failing"
 LOG_LINES_LOST = "log_lines_lost"
 

@@ -8,9 +8,10 @@ from heapq import nsmallest
 import orjson
 from aiohttp import web
 
-from registry.addresses import host_port
 from registry.catalog import limits
 from registry.catalog.commands import Fence
+from registry.diagnosis.barred_names import barred_warnings
+from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     BadRequest,
     CatalogFull,
@@ -26,19 +27,18 @@ from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant, permit
 from registry.http.warnings import Warn, warn
+from registry.machines.records import maintenance_warnings
 from registry.model import RegistrationRequest, ServiceName
+from registry.names.addresses import host_port
+from registry.names.remote_names import datacenter_of, is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.hidden_values import is_written_back
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import export, options, parameters, syncs
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, with_secrets
-from registry.remote_names import datacenter_of, is_remote
-from registry.services.barred_names import barred_warnings
-from registry.services.discovery import CONSISTENT
-from registry.services.machines import maintenance_warnings
-from registry.services.reservations import NO_ROOM, ReservedNames
-from registry.services.syncs import SyncWriter, sync_metrics
+from registry.syncs.coordinator import SyncWriter, sync_metrics
+from registry.syncs.reservations import NO_ROOM, ReservedNames
 
 MAX_WARNINGS = 10
 # These errors concern one copy. Any other error fails the whole request.

@@ -5,6 +5,7 @@ from functools import partial
 import msgspec
 from aiohttp import web
 
+from registry.canaries.versions import ServiceTraffic
 from registry.errors import UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import json_response, read_headers
@@ -17,8 +18,7 @@ from registry.protocols.native.endpoints.policy_conditions import (
     present_etag,
 )
 from registry.protocols.native.messages import options, parameters
-from registry.services.callers.dependencies import Dependencies
-from registry.services.versions.answers import ServiceTraffic
+from registry.service_states.dependencies import Dependencies
 
 SHOWN_INSTANCES = 1_000
 

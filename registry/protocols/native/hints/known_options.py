@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from typing import Any
 
 from registry.fields import other_words
+from registry.parsing.spelling import Names
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.openapi.operations import OPERATIONS
-from registry.texts.spelling import Names
 
 
 class Options:

@@ -7,8 +7,8 @@ from aiohttp import web
 
 from registry.errors import MethodNotAllowed, NotFound, RegistryError
 from registry.fields import invalid
+from registry.parsing.spelling import Names
 from registry.protocols.native.openapi.operations import OPERATIONS
-from registry.texts.spelling import Names
 
 # A longer path is none of ours.
 MAX_SEGMENTS = 8

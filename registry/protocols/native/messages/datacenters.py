@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 from registry.http.request import Request
 from registry.http.warnings import warn
+from registry.names.remote_names import ALL_DATACENTERS, datacenter_of
 from registry.protocols.frontend import Context
-from registry.remote_names import ALL_DATACENTERS, datacenter_of
-from registry.services.linked import link_age_ms, source_of
-from registry.texts.enumerations import listed
+from registry.syncs.linked import link_age_ms, source_of
+from registry.wording.enumerations import listed
 
 DATACENTER_HEADER = "X-Registry-Datacenter"
 # Not the replica's own age, for which clients leave it: all replicas have these copies.

@@ -7,8 +7,11 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from registry.catalog.elections import LEADER
+from registry.catalog.instances.elections import LEADER
 from registry.catalog.records import key_of
+from registry.diagnosis.why.explainer import Why
+from registry.diagnosis.why.findings import is_well
+from registry.machines.records import Machine, Record
 from registry.model import Instance, Registration, Status
 from registry.protocols.native.messages.render import (
     cause_fields,
@@ -16,9 +19,6 @@ from registry.protocols.native.messages.render import (
     instance_fields,
     timestamp,
 )
-from registry.services.findings import is_well
-from registry.services.machines import Machine, Record
-from registry.services.why import Why
 
 # How many of its instances the answer about one machine has.
 MAX_ON_MACHINE = 1_000

@@ -9,17 +9,17 @@ import orjson
 
 from registry.catalog import limits
 from registry.catalog.commands import Key
-from registry.catalog.elections import is_leader_tag
-from registry.catalog.name_claims import SPELLING, WHOLE, WITH_PORT
+from registry.catalog.instances.elections import is_leader_tag
+from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT
 from registry.catalog.views import Catalog, is_listed
 from registry.fields import FLAG, Kind, invalid, list_schema, text
-from registry.labels import labels_of
 from registry.model import Instance, Registration, Status
+from registry.names.labels import labels_of
+from registry.names.remote_names import plain_name
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN
 from registry.protocols.registrations import shared_annotations
-from registry.remote_names import plain_name
-from registry.services.export import Cursor
+from registry.syncs.export import Cursor
 
 # A link notices a dead line soon after this time.
 WAIT_S = 5.0

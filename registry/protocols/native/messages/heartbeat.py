@@ -21,8 +21,8 @@ from registry.http.reading.known_fields import KnownFields
 from registry.http.request import Request
 from registry.http.warnings import Warn, ignore, warn
 from registry.model import CheckState, Status
-from registry.services.registration import StatusReport
-from registry.texts.spelling import Names
+from registry.parsing.spelling import Names
+from registry.registration.registrar import StatusReport
 
 _REPORTED = (Status.HEALTHY.value, Status.UNHEALTHY.value)
 _NOTE = explanations.explanation(MAX_CAUSE_LENGTH)

@@ -4,7 +4,6 @@ import re
 from itertools import islice
 from typing import NamedTuple
 
-from registry.addresses import canonical_host, host_port, split_host_port
 from registry.catalog import limits
 from registry.fields import (
     NAME,
@@ -22,7 +21,7 @@ from registry.fields import (
 from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS, KnownFields
 from registry.http.warnings import ignore
-from registry.locks.limits import (
+from registry.locks.state.limits import (
     DEFAULT_TTL_S,
     ELECTION_PREFIX,
     MAX_HOLDER_CHARS,
@@ -30,8 +29,9 @@ from registry.locks.limits import (
     MIN_TTL_S,
     elected_service,
 )
+from registry.names.addresses import canonical_host, host_port, split_host_port
+from registry.parsing.spelling import MAX_SEARCHED, Names
 from registry.protocols.native.messages.parameters import Option, Query
-from registry.texts.spelling import MAX_SEARCHED, Names
 
 _ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 

@@ -12,9 +12,10 @@ from typing import Any
 
 from yarl import URL
 
-from registry.addresses import split_host_port
 from registry.catalog import limits
 from registry.catalog.commands import Key
+from registry.diagnosis.refusals import KEPT
+from registry.discovery.reads import EVERY, HEALTHY, PLAIN, Consistency, InstanceFilter
 from registry.fields import (
     ANY_SERVICE,
     FLAG,
@@ -33,12 +34,10 @@ from registry.fields import (
 )
 from registry.http.reading.explanations import kept_ends
 from registry.http.warnings import Warn
-from registry.keys.limits import MAX_KEY_BYTES
-from registry.labels import (
-    LABEL_NAMES,
-    ZONE,
-)
+from registry.keys.state.limits import MAX_KEY_BYTES
 from registry.model import BreakerState, Instance, ServiceName, Status
+from registry.names.addresses import split_host_port
+from registry.names.labels import LABEL_NAMES, ZONE
 from registry.protocols.native.messages import route_options
 from registry.protocols.native.messages.parameters import (
     ANY_NAME,
@@ -50,14 +49,6 @@ from registry.protocols.native.messages.parameters import (
 )
 from registry.protocols.native.messages.route_options import METADATA, TAG
 from registry.routing.breakers.control import BreakerWanted
-from registry.services.discovery import (
-    EVERY,
-    HEALTHY,
-    PLAIN,
-    Consistency,
-    InstanceFilter,
-)
-from registry.services.refusals import KEPT
 
 # The entries in one page: the maximum, and the default for services and breakers.
 MAX_PAGE = 1_000

@@ -20,8 +20,8 @@ from registry.http.reading.explanations import Explained, explanation, parsed
 from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
+from registry.registration.drains import DrainRequest
 from registry.routing.breakers.control import Action, Order
-from registry.services.drains import DrainRequest
 
 MIN_SECONDS = 1.0
 # Thirty days.

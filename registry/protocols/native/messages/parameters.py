@@ -32,10 +32,10 @@ from registry.fields import (
 )
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.request import Request
-from registry.locks.limits import ELECTION_PREFIX, elected_service
+from registry.locks.state.limits import ELECTION_PREFIX, elected_service
 from registry.model import ServiceId, ServiceName
+from registry.names.remote_names import DATACENTER_PATTERN
 from registry.protocols.native.messages import report_rules
-from registry.remote_names import DATACENTER_PATTERN
 from registry.routing.breakers.control import Action
 
 Query = MultiMapping[str]

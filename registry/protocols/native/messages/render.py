@@ -7,11 +7,12 @@ from functools import lru_cache
 import msgspec
 import orjson
 
-from registry.catalog.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.diagnosis.cluster_findings import cluster_findings
+from registry.discovery.reads import ServiceCounts, ServicesAnswer
 from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
-from registry.labels import (
-    labels_of,
-)
+from registry.keys.usage import KeyUsage
+from registry.locks.usage import LockUsage
 from registry.model import (
     BreakerState,
     CheckResult,
@@ -20,18 +21,12 @@ from registry.model import (
     NamedCheck,
     Status,
 )
+from registry.names.labels import labels_of
+from registry.names.remote_names import datacenter_of
 from registry.ports import ClusterView, Condition, MemberView, Vitals
 from registry.protocols.registrations.checks import fields_of
-from registry.remote_names import datacenter_of
-from registry.services.cluster_findings import cluster_findings
-from registry.services.discovery import (
-    ServiceCounts,
-    ServicesAnswer,
-)
-from registry.services.keys.usage import KeyUsage
-from registry.services.lock_usage import LockUsage
 from registry.telemetry.activity import EVERY_S, Activity, Sample
-from registry.texts.redaction import redact_url
+from registry.wording.redaction import redact_url
 
 # Returns the fields of one instance.
 FieldsOf = Callable[[Instance], dict[str, object]]

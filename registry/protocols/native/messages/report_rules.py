@@ -15,7 +15,6 @@ from typing import Annotated, Literal
 import msgspec
 import orjson
 
-from registry.addresses import MAX_REMEMBERED, canonical_host
 from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import (
@@ -42,7 +41,8 @@ from registry.http.reading.json_body import (
 )
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import MAX_WARNINGS, Warn, ignore
-from registry.remote_names import MAX_SUFFIX_LENGTH
+from registry.names.addresses import MAX_REMEMBERED, canonical_host
+from registry.names.remote_names import MAX_SUFFIX_LENGTH
 from registry.routing.outcomes.counting import CallOutcome
 from registry.routing.outcomes.reports import Report
 

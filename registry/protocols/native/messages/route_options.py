@@ -9,6 +9,7 @@ from typing import Any
 
 from registry.balancing import POLICIES
 from registry.catalog import limits
+from registry.discovery.reads import EVERY, InstanceFilter, as_text
 from registry.errors import InvalidField, RegistryError
 from registry.fields import (
     ANY_SERVICE,
@@ -32,11 +33,7 @@ from registry.fields import (
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import MAX_WARNINGS, Warn, ignore
-from registry.labels import (
-    PLAIN_LABELS,
-    PLAIN_NAMES,
-    ZONE,
-)
+from registry.names.labels import PLAIN_LABELS, PLAIN_NAMES, ZONE
 from registry.protocols.native.messages.parameters import (
     ANY_NAME,
     IGNORED,
@@ -44,7 +41,6 @@ from registry.protocols.native.messages.parameters import (
     Query,
 )
 from registry.routing.picks.request import MAX_PICKED, PickRequest
-from registry.services.discovery import EVERY, InstanceFilter, as_text
 
 MAX_KEY_LENGTH = 512
 MAX_ATTRIBUTES = 32

@@ -21,19 +21,14 @@ from dataclasses import dataclass
 
 import orjson
 
-from registry.cache import Cache
+from registry.budgets.cache import Cache
+from registry.budgets.pacer import Lane
+from registry.discovery.reads import EVERY, HEALTHY, InstanceFilter, ServiceAnswer
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance, Status
-from registry.pacer import Lane
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages import render
 from registry.protocols.native.messages.short_lists import MAX_INSTANCES, ShortList
-from registry.services.discovery import (
-    EVERY,
-    HEALTHY,
-    InstanceFilter,
-    ServiceAnswer,
-)
 
 MAX_CACHED_BYTES = 128 * 1024 * 1024
 # The instances in one piece of a body.

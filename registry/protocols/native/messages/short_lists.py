@@ -19,10 +19,10 @@ from itertools import pairwise
 import orjson
 
 from registry.catalog.views import Catalog
+from registry.discovery.reads import InstanceFilter, listed_in
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance
 from registry.protocols.native.messages import render
-from registry.services.discovery import InstanceFilter, listed_in
 
 # The instances of a service that is rendered at once: about a millisecond.
 MAX_INSTANCES = 250

@@ -10,7 +10,7 @@ from msgspec.structs import asdict, replace
 
 from registry.catalog import limits
 from registry.catalog.commands import Fence, SyncReport
-from registry.catalog.elections import LEADER
+from registry.catalog.instances.elections import LEADER
 from registry.catalog.views import Catalog
 from registry.fields import (
     ANY_ID,
@@ -37,9 +37,7 @@ from registry.http.reading.explanations import Explained, explanation, parsed
 from registry.http.reading.json_body import json_object
 from registry.http.warnings import Warn, ignore
 from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, Status
-from registry.protocols.native.messages.render import timestamp
-from registry.protocols.registrations import registration, shared_annotations
-from registry.remote_names import (
+from registry.names.remote_names import (
     LINK_KIND,
     datacenter_of,
     is_remote,
@@ -47,7 +45,9 @@ from registry.remote_names import (
     plain_name,
     remote_name,
 )
-from registry.services.syncs import age_s, state_of, sync_findings
+from registry.protocols.native.messages.render import timestamp
+from registry.protocols.registrations import registration, shared_annotations
+from registry.syncs.coordinator import age_s, state_of, sync_findings
 
 _MAX_NUMBER = 2**63 - 1
 _SHORT = text(limits.MAX_LABEL_LENGTH, 1)

@@ -1,7 +1,7 @@
 """The types of all answers, for the OpenAPI document only.
 
 The code that answers builds its JSON by hand, for speed and for the order of fields.
-`tests/integration/api/test_openapi.py` compares the two. A field that is UNSET by
+`test_openapi.py` compares the two. A field that is UNSET by
 default may be missing.
 """
 
@@ -11,21 +11,19 @@ from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
-from registry.catalog.cause_kinds import (
-    CauseKind,
-)
-from registry.catalog.policy import Retry
+from registry.catalog.causes.cause_kinds import CauseKind
+from registry.catalog.policies.policy import Retry
+from registry.diagnosis.advice import Finding
+from registry.diagnosis.cluster_findings import ClusterFinding
+from registry.diagnosis.why.why_links import LinkState
+from registry.keys.usage import KeyUsage
+from registry.locks.usage import LockUsage
+from registry.machines.listing import Usage
 from registry.model import BreakerState, CheckState, MetadataValue, Status
 from registry.ports import PartlyReachable
-from registry.services.advice import Finding
-from registry.services.cluster_findings import ClusterFinding
-from registry.services.keys.usage import KeyUsage
-from registry.services.lock_usage import LockUsage
-from registry.services.machine_list import Usage
-from registry.services.states.answers import ServiceHealth
-from registry.services.states.verdict import HealthState
-from registry.services.syncs import SyncState
-from registry.services.why_links import LinkState
+from registry.service_states.answers import ServiceHealth
+from registry.service_states.verdict import HealthState
+from registry.syncs.coordinator import SyncState
 
 TEMPLATE = "#/components/schemas/{name}"
 

@@ -1,12 +1,14 @@
 """All operations of the API, by subject: a literal table.
 
-`tests/integration/api/test_openapi.py` fails for a path that is missing here.
+`test_openapi.py` fails for a path that is missing here.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import GenericAlias
 
+from registry.canaries.versions import ServiceTraffic
+from registry.diagnosis.failures import Failures
 from registry.errors import (
     AmbiguousId,
     AskAnotherMember,
@@ -51,6 +53,7 @@ from registry.errors import (
     UpgradePending,
 )
 from registry.fields import Schema, Table
+from registry.locks.requests import Lock
 from registry.protocols.native.endpoints import policy_conditions
 from registry.protocols.native.endpoints.locks import LockList
 from registry.protocols.native.messages import (
@@ -69,13 +72,10 @@ from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
 from registry.routing.policies.history import PolicyChanges
 from registry.routing.policies.preview import PolicyPreview
-from registry.services.callers import dependencies
-from registry.services.failures import Failures
-from registry.services.locks import Lock
-from registry.services.states.answers import HealthList, ServiceHealth
-from registry.services.states.expectations import Expectation, Expectations
-from registry.services.versions.answers import ServiceTraffic
-from registry.services.versions.last_hour import TrafficHistory
+from registry.service_states import dependencies
+from registry.service_states.answers import HealthList, ServiceHealth
+from registry.service_states.expectations import Expectation, Expectations
+from registry.traffic.last_hour import TrafficHistory
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"

@@ -11,6 +11,9 @@ from collections import Counter
 
 import structlog
 
+from registry.discovery.reads import Discovery
+from registry.discovery.watch import ANYTHING, Change, Watch, is_policy
+from registry.names.remote_names import is_among
 from registry.protocols.native.stream.client_stream import FAILED, Stream
 from registry.protocols.native.stream.event_source import Events, EventSource
 from registry.protocols.native.stream.event_text import (
@@ -22,10 +25,7 @@ from registry.protocols.native.stream.event_text import (
 )
 from registry.protocols.native.stream.link_news import LinkNews
 from registry.protocols.native.stream.policy_source import PolicySource
-from registry.remote_names import is_among
 from registry.replication.context import ReplicaContext
-from registry.services.discovery import Discovery
-from registry.services.watch import ANYTHING, Change, Watch, is_policy
 
 KEEP_ALIVE_S = 15.0
 # How often to check whether the leader is silent, and whether links are current.

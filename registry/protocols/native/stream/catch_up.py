@@ -19,7 +19,12 @@ A stream that wants policies gets all of them in its first block and with each
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 
+from registry.discovery.reads import Discovery
+from registry.discovery.watch import Change, Watch, is_policy
 from registry.errors import IndexUnknownHistory
+from registry.machines.records import Sees
+from registry.names.hidden_names import sees_all
+from registry.names.remote_names import is_among
 from registry.protocols.native.stream.broadcast import Broadcast
 from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream
 from registry.protocols.native.stream.event_source import PIECE_BYTES, EventSource
@@ -39,12 +44,7 @@ from registry.protocols.native.stream.policy_source import (
     PolicySource,
     SinceOf,
 )
-from registry.remote_names import is_among
 from registry.replication.context import ReplicaContext
-from registry.services.discovery import Discovery
-from registry.services.hidden_names import sees_all
-from registry.services.machines import Sees
-from registry.services.watch import Change, Watch, is_policy
 
 START = "start"
 TOO_OLD = "too_old"

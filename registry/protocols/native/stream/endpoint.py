@@ -15,7 +15,8 @@ from random import uniform
 from aiohttp import web
 from aiohttp.http import HttpVersion11
 
-from registry.catalog.callers import EVERYTHING
+from registry.callers.lookups import WATCH
+from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import Overloaded, RegistryError
 from registry.http.access.gate import Gate, demand
 from registry.http.access.grants import Right
@@ -32,7 +33,6 @@ from registry.protocols.native.rules import watched
 from registry.protocols.native.stream.catch_up import OTHER_HISTORY, Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
-from registry.services.callers.lookups import WATCH
 
 LIFETIME_S = 600.0
 # The lifetime varies by this share, so that clients do not all reconnect together.

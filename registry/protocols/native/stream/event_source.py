@@ -9,13 +9,17 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from registry.cache import Cache
-from registry.catalog.elections import LEADER
-from registry.catalog.policy import Policy
+from registry.budgets.cache import Cache
+from registry.budgets.pacer import Pacer
+from registry.catalog.instances.elections import LEADER
+from registry.catalog.policies.policy import Policy
 from registry.catalog.records import key_of
 from registry.catalog.views import is_listed
+from registry.discovery.reads import EVERY, Discovery
+from registry.discovery.watch import Change, is_policy
+from registry.machines.records import Sees
 from registry.model import Instance, Status
-from registry.pacer import Pacer
+from registry.names.hidden_names import cause_for, sees_all
 from registry.protocols.native.stream.event_text import (
     data_of,
     gone_event,
@@ -23,10 +27,6 @@ from registry.protocols.native.stream.event_text import (
     joined,
 )
 from registry.selection.steps import is_in
-from registry.services.discovery import EVERY, Discovery
-from registry.services.hidden_names import cause_for, sees_all
-from registry.services.machines import Sees
-from registry.services.watch import Change, is_policy
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.

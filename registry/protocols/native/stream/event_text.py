@@ -11,7 +11,7 @@ import msgspec
 import orjson
 
 from registry.catalog.commands import Key
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 from registry.errors import InvalidField
 from registry.model import Drain, Instance
 from registry.protocols.native.messages.render import (

@@ -4,16 +4,16 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Container, Iterable
 from math import inf
 
-from registry.cache import Cache
+from registry.budgets.cache import Cache
 from registry.catalog.commands import Key
-from registry.catalog.policy import DEFAULT, Policy, for_callers
+from registry.catalog.policies.policy import DEFAULT, Policy, for_callers
 from registry.catalog.records import key_of
+from registry.discovery.watch import Change, is_policy
 from registry.model import ServiceName
+from registry.names.remote_names import is_among
 from registry.protocols.native.stream.event_text import policy_event
-from registry.remote_names import is_among
 from registry.replication.context import ReplicaContext
 from registry.selection.pools import address_of
-from registry.services.watch import Change, is_policy
 
 MAX_CACHED_BYTES = 32 * 1024 * 1024
 # What a cached event costs in addition to its text, about.

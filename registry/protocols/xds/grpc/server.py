@@ -10,11 +10,11 @@ from urllib.parse import unquote
 import grpc
 import structlog
 
-from registry.addresses import canonical_host
 from registry.config.settings import Address
 from registry.errors import RegistryError, TooManyWatchers
 from registry.http.access.certificates import Certificates, Pem
 from registry.http.request import Caller
+from registry.names.addresses import canonical_host
 from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
 from registry.protocols.xds.grpc.stream import Call

@@ -17,7 +17,8 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.message import DecodeError
 
-from registry.catalog.callers import EVERYTHING
+from registry.callers.lookups import WATCH, Seen, said_name
+from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import (
     BadRequest,
     BodyTimeout,
@@ -51,7 +52,6 @@ from registry.protocols.xds.resources import (
 )
 from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
-from registry.services.callers.lookups import WATCH, Seen, said_name
 
 _KINDS = {kind.value: kind for kind in ResourceType}
 _INDEX = re.compile(r"[0-9]{1,20}")

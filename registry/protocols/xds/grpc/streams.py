@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterator
 
+from registry.callers.lookups import Seen
 from registry.errors import (
     BodyTimeout,
     NotCaughtUp,
@@ -11,7 +12,6 @@ from registry.errors import (
     TooManyWatchers,
 )
 from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
-from registry.services.callers.lookups import Seen
 
 # The pause between two rounds through all streams. Changes meanwhile go out together.
 PAUSE_S = 0.02

@@ -6,10 +6,10 @@ from typing import Any
 
 from testcontainers.core.container import DockerContainer
 
+from bench.launchers.http import Reply, try_ask
 from tests.programs.chaos.bed import BedFailed
 from tests.programs.chaos.beds.container_engine import labels
 from tests.programs.chaos.beds.container_ground import DATA, SECRETS, Ground
-from tests.support.processes.http import Reply, try_ask
 
 # A graceful stop is promised within 10 s.
 END_S = 15.0

@@ -10,7 +10,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster.links.keys import generate_key
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
+from cluster.transport.keys import generate_key
 from tests.programs.chaos.bed import BedFailed
 from tests.programs.chaos.beds import container_engine as engine
 from tests.programs.chaos.beds.container_ground import (
@@ -20,8 +22,6 @@ from tests.programs.chaos.beds.container_ground import (
     memory_volume,
 )
 from tests.programs.chaos.beds.container_node import ContainerNode
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.waiting import wait_until
 
 RAFT_PORT = 8101
 # Two reserves of 64 MiB (`cluster.config.Limits`), 64 MiB of log between snapshots,

@@ -16,12 +16,12 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
+from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.replica import COMMAND, ReplicaProcess
 from tests.programs.chaos.bed import BedFailed
 from tests.programs.chaos.beds.relay import Relays
 from tests.programs.chaos.beds.shim import Control, Shim, compile_shim
-from tests.support.processes.cluster import ProcessCluster, process_cluster
-from tests.support.processes.ports import LOOPBACK, ReservedPorts
-from tests.support.processes.replica import COMMAND, ReplicaProcess
 
 VERBS = frozenset(
     (

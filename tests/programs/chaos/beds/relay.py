@@ -25,10 +25,10 @@ from weakref import WeakSet
 
 import uvloop
 
-from cluster.links.framing import prefix
-from cluster.links.reasons import HandshakeFailed
-from cluster.links.wire import decode_offer
-from tests.support.processes.ports import LOOPBACK
+from bench.launchers.ports import LOOPBACK
+from cluster.transport.framing import prefix
+from cluster.transport.reasons import HandshakeFailed
+from cluster.transport.wire import decode_offer
 
 PIECE_BYTES = 64 * 1024
 # Read and not forwarded yet, of one way of a connection; then its sender must wait.

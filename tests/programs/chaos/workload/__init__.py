@@ -5,6 +5,7 @@ import threading
 from collections.abc import Coroutine, Iterator
 from typing import Any
 
+from bench.launchers.waiting import wait_until
 from tests.programs.chaos.evidence import Recorder
 from tests.programs.chaos.workload import (
     contended,
@@ -20,7 +21,6 @@ from tests.programs.chaos.workload.calls import Asked, Client, Scene
 from tests.programs.chaos.workload.endings import record_endings
 from tests.programs.chaos.workload.web import open_session
 from tests.support.processes.background import JOIN_S, Background
-from tests.support.processes.waiting import wait_until
 from tests.support.services.small import SmallService, SmallServices
 
 __all__ = ("Workload", "record_endings")

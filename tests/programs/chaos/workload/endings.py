@@ -5,9 +5,9 @@ from collections.abc import Collection
 
 import msgspec
 
+from bench.launchers.http import try_ask
 from tests.programs.chaos.evidence import Ending, Recorder
 from tests.programs.chaos.workload.calls import Asked
-from tests.support.processes.http import try_ask
 
 DEADLINE_S = 30.0
 # The registry waits up to 5 s for an index.

@@ -18,7 +18,7 @@ from registry.catalog.commands import (
     needing,
 )
 from registry.catalog.limits import Limits
-from registry.catalog.policy import BreakerSettings, Policy
+from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import (
     BreakerState,
     Check,

@@ -9,6 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from bench.fakes.catalog import AgreedMachine
+from bench.launchers.releases import SCHEMAS
 from registry.catalog.commands import (
     SCHEMA,
     AnyCommand,
@@ -21,11 +23,9 @@ from registry.catalog.commands import (
 )
 from tests.support import random_commands
 from tests.support.examples import examples
-from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.naive_catalog import CHANGE_NO_INSTANCE
 from tests.support.oracles.pair import Pair, Step
-from tests.support.releases import SCHEMAS
 from tests.unit.registry.catalog.histories import LIMITS, histories
 from tests.unit.registry.catalog.varied_commands import VariedCommands
 

@@ -3,9 +3,9 @@
 import msgspec
 import pytest
 
+from bench.fakes.catalog import AgreedMachine
 from registry.catalog.commands import SCHEMA, Deregister, UnknownCommandError
 from registry.model import ServiceId
-from tests.support.fakes.catalog import AgreedMachine
 
 COMMAND = {"type": "deregister", "schema": SCHEMA, "service_id": "a", "at_ms": 1}
 

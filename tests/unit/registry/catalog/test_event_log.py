@@ -6,7 +6,7 @@ from registry.catalog.commands import Shipped
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 from registry.model import BreakerState, Status
 from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver, OnEvents
 from tests.support.oracles import catalog_invariants

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 from registry.catalog.records import ServiceView, key_of
 from registry.catalog.state import State
 from registry.model import BreakerState, ServiceName, Status

@@ -18,7 +18,7 @@ from registry.catalog.commands import (
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 from registry.model import BreakerState, ServiceId, ServiceName, Status
 from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver
 

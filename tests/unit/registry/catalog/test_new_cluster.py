@@ -1,9 +1,9 @@
 """A new cluster that begins with a restored catalog."""
 
-from registry.services.watch import Watch
+from bench.fakes.clock import FakeClock
+from bench.fakes.consensus import FakeConsensus
+from registry.discovery.watch import Watch
 from tests.support.catalog_driver import KEY, CatalogDriver
-from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import FakeConsensus
 from tests.support.oracles import catalog_invariants
 
 FIRST = 1_000_000_000

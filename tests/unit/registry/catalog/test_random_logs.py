@@ -9,9 +9,9 @@ from random import Random
 import msgspec
 import pytest
 
+from bench.fakes.catalog import AgreedMachine
 from registry.catalog.commands import SCHEMA, Register, Renew
 from registry.model import Status
-from tests.support.fakes.catalog import AgreedMachine
 from tests.support.oracles import catalog_invariants, lock_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy, announced
 from tests.support.oracles.naive_failovers import (

@@ -2,13 +2,13 @@
 
 from typing import get_args
 
+from bench.launchers.replica import TOP
 from registry.catalog import machine
 from registry.catalog.commands import AnyCommand, Register
 from registry.catalog.limits import LIMITS
-from registry.catalog.sections import SECTIONS
+from registry.catalog.snapshots.sections import SECTIONS
 from registry.catalog.state import State
 from tests.support.oracles.naive_catalog import MESSAGES
-from tests.support.processes.replica import TOP
 
 COMMANDS = set(get_args(AnyCommand))
 IN_THE_HEADER = {"index", "removal_index", "rules"}

@@ -10,7 +10,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from registry.commands.login_files import CA, TOKEN
+from registry.commands.arguments.login_files import CA, TOKEN
 from registry.commands.root import TASKS, root
 
 
@@ -150,7 +150,7 @@ def test_command_line_starts_without_aiohttp_and_the_server() -> None:
     )
     told = subprocess.run([sys.executable, "-c", asked], capture_output=True, text=True)
 
-    assert "registry.commands.doctor" in told.stdout.split()
+    assert "registry.commands.diagnose.doctor.command" in told.stdout.split()
     assert not {"aiohttp", "cluster", "uvloop", "pysyncobj"} & {*told.stdout.split()}
 
 
@@ -163,5 +163,8 @@ def test_a_command_imports_no_other_command() -> None:
     told = subprocess.run([sys.executable, "-c", asked], capture_output=True, text=True)
 
     modules = {*told.stdout.split()}
-    assert "registry.commands.keygen" in modules
-    assert not {"registry.commands.serve", "registry.commands.dev"} & modules
+    assert "registry.commands.operate.keygen" in modules
+    assert (
+        not {"registry.commands.operate.serve", "registry.commands.get_started.dev"}
+        & modules
+    )

@@ -6,6 +6,10 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import START_WALL_MS
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from cluster.status import Role
 from registry.catalog.commands import (
     SCHEMA,
@@ -21,10 +25,6 @@ from registry.health.plan import CheckSettings
 from registry.health.second_opinion import OpinionGiver
 from registry.model import Check, Instance, ServiceId, Status
 from registry.ports import Applied, ClusterView, MemberView, ProbeResult, ProbeTarget
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import START_WALL_MS
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.support.registrations import register_command
 
 PASSED = ProbeResult(passed=True, cause="200")

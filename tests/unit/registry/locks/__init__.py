@@ -1,1 +1,1 @@
-"""Tests of locks and elections."""
+"""Tests of `registry/locks/`."""

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 from structlog.testing import capture_logs
 
-from cluster.links.lifetimes import Lifetime
+from cluster.transport.lifetimes import Lifetime
 from registry.node.certificate_expiry import (
     HTTP,
     RAFT,

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 import pytest
 
+from bench.launchers.ports import LOOPBACK
 from registry.node.event_loop import new_event_loop
-from tests.support.processes.ports import LOOPBACK
 
 TLS = {"ssl": ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), "server_hostname": "peer"}
 

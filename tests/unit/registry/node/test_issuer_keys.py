@@ -7,6 +7,7 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
+from bench.launchers.issuer import CLUSTER, SHOP, URL, Signer, admit
 from registry.errors import RegistryError
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
@@ -14,7 +15,6 @@ from registry.http.access.grants import Right
 from registry.node import issuer_keys
 from registry.node.issuer_fetch import Published
 from registry.node.issuer_keys import KEYS_MISSING, KEYS_STALE, IssuerKeys
-from tests.support.api.issuer import CLUSTER, SHOP, URL, Signer, admit
 from tests.support.simulation.virtual import virtually
 
 

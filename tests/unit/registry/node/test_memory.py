@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cluster.config import Limits
-from registry.keys.limits import MIB
+from registry.keys.state.limits import MIB
 from registry.node.memory import log_limits, memory_limit_bytes, room_for_keys_pct
 
 

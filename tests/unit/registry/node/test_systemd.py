@@ -8,9 +8,9 @@ from unittest.mock import patch
 
 import pytest
 
+from bench.fakes.consensus import LEADING
 from registry.node.systemd import keep_informed, state_of
 from registry.ports import ClusterView
-from tests.support.fakes.consensus import LEADING
 
 STARTING = replace(LEADING, caught_up=False, leader=None, waiting_for="b, c")
 SILENT = replace(LEADING, node_id="b", contact_age_s=9.0)

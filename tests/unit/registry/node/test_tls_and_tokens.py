@@ -8,7 +8,8 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from cluster.links.settings import Tls
+from bench.launchers.certificates import DAY, Authority
+from cluster.transport.settings import Tls
 from registry.config.settings import (
     Address,
     AuthConfig,
@@ -20,7 +21,6 @@ from registry.errors import UnknownToken
 from registry.http.access import token_file
 from registry.http.request import Caller
 from registry.node.tls_and_tokens import TLS_INVALID, TOKENS_INVALID, Protection
-from tests.integration.links.certificates import DAY, Authority
 
 CALLER = Caller("10.0.0.1")
 

@@ -3,11 +3,11 @@
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.issuer import SHOP, entry
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.token_file import read_tokens
 from registry.node.tls_and_tokens import WatchedFiles
-from tests.support.api.issuer import SHOP, entry
 
 OPS = entry('certificate = "ops"')
 ISSUER = '[[issuer]]\naudience = "staging"\n'

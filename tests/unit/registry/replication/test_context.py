@@ -1,13 +1,13 @@
 """Commands of background tasks get a deadline from the replica's clock."""
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import FakeClock
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from registry.catalog.commands import Forget
 from registry.catalog.outcomes import Code
 from registry.ports import Applied
 from registry.replication.context import DEADLINE_S
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.support.fakes.observer import IgnoringObserver
 
 

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from bench.fakes.consensus import LEADING
 from registry.errors import DiskFailed, NoLeader, NotCaughtUp, RegistryError, Stopping
 from registry.ports import ClusterView
 from registry.replication.readiness import degraded, unready
-from tests.support.fakes.consensus import LEADING
 
 STARTING = replace(LEADING, caught_up=False, leader=None, contact_age_s=None)
 SILENT = replace(LEADING, contact_age_s=2.0)

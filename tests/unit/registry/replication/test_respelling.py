@@ -5,15 +5,15 @@ import asyncio
 import msgspec
 import pytest
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import FakeClock
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from registry.catalog.commands import ADDRESSES_BY_VALUE, SCHEMA, Register
 from registry.errors import NoLeader
 from registry.model import ServiceId, ServiceName
 from registry.replication import respelling
 from registry.replication.respelling import KEYS_AT_ONCE, Respelling
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.support.fakes.observer import IgnoringObserver
 from tests.support.until import until
 

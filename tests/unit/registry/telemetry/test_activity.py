@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
+from bench.fakes.clock import START_WALL_MS
 from registry.telemetry.activity import EVERY_S, MAX_SAMPLES, Activity, Sample
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import START_WALL_MS
 
 MISSED = Sample()
 QUIET = Sample(0.0, 0.0, 0.0)

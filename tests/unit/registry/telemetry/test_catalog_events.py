@@ -11,10 +11,14 @@ import pytest
 import structlog
 from structlog.testing import capture_logs
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import START_WALL_MS, LoopClock
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from registry.catalog import event_log
 from registry.catalog.commands import Register
 from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
-from registry.catalog.policy import Policy, Retry
+from registry.catalog.policies.policy import Policy, Retry
 from registry.errors import UpgradePending
 from registry.model import BreakerState
 from registry.telemetry import catalog_events, logs
@@ -25,10 +29,6 @@ from registry.telemetry.catalog_events import (
     write_event,
 )
 from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver, OnEvents
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import START_WALL_MS, LoopClock
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.support.fakes.observer import IgnoringObserver
 from tests.support.registrations import register_command
 from tests.support.simulation.virtual import virtually

@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
+from bench.fakes.consensus import LEADING
 from registry.model import Status
-from registry.services.drains import DrainRequest
+from registry.registration.drains import DrainRequest
 from registry.telemetry.counters import Latencies
 from registry.telemetry.metric_table import METRICS
 from registry.telemetry.metrics import Metrics
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.consensus import LEADING
 
 
 async def test_gauges_count_instances_at_the_scrape() -> None:

@@ -1,7 +1,7 @@
 """The 99th percentile of disk syncs covers the last minutes only."""
 
+from bench.fakes.clock import FakeClock
 from registry.telemetry.counters import RECENT_S, SyncTimes
-from tests.support.fakes.clock import FakeClock
 
 
 def test_no_value_before_the_first_sync() -> None:

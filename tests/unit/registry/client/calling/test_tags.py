@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.catalog.policy import Balancing, Policy, Retry
+from registry.catalog.policies.policy import Balancing, Policy, Retry
 from registry.client import Instance, NoInstance
 from registry.client.calling.calls import Calls
 from registry.client.integrations.target import Attempts

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from registry.catalog.policy import BreakerSettings
+from registry.catalog.policies.policy import BreakerSettings
 from registry.client.calling.reporter import (
     FAILURE_S,
     MAX_INSTANCES,

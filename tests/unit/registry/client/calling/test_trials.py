@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.catalog.policy import DEFAULT, Policy, Route, Share, Subset
+from registry.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subset
 from registry.client import Instance, Refused
 from registry.client.calling.calls import Calls
 from registry.client.calling.trials import Trials

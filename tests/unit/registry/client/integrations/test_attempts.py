@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.catalog.policy import Policy, Retry, Route, Subset
+from registry.catalog.policies.policy import Policy, Retry, Route, Subset
 from registry.client import Instance, NoInstance
 from registry.client.calling.calls import Calls
 from registry.client.calling.retry_budget import RESERVE

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from bench.launchers.ports import until_exit
 from registry.client.presence.listeners import is_reached_at, listening_hosts
-from tests.support.processes.ports import until_exit
 
 pytestmark = pytest.mark.skipif("sys.platform != 'linux'")
 

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from registry.catalog.cause_texts import DISPLACED, REPLACED, REVIVED
+from registry.catalog.causes.cause_texts import DISPLACED, REPLACED, REVIVED
 from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.transport import ReplicaResponse
 from registry.copying.importing.adapter import InstanceList, Registrant

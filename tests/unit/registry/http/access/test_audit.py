@@ -3,8 +3,8 @@
 from aiohttp.test_utils import make_mocked_request
 from structlog.testing import capture_logs
 
+from bench.fakes.clock import FakeClock
 from registry.http.access.audit import MAX_REFUSALS, Audit
-from tests.support.fakes.clock import FakeClock
 
 GUESSES = 1_000
 

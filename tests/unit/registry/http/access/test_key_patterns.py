@@ -7,13 +7,13 @@ import orjson
 import pytest
 from click.testing import CliRunner, Result
 
+from bench.launchers import issuer
 from registry.commands.root import root
 from registry.errors import NotPermitted
 from registry.http.access import token_file
 from registry.http.access.gate import demand
 from registry.http.access.grants import Grant, Right
-from registry.texts.redaction import redact
-from tests.support.api import issuer
+from registry.wording.redaction import redact
 from tests.support.api.key_tokens import entry
 
 ODD_KEYS = ('a"b', "a\\b", "100%s", "shop,prod", "a b", "a\nb\x7f", "ü😀\u202e", "{x}")

@@ -9,13 +9,13 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from jwt.algorithms import RSAAlgorithm
 
+from bench.launchers.issuer import CLUSTER, SHOP, URL, Signer, admit, entry, trusting
 from registry.errors import NotPermitted, UnknownToken
 from registry.http.access import logins, token_file
 from registry.http.access.accounts import Account, is_confined
 from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Grant, Right
-from registry.texts.redaction import redact
-from tests.support.api.issuer import CLUSTER, SHOP, URL, Signer, admit, entry, trusting
+from registry.wording.redaction import redact
 
 OTHER = f'[[issuer]]\nname = "other"\nurl = "{URL}"\n'
 ANYWHERE = 'service_account = "*/*"'

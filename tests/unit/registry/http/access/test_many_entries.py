@@ -8,10 +8,10 @@ from collections.abc import Callable
 
 import pytest
 
+from bench.launchers.issuer import CLUSTER, URL, Signer, admit, entry, trusting
 from registry.errors import UnknownToken
 from registry.http.access.accounts import ACCOUNT_PREFIX
 from registry.http.access.grants import Right
-from tests.support.api.issuer import CLUSTER, URL, Signer, admit, entry, trusting
 from tests.support.examples import examples
 
 ISSUERS = "".join(

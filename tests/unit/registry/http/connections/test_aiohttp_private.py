@@ -8,13 +8,13 @@ import tomllib
 import pytest
 from aiohttp import web
 
+from bench.launchers.replica import TOP
 from cluster.errors import StartRefused
 from registry.config.settings import ClusterSettings, Config
 from registry.http.connections import aiohttp_private
 from registry.http.connections.aiohttp_private import NEEDED, TESTED_VERSION
 from registry.http.connections.connection import ApiProtocol
 from registry.node.node import RegistryNode
-from tests.support.processes.replica import TOP
 
 
 def test_the_installed_aiohttp_has_all_names() -> None:

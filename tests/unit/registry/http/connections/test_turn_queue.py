@@ -2,13 +2,13 @@
 
 import asyncio
 
+from bench.fakes.clock import FakeClock
 from registry.errors import Overloaded
 from registry.http.connections.turn_queue import (
     MAX_REFUSED_PER_TURN,
     Share,
     TurnQueue,
 )
-from tests.support.fakes.clock import FakeClock
 from tests.support.until import STEP_DEADLINE_S
 
 MAX_WAIT_S = 2.0

@@ -5,6 +5,7 @@ import asyncio
 import orjson
 import pytest
 
+from bench.fakes.clock import FakeClock
 from registry.errors import NoLeader, UpgradePending
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
@@ -12,11 +13,10 @@ from registry.http.fast.fast_path import FastPath
 from registry.http.guard import Guard
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.native.frontend import NativeFrontend
-from registry.services.command_groups import MAX_IN_GROUP
+from registry.replication.command_groups import MAX_IN_GROUP
 from tests.support.api.http_bytes import request
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import DENIED_HOST, UseCases
-from tests.support.fakes.clock import FakeClock
 
 ONE_BY_ONE = {**SHARES, Priority.REGISTRATION: Share(1, 1, 60.0)}
 

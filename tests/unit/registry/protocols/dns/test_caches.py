@@ -8,7 +8,7 @@ from random import Random
 import dns.message
 import pytest
 
-from registry.catalog.policy import Policy
+from registry.catalog.policies.policy import Policy
 from registry.model import BreakerState, Status
 from registry.protocols.dns import caller_notes, known_names, listings
 from registry.protocols.dns.listings import Listings

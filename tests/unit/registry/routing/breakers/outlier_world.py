@@ -7,6 +7,10 @@ from dataclasses import replace
 
 import msgspec
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import START_WALL_MS
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from registry.catalog import outcomes
 from registry.catalog.commands import (
     AnyCommand,
@@ -19,14 +23,10 @@ from registry.catalog.commands import (
     SetPolicy,
 )
 from registry.catalog.outcomes import Outcome
-from registry.catalog.policy import BreakerSettings, Policy
+from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
 from registry.ports import Applied, ClusterView, MemberView
 from registry.routing.breakers.outlier_detection import OutlierDetection
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import START_WALL_MS
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder
 

@@ -5,6 +5,8 @@ import asyncio
 import msgspec
 import pytest
 
+from bench.fakes.clock import tiny_budget
+from registry.budgets.pacer import SLICE
 from registry.catalog.commands import AnyCommand, Deregister, SetBreaker
 from registry.errors import (
     BreakerChanged,
@@ -14,7 +16,6 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
-from registry.pacer import SLICE
 from registry.routing.breakers.control import (
     TRIES,
     Action,
@@ -24,7 +25,6 @@ from registry.routing.breakers.control import (
     Ordered,
 )
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import tiny_budget
 from tests.support.registrations import register_command
 
 WEB = ServiceName("web")

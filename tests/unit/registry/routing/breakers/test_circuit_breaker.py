@@ -4,7 +4,7 @@ import pytest
 
 from registry.catalog.commands import Counts
 from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.catalog.policy import BreakerMode, BreakerSettings, Window
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings, Window
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
 from registry.routing.breakers.transitions import AFTER, TRANSITIONS, Event, Step

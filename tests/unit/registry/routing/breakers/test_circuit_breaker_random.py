@@ -6,7 +6,12 @@ import hypothesis
 from hypothesis import strategies as st
 
 from registry.catalog.commands import Counts
-from registry.catalog.policy import BreakerMode, BreakerSettings, Window, WindowType
+from registry.catalog.policies.policy import (
+    BreakerMode,
+    BreakerSettings,
+    Window,
+    WindowType,
+)
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.circuit_breaker import UNUSED_ROUNDS, CircuitBreaker
 from registry.routing.breakers.transitions import AFTER, Event, Step

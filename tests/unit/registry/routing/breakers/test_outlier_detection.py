@@ -10,8 +10,9 @@ import structlog
 from hypothesis import given
 from hypothesis import strategies as st
 
+from bench.fakes.consensus import LEADING
 from registry.catalog.commands import Counts
-from registry.catalog.policy import BreakerMode, BreakerSettings
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.errors import NoLeader
 from registry.model import Breaker, BreakerState
 from registry.ports import MemberView
@@ -23,7 +24,6 @@ from registry.routing.breakers.outlier_detection import (
     present,
     shared_out,
 )
-from tests.support.fakes.consensus import LEADING
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.breakers.outlier_world import (
     FAILED,

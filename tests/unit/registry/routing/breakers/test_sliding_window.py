@@ -7,7 +7,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from registry.catalog.commands import Counts
-from registry.catalog.policy import Window, WindowType
+from registry.catalog.policies.policy import Window, WindowType
 from registry.routing.breakers.sliding_window import (
     MAX_REPORTERS,
     SlidingWindow,

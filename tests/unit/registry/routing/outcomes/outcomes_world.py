@@ -7,6 +7,10 @@ from dataclasses import replace
 
 import msgspec
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.clock import FakeClock
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from registry.catalog import outcomes
 from registry.catalog.commands import (
     AnyCommand,
@@ -18,18 +22,14 @@ from registry.catalog.commands import (
     SetPolicy,
     decode,
 )
-from registry.catalog.policy import BreakerSettings, Policy
+from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import BreakerState, ServiceName
 from registry.ports import Clock
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.gatherer import OutcomeGatherer
 from registry.routing.outcomes.reports import Report, ReportAnswer, Reports
 from registry.routing.picks.leases import PickLease, PickLeases
-from registry.services.versions.counter import CallCounter
-from tests.support.fakes.catalog import AgreedMachine
-from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
+from registry.traffic.counter import CallCounter
 from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder
 

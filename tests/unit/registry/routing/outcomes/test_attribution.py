@@ -5,7 +5,7 @@ import pytest
 from registry.catalog.commands import SetBreaker
 from registry.model import BreakerState
 from registry.routing.outcomes.reports import Report
-from tests.unit.registry.services.versions.figures_world import World
+from tests.unit.registry.traffic.figures_world import World
 
 
 async def with_two_versions():

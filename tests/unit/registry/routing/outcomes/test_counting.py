@@ -3,7 +3,7 @@
 import pytest
 
 from registry.catalog.commands import Counts
-from registry.catalog.policy import BreakerSettings
+from registry.catalog.policies.policy import BreakerSettings
 from registry.routing.outcomes.counting import (
     CONNECT_ERROR,
     ERROR,

@@ -1,6 +1,6 @@
 """A replica skips instances that its clients cannot connect to."""
 
-from registry.catalog.policy import BreakerMode, BreakerSettings
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import BreakerState
 from registry.routing.outcomes import local_skips
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from registry.catalog.commands import Counts, Heard
-from registry.catalog.policy import Window, WindowType
+from registry.catalog.policies.policy import Window, WindowType
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.pending import (
     MAX_REPORTERS,

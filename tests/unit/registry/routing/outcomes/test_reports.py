@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
+from bench.fakes.clock import LoopClock
 from registry.catalog.commands import Counts, Deregister, PickReport
-from registry.catalog.policy import BreakerSettings, Window, WindowType
+from registry.catalog.policies.policy import BreakerSettings, Window, WindowType
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes.counting import UNREPORTED
 from registry.routing.outcomes.reports import Report, ReportAnswer
-from tests.support.fakes.clock import LoopClock
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import KEY, World
 

@@ -6,13 +6,13 @@ from collections import Counter
 
 import pytest
 
+from bench.fakes.clock import LoopClock
 from registry.catalog.commands import Outcomes, PickReport
 from registry.catalog.machine import Listener
 from registry.errors import NoLeader
 from registry.model import BreakerState
 from registry.routing.outcomes.reports import Report, ReportAnswer
 from tests.support.examples import examples
-from tests.support.fakes.clock import LoopClock
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import World, key_of
 

@@ -1,7 +1,7 @@
 """Each reported call counts once for rate, errors and latency."""
 
 from registry.catalog.commands import Deregister
-from registry.catalog.policy import BreakerSettings
+from registry.catalog.policies.policy import BreakerSettings
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes.reports import Report
 from tests.unit.registry.routing.outcomes.outcomes_world import ANN, World

@@ -4,10 +4,13 @@ import random as random_module
 from collections import Counter
 from dataclasses import replace
 
+from bench.fakes.clock import FakeClock
+from bench.fakes.consensus import FakeConsensus
+from bench.fakes.context import replica_context
 from registry.catalog.commands import Key, Register
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
-from registry.catalog.policy import Balancing, BreakerSettings, Policy
+from registry.catalog.policies.policy import Balancing, BreakerSettings, Policy
 from registry.model import BreakerState, MetadataValue, ServiceId, ServiceName, Status
 from registry.ports import Clock
 from registry.routing.picks.leases import PickLeases
@@ -16,9 +19,6 @@ from registry.routing.picks.request import Picked, PickRequest
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from tests.support.catalog_driver import T0_MS, CatalogDriver
-from tests.support.fakes.clock import FakeClock
-from tests.support.fakes.consensus import FakeConsensus
-from tests.support.fakes.context import replica_context
 from tests.unit.registry.routing.recorder import Recorder
 
 WEB = PickRequest("web")

@@ -4,7 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from registry.catalog.policy import Balancing, Policy, Route, Share, Subset, ZoneUse
+from registry.catalog.policies.policy import (
+    Balancing,
+    Policy,
+    Route,
+    Share,
+    Subset,
+    ZoneUse,
+)
+from registry.discovery.reads import InstanceFilter
 from registry.errors import (
     InvalidField,
     NoAvailableInstance,
@@ -13,7 +21,6 @@ from registry.errors import (
 )
 from registry.model import BreakerState, Status
 from registry.routing.picks.picker import LOOK_EACH_S
-from registry.services.discovery import InstanceFilter
 from tests.unit.registry.routing.picks.pick_world import (
     FREE,
     WEB,

@@ -3,14 +3,14 @@
 import pytest
 
 from registry.balancing import POLICIES
-from registry.catalog.policy import Balancing, Subset, ZoneUse
-from registry.catalog.policy import Route as RouteOf
+from registry.catalog.policies.policy import Balancing, Subset, ZoneUse
+from registry.catalog.policies.policy import Route as RouteOf
+from registry.discovery.reads import EVERY, InstanceFilter
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
 from registry.routing.picks.pools import Pools
 from registry.selection.pools import MAX_BALANCERS, MAX_OF_SERVICE, REST_S, ServicePools
 from registry.selection.routes import WHOLE
-from registry.services.discovery import EVERY, InstanceFilter
 from tests.unit.registry.routing.picks.pick_world import (
     World,
     key_of,

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.catalog.commands import Key
-from registry.catalog.policy import Route, Share, Subset, attribute_name
+from registry.catalog.policies.policy import Route, Share, Subset, attribute_name
 from registry.model import (
     Breaker,
     BreakerState,

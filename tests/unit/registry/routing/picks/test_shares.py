@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from registry.balancing import POLICIES
-from registry.catalog.policy import Balancing, Route, Share, Subset
+from registry.catalog.policies.policy import Balancing, Route, Share, Subset
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
 from registry.selection.shares import shares_of

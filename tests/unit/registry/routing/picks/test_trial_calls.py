@@ -3,7 +3,13 @@
 import pytest
 
 from registry.catalog.commands import Counts
-from registry.catalog.policy import BreakerSettings, Policy, Route, Share, Subset
+from registry.catalog.policies.policy import (
+    BreakerSettings,
+    Policy,
+    Route,
+    Share,
+    Subset,
+)
 from registry.model import BreakerState, Instance, Status
 from registry.routing.breakers.circuit_breaker import LATE_S
 from registry.routing.outcomes.counting import ERROR, OK, UNREPORTED

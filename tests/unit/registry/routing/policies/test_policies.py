@@ -2,8 +2,9 @@
 
 import pytest
 
+from bench.fakes.catalog import AgreedMachine
 from registry.catalog.limits import Limits
-from registry.catalog.policy import BreakerSettings, Policy
+from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.errors import (
     InvalidPolicy,
     NoLeader,
@@ -14,7 +15,6 @@ from registry.errors import (
 from registry.model import ServiceName
 from registry.routing.policies.policies import NONE, Policies, parsed
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.catalog import AgreedMachine
 
 WEB, API = ServiceName("web"), ServiceName("api")
 FAST = Policy(breaker=BreakerSettings(open_ms=1_000))

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from registry.balancing import POLICIES
-from registry.catalog.policy import (
+from registry.catalog.policies.policy import (
     DEFAULT,
     BreakerMode,
     Policy,

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.balancing import POLICIES
-from registry.catalog.policy import (
+from registry.catalog.policies.policy import (
     DEFAULT,
     Balancing,
     BreakerMode,

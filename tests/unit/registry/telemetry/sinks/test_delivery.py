@@ -7,6 +7,7 @@ from random import Random
 import orjson
 import pytest
 
+from bench.fakes.clock import FakeClock
 from registry.telemetry.sinks.backlog import Backlog
 from registry.telemetry.sinks.delivery import (
     DEAD_LETTERS_FILE,
@@ -17,7 +18,6 @@ from registry.telemetry.sinks.delivery import (
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import Rejected, SinkError, Unavailable
 from registry.telemetry.sinks.spool import Spool
-from tests.support.fakes.clock import FakeClock
 from tests.support.sinks.fake import FakeSink, FullDisk, log_line
 
 HOUR_S = 3600.0

@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
+from bench.launchers.replica import TOP
 from registry.copying.sync.files.definitions import File, combine
-from tests.support.processes.replica import TOP
 
 MACHINE = "machine.invalid"
 DB = {"name": "db", "host": "db.invalid", "port": 5432}

@@ -6,14 +6,14 @@ from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
 from registry.catalog.commands import Drain
+from registry.discovery.reads import Discovery
 from registry.errors import InvalidField, NotCaughtUp
 from registry.model import ServiceName, Status
 from registry.protocols.native.endpoints.explain import ExplainApi
-from registry.services.discovery import Discovery
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS
-from tests.unit.registry.services.explaining import Asked
+from tests.unit.registry.diagnosis.why.explaining import Asked
 
 
 def api_of(asked: Asked) -> ExplainApi:

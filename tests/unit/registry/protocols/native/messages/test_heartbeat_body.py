@@ -5,7 +5,7 @@ import pytest
 
 from registry.model import Status
 from registry.protocols.native.messages import heartbeat, orders
-from registry.services.registration import StatusReport
+from registry.registration.registrar import StatusReport
 
 
 @pytest.mark.parametrize("body", [b"", b"  ", b"{}", b"null", b'{"status": null}'])

@@ -3,17 +3,11 @@
 import pytest
 from yarl import URL
 
+from registry.discovery.reads import EVERY, HEALTHY, PLAIN, Consistency, InstanceFilter
 from registry.errors import InvalidField
 from registry.http.answers import is_unchanged
 from registry.model import Status
 from registry.protocols.native.messages import options
-from registry.services.discovery import (
-    EVERY,
-    HEALTHY,
-    PLAIN,
-    Consistency,
-    InstanceFilter,
-)
 
 
 def _service(query: str) -> tuple[InstanceFilter, Consistency]:

@@ -5,7 +5,7 @@ import pytest
 
 from registry.errors import InvalidField
 from registry.protocols.native.messages import orders
-from registry.services.drains import DrainRequest
+from registry.registration.drains import DrainRequest
 
 
 def test_a_drain_needs_neither_body_nor_reason() -> None:

@@ -2,12 +2,12 @@
 
 import orjson
 
+from bench.fakes.clock import START_WALL_MS
+from registry.discovery.reads import HEALTHY, InstanceFilter
 from registry.model import Status
 from registry.protocols.native.messages import render
 from registry.protocols.native.messages.short_lists import ShortList
-from registry.services.discovery import HEALTHY, InstanceFilter
 from tests.support.api.use_cases import UseCases
-from tests.support.fakes.clock import START_WALL_MS
 
 AT_S = START_WALL_MS // 1000
 

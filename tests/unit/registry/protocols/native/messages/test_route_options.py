@@ -4,10 +4,10 @@ import orjson
 import pytest
 from yarl import URL
 
+from registry.discovery.reads import EVERY, InstanceFilter
 from registry.errors import InvalidField, InvalidJson
 from registry.protocols.native.messages import route_options
 from registry.routing.picks.request import PickRequest
-from registry.services.discovery import EVERY, InstanceFilter
 
 
 def _by_query(query: str) -> PickRequest:

@@ -4,7 +4,13 @@ import asyncio
 
 import orjson
 
-from registry.catalog.policy import Balancing, BreakerSettings, Policy, Route, Subset
+from registry.catalog.policies.policy import (
+    Balancing,
+    BreakerSettings,
+    Policy,
+    Route,
+    Subset,
+)
 from registry.protocols.native.stream.event_source import MAX_OTHERS, PIECE_BYTES
 from tests.support.oracles.event_picture import EventPicture
 from tests.support.simulation.virtual import virtually

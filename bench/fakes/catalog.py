@@ -1,0 +1,32 @@
+"""The real catalog, for tests that have no ledger to tell it the agreed schema."""
+
+from collections.abc import Iterator
+
+from registry.catalog.commands import SCHEMA
+from registry.catalog.limits import LIMITS, Limits
+from registry.keys.state.limits import KEY_LIMITS, KeyLimits
+from registry.replication.state_machine import ReplicatedCatalog
+
+
+class AgreedMachine(ReplicatedCatalog):
+    """Follows today's rules, like a new cluster, unless a test names an older schema.
+
+    A bare ``CatalogMachine`` follows the oldest rules until its ledger names a schema.
+    """
+
+    def __init__(
+        self,
+        limits: Limits = LIMITS,
+        schema: int = SCHEMA,
+        key_limits: KeyLimits = KEY_LIMITS,
+    ) -> None:
+        super().__init__(limits, key_limits)
+        self.agreed(schema)
+
+    def agreed(self, schema: int) -> None:
+        self.agreed_schema = schema
+        super().agreed(schema)
+
+    def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
+        yield from super().restore(chunks)
+        self.agreed(self.agreed_schema)

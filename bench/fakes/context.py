@@ -1,0 +1,33 @@
+"""The context of a replica's parts, over a consensus that a test provides."""
+
+from typing import Any
+
+from bench.fakes.clock import stepping_pacer
+from registry.catalog.machine import CatalogMachine
+from registry.keys.state.machine import KeysMachine
+from registry.locks.state.machine import LocksMachine
+from registry.ports import Clock, Consensus
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import Proposals
+
+
+def replica_context(
+    machine: CatalogMachine,
+    consensus: Consensus,
+    clock: Clock,
+    observer: Any,
+    **fields: Any,
+) -> ReplicaContext:
+    """``observer`` needs only the methods that are called. ``fields`` replace parts."""
+    usual: dict[str, Any] = {
+        "catalog": machine.catalog,
+        "listen": machine.listen,
+        "keys": getattr(machine, "keys", None) or KeysMachine(),
+        "locks": getattr(machine, "locks", None)
+        or LocksMachine(machine.catalog, lambda: machine.state),
+        "proposals": Proposals(consensus, clock, observer),
+        "pacer": stepping_pacer(),
+        "view": consensus.view,
+        "random": lambda: 0.0,
+    }
+    return ReplicaContext(clock=clock, observer=observer, **usual | fields)

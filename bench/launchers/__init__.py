@@ -1,0 +1,1 @@
+"""Starts replicas and other servers as processes, for benchmarks and tests."""

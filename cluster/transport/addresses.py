@@ -1,0 +1,167 @@
+"""The addresses of peers, and their names resolved within a deadline."""
+
+import asyncio
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from cluster.transport.settings import Address
+
+# The most addresses to try for one name.
+MAX_ADDRESSES = 8
+# Without a name, so many addresses are kept for one peer, and each for so many attempts
+# (about a minute).
+MAX_GUESSES = 4
+MAX_TRIES = 60
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """One address of a name, for socket calls."""
+
+    family: int
+    sockaddr: tuple[Any, ...]
+
+    @property
+    def address(self) -> Address:
+        """The literal host, and the port."""
+        return self.sockaddr[0], self.sockaddr[1]
+
+    def __str__(self) -> str:
+        return render(self.address)
+
+
+def literal(host: str, port: int) -> Resolved | None:
+    """Return the address if ``host`` is one already, so that nothing is looked up."""
+    for family, rest in ((socket.AF_INET, ()), (socket.AF_INET6, (0, 0))):
+        try:
+            socket.inet_pton(family, host)
+        except (OSError, ValueError):
+            continue
+        return Resolved(family, (host, port, *rest))
+    return None
+
+
+def parse(text: str) -> Address | None:
+    """Return the address in ``host:port`` (IPv6 in brackets), None if it is invalid."""
+    host, _, port = text.rpartition(":")
+    host = host.removeprefix("[").removesuffix("]")
+    if not host or not port.isascii() or not port.isdecimal() or len(port) > 5:
+        return None
+    return (host, int(port)) if 0 < int(port) < 2**16 else None
+
+
+def render(address: Address) -> str:
+    """Return ``host:port``, as `parse` takes it."""
+    host, port = address
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+class AddressBook:
+    """Where each peer may be, the likeliest address first.
+
+    1. The names: the one in the peer's hello may be newer than the one in the settings,
+       or valid only on the peer's host (``localhost``). A cache may answer with a
+       former address.
+    2. The host from which the peer has connected to us. It is right after a move, but
+       behind a NAT it is a gateway.
+    3. The literal addresses at which other members reach the peer.
+
+    Each is only a place to dial: the handshake proves who is there. Addresses of the
+    last two kinds are given up after MAX_TRIES failures, as other machines may have
+    them by then.
+    """
+
+    def __init__(self, configured: Mapping[str, Address]) -> None:
+        self._configured = configured
+        self._learned: dict[str, Address] = {}
+        # The number of failures of each address without a name, the likeliest first.
+        self._guesses: dict[str, dict[Address, int]] = {}
+
+    def learn(self, peer: str, text: str) -> None:
+        """Keep the address from a peer's hello, unless it is invalid."""
+        address = parse(text)
+        if address is not None:
+            self._learned[peer] = address
+
+    def at_host(self, peer: str, host: str) -> Address | None:
+        """Return the address of a peer on ``host``, None if its port is unknown."""
+        names = self._names(peer)
+        return (host, names[0][1]) if names else None
+
+    def meet(self, peer: str, host: str) -> None:
+        """Keep the host from which a peer has connected to us, and no other guess."""
+        address = self.at_host(peer, host)
+        if address is not None:
+            self._guesses[peer] = {address: 0}
+
+    def hint(self, peer: str, text: str) -> bool:
+        """Keep where another member reaches a peer; True if that is new and valid.
+
+        A name is not: others may resolve it to something else.
+        """
+        address = parse(text)
+        if address is None or literal(*address) is None or address in self.of(peer):
+            return False
+        guesses = self._guesses.setdefault(peer, {})
+        if len(guesses) >= MAX_GUESSES:
+            guesses.popitem()
+        guesses[address] = 0
+        return True
+
+    def failed(self, peer: str, address: Address, *, is_other: bool = False) -> None:
+        """Note a failed attempt; ``is_other``: another replica listens there."""
+        guesses = self._guesses.get(peer, {})
+        if address in guesses:
+            guesses[address] += 1
+            if is_other or guesses[address] >= MAX_TRIES:
+                del guesses[address]
+
+    def of(self, peer: str) -> list[Address]:
+        """Return the addresses to dial, in this order."""
+        return list(dict.fromkeys((*self._names(peer), *self._guesses.get(peer, ()))))
+
+    def _names(self, peer: str) -> list[Address]:
+        known = (self._learned.get(peer), self._configured.get(peer))
+        return [address for address in known if address is not None]
+
+
+class Resolver:
+    """Resolves one peer's names, again for each attempt.
+
+    Invariant: at most one look-up per name is under way. The system's resolver cannot
+    be interrupted, and may take much longer than our deadline. So the next attempt
+    waits for the same answer instead of using another thread.
+    """
+
+    def __init__(self, deadline_s: float) -> None:
+        self._deadline_s = deadline_s
+        self._pending: dict[Address, asyncio.Future[list[Any]]] = {}
+
+    async def resolve(self, address: Address) -> list[Resolved]:
+        """Return the addresses, best first. Raises OSError or TimeoutError."""
+        host, port = address
+        known = literal(host, port)
+        if known is not None:
+            return [known]
+        if address not in self._pending:
+            loop = asyncio.get_running_loop()
+            self._pending[address] = asyncio.ensure_future(
+                loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            )
+        pending = self._pending[address]
+        done, _ = await asyncio.wait((pending,), timeout=self._deadline_s)
+        if not done:
+            raise TimeoutError(f"{host} was not resolved in {self._deadline_s} s")
+        self._pending.pop(address, None)
+        found = [Resolved(family, addr) for family, *_, addr in pending.result()]
+        if not found:
+            raise OSError(f"{host} has no address")
+        return list(dict.fromkeys(found))[:MAX_ADDRESSES]
+
+    def close(self) -> None:
+        """Stop waiting for answers."""
+        for pending in self._pending.values():
+            pending.cancel()
+        self._pending.clear()

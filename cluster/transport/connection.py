@@ -1,0 +1,196 @@
+"""The common part of outgoing and incoming connections: handshake and deadlines.
+
+    made --messages--> established --frames--> ended
+      \\-- late, garbage, refused --------------^
+
+It is an asyncio Protocol, so that bytes pass through no stream and no task.
+"""
+
+import asyncio
+import socket
+from abc import ABC, abstractmethod
+from typing import cast
+
+from cluster.transport import wire
+from cluster.transport.counters import LinkCounters
+from cluster.transport.framing import FrameReader, FrameTooLong, framed
+from cluster.transport.handshake import Established, Initiator, Responder
+from cluster.transport.reasons import HandshakeFailed, Reason
+from cluster.transport.settings import LinkLimits
+from cluster.transport.tls import peer_names
+from cluster.transport.verdicts import OURS_REFUSED, why_refused
+
+Machine = Initiator | Responder
+
+
+class Connection(asyncio.Protocol, ABC):
+    """One TCP or TLS connection.
+
+    Invariant: after ``end`` no frame is delivered, though the transport may still send
+    a farewell. ``ended`` is done when the socket is released.
+    """
+
+    def __init__(
+        self, *, limits: LinkLimits, counters: LinkCounters, remote: str
+    ) -> None:
+        self.remote = remote
+        # Why the handshake failed; empty while it has not.
+        self.problem = ""
+        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.established: Established | None = None
+        self._loop = asyncio.get_running_loop()
+        self._limits = limits
+        self._counters = counters
+        self._reader = FrameReader(limits.hello_bytes + wire.OVERHEAD_BYTES)
+        self._machine: Machine | None = None
+        self._transport: asyncio.Transport | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        # True once the connection has ended, or is about to.
+        self.is_closing = False
+        # One deadline for everything, including the TLS handshake.
+        self._late_at_s = self._loop.time() + limits.handshake_s
+
+    @abstractmethod
+    def _begin(self, names: frozenset[str]) -> Machine:
+        """Begin the handshake; ``names`` are the node ids in the peer's certificate."""
+
+    @abstractmethod
+    def _on_established(self, established: Established) -> None:
+        """The handshake is over."""
+
+    @abstractmethod
+    def _on_frame(self, sealed: bytes) -> None:
+        """A frame arrived after the handshake."""
+
+    @abstractmethod
+    def _on_refused(self, reason: str) -> None:
+        """The authenticated peer refused our hello."""
+
+    @abstractmethod
+    def _on_lost(self) -> None:
+        """An established connection has ended."""
+
+    def _may_leave(self, _exc: Exception | None) -> bool:
+        """True if the other side may end the handshake here without a reason."""
+        return False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begin the handshake, under its deadline."""
+        # A cast, since uvloop's transports do not inherit from asyncio's classes.
+        self._transport = cast(asyncio.Transport, transport)
+        if self.is_closing:
+            # The connection was ended while it was still being set up.
+            self._transport.abort()
+            return
+        sock = transport.get_extra_info("socket")
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._timer = self._loop.call_at(self._late_at_s, self._late)
+        tls = transport.get_extra_info("ssl_object")
+        names = frozenset() if tls is None else peer_names(tls.getpeercert(True))
+        try:
+            self._machine = self._begin(names)
+        except HandshakeFailed as failed:
+            self._fail(failed)
+
+    def data_received(self, data: bytes) -> None:
+        """Cut the bytes into messages and frames."""
+        reader = self._reader
+        if self.is_closing:
+            return
+        reader.feed(data)
+        try:
+            while not self.is_closing:
+                frame = reader.next_frame()
+                if frame is None:
+                    break
+                if self.established is not None:
+                    self._on_frame(frame)
+                else:
+                    self._on_message(frame)
+        except FrameTooLong as error:
+            known = self.established is not None
+            self.end(Reason.TOO_LONG if known else Reason.GARBAGE, str(error))
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Release the connection, and report its end once."""
+        if not self.is_closing:
+            detail = "" if exc is None else str(exc)
+            if self.established is None and not self._may_leave(exc):
+                if why := why_refused(exc):
+                    self.problem = f"{OURS_REFUSED}: {why}"
+                self._counters.reject(Reason.ENDED, self.remote, detail)
+            elif self._reader.pending_bytes:
+                self._counters.reject(Reason.TRUNCATED, self.remote, detail)
+        self.is_closing = True
+        if self._timer is not None:
+            self._timer.cancel()
+        if self.established is not None:
+            self._on_lost()
+        if not self.ended.done():
+            self.ended.set_result(None)
+
+    def end(self, reason: Reason | None = None, detail: str = "") -> None:
+        """End at once, and drop unsent bytes; count and report a reason, if given.
+
+        ``connection_lost`` follows in a later turn of the loop.
+        """
+        if self.is_closing:
+            return
+        self.is_closing = True
+        if reason is not None:
+            if self.established is None:
+                self.problem = str(HandshakeFailed(reason, detail))
+            self._counters.reject(reason, self.remote, detail)
+        if self._transport is not None:
+            self._transport.abort()
+
+    def _stood_still(self, due_at_s: float) -> bool:
+        """True if a timer is so late that our own event loop must have been blocked.
+
+        Then the peer is not to blame: its bytes may wait in the kernel, since some
+        loops run timers before they read.
+        """
+        return self._loop.time() - due_at_s > self._limits.silence_s / 4
+
+    def _on_message(self, message: bytes) -> None:
+        assert self._machine is not None
+        assert self._transport is not None
+        try:
+            step = self._machine.receive(message)
+        except HandshakeFailed as failed:
+            self._fail(failed)
+            return
+        if step.send:
+            self._transport.write(framed(step.send))
+        if step.established is not None:
+            if self._timer is not None:
+                self._timer.cancel()
+            self.established = step.established
+            self._reader.limit_bytes = (
+                self._limits.frame_bytes + step.established.opener.overhead_bytes
+            )
+            self._counters.links_made += 1
+            self._on_established(step.established)
+
+    def _fail(self, failed: HandshakeFailed) -> None:
+        assert self._transport is not None
+        self.is_closing = True
+        self.problem = str(failed)
+        self._counters.reject(failed.reason, self.remote, failed.detail)
+        if failed.peer_refusal is not None:
+            self._on_refused(failed.peer_refusal)
+        if failed.farewell:
+            # The transport closes once this is sent; the timer ends a peer that does
+            # not read.
+            self._transport.write(framed(failed.farewell))
+            self._transport.close()
+        else:
+            self._transport.abort()
+
+    def _late(self) -> None:
+        if self.is_closing:
+            # The peer does not read our farewell.
+            assert self._transport is not None
+            self._transport.abort()
+        else:
+            self.end(Reason.LATE)

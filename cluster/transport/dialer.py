@@ -1,0 +1,126 @@
+"""Keeps an outgoing connection to one peer."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from cluster.ports import Report
+from cluster.transport.addresses import AddressBook, Resolver
+from cluster.transport.backoff import Backoff
+from cluster.transport.counters import LinkCounters
+from cluster.transport.outgoing import OutgoingLink
+from cluster.transport.race import Race
+from cluster.transport.settings import LinkLimits, Way
+
+
+class Dialer:
+    """Connects to one peer, and again with back-off whenever the connection ends.
+
+    ``make`` and ``ways`` as in `Race`. Each round reads ``book`` and resolves the
+    names, so a peer that has moved is found.
+    """
+
+    def __init__(
+        self,
+        peer: str,
+        book: AddressBook,
+        *,
+        make: Callable[[str, Way], OutgoingLink],
+        ways: Callable[[], Sequence[Way]],
+        limits: LinkLimits,
+        counters: LinkCounters,
+        backoff: Backoff,
+        report: Report,
+    ) -> None:
+        self._peer = peer
+        self._limits = limits
+        self._counters = counters
+        self._backoff = backoff
+        self._resolver = Resolver(limits.resolve_s)
+        self._new_race = partial(
+            Race,
+            peer,
+            book,
+            self._resolver,
+            make=make,
+            ways=ways,
+            limits=limits,
+            counters=counters,
+        )
+        self._race: Race | None = None
+        self._link: OutgoingLink | None = None
+        self._hurried = asyncio.Event()
+        self._report = report
+        # Why the last connection uses the key instead of a certificate, if it does.
+        self._setback = ""
+        # Why the peer cannot be reached now, as text; empty if it can.
+        self.problem = ""
+
+    async def run(self) -> None:
+        """Dial until cancelled, which also ends the present connection."""
+        try:
+            while True:
+                link = await self._connect()
+                if link is not None:
+                    await self._live(link)
+                await self._pause()
+        finally:
+            self._resolver.close()
+
+    def reached(self) -> None:
+        """The handshake has succeeded."""
+        if self.problem:
+            self.problem = ""
+            self._report("peer is reached again", {"peer": self._peer})
+
+    def hurry(self) -> None:
+        """Dial now unless there is a connection: the peer has just been met."""
+        if self._race is not None:
+            self._race.restart()
+        elif self._link is None or self._link.is_closing:
+            self._hurried.set()
+
+    async def _connect(self) -> OutgoingLink | None:
+        self._counters.dials += 1
+        self._hurried.clear()
+        race = self._race = self._new_race()
+        try:
+            link = await race.run()
+        finally:
+            self._race = None
+        if link is None:
+            self._counters.dials_failed += 1
+            if race.problem != self.problem:
+                self.problem = race.problem
+                self._log("cannot reach a peer", race.problem)
+        elif race.setback != self._setback:
+            self._setback = race.setback
+            if race.setback:
+                self._log("a peer is connected by the Raft key only", race.setback)
+        return link
+
+    def _log(self, event: str, reason: str) -> None:
+        self._report(event, {"peer": self._peer, "reason": reason})
+
+    async def _live(self, link: OutgoingLink) -> None:
+        """Return when the connection has ended."""
+        loop = asyncio.get_running_loop()
+        made_at_s = loop.time()
+        self._link = link
+        try:
+            await asyncio.shield(link.ended)
+        except asyncio.CancelledError:
+            link.end()
+            raise
+        finally:
+            self._link = None
+        if loop.time() - made_at_s >= self._limits.lasted_s:
+            self._backoff.reset()
+
+    async def _pause(self) -> None:
+        try:
+            async with asyncio.timeout(self._backoff.next_s()):
+                await self._hurried.wait()
+        except TimeoutError:
+            return
+        self._backoff.reset()

@@ -1,0 +1,281 @@
+"""The handshake as two state machines without I/O: whole messages in, messages out.
+
+    Initiator                                   Responder
+    start()        -- offer ------------------>  checks version, names, key id
+    judges hello  <-- answer: point, {hello_r} -
+                   -- {hello_i} -------------->  judges hello
+    link is up    <-- {verdict} ---------------  link is up
+
+Messages in braces are sealed in shared-key mode, with one key per direction. Both keys
+are derived from the shared key and an ephemeral X25519 exchange, salted with the hash
+of all readable bytes: nonces, node ids, version, mode. So
+
+1. an answer that opens proves that the responder has the shared key, in this
+   connection, and hello_i proves the same of the initiator,
+2. a recorded session cannot be opened later (forward secrecy).
+
+With the shared key, a process can pose as any member. In TLS mode, certificates contain
+the node id, which prevents that.
+
+A side that refuses the other's hello sends the reason, in place of hello_i or in the
+verdict.
+"""
+
+import hashlib
+import os
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import (
+    X25519PrivateKey,
+    X25519PublicKey,
+)
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from cluster.transport import wire
+from cluster.transport.keys import SharedKey
+from cluster.transport.reasons import HandshakeFailed, Reason
+from cluster.transport.sealing import (
+    AeadOpener,
+    AeadSealer,
+    Forged,
+    Opener,
+    Plain,
+    Sealer,
+)
+from cluster.transport.settings import Security, SharedKeys, Tls
+
+KEY_BYTES = 32
+LABEL = b"service-registry link 1"
+
+
+@dataclass(frozen=True, slots=True)
+class Party:
+    """This replica in a handshake.
+
+    ``hello()`` is called for each handshake. ``judge(peer, hello)`` returns None to
+    accept, or a reason.
+    """
+
+    node_id: str
+    security: Security
+    hello: Callable[[], bytes]
+    judge: Callable[[str, bytes], str | None]
+
+    @property
+    def mode(self) -> wire.Mode:
+        """How this replica authenticates itself."""
+        if isinstance(self.security, SharedKeys):
+            return wire.Mode.SHARED_KEY
+        return wire.Mode.TLS if isinstance(self.security, Tls) else wire.Mode.NONE
+
+    def check_hello(self, peer: str, hello: bytes, sealer: Sealer) -> None:
+        """Raise HandshakeFailed, with a sealed reason for the peer, if we refuse it."""
+        refusal = self.judge(peer, hello)
+        if refusal is not None:
+            farewell = sealer.seal(wire.encode_no(refusal))
+            raise HandshakeFailed(Reason.HELLO_REFUSED, refusal, farewell=farewell)
+
+
+@dataclass(frozen=True, slots=True)
+class Established:
+    """The result of a handshake: the peer, and the keys of the connection."""
+
+    peer: str
+    sealer: Sealer
+    opener: Opener
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """The reaction to a message: an answer, and the result if the handshake is over."""
+
+    send: bytes = b""
+    established: Established | None = None
+
+
+class Share:
+    """One side's part of the exchange; used only once."""
+
+    def __init__(self) -> None:
+        self._private = X25519PrivateKey.generate()
+        self.point = self._private.public_key().public_bytes_raw()
+        self.nonce = os.urandom(wire.NONCE_BYTES)
+
+    def exchange(self, point: bytes) -> bytes:
+        """Return the secret shared with the other side. Raises HandshakeFailed."""
+        try:
+            return self._private.exchange(X25519PublicKey.from_public_bytes(point))
+        except ValueError:
+            # A point of small order would give a result that anyone can compute.
+            raise HandshakeFailed(Reason.FORGED, "a degenerate point") from None
+
+
+def initiator_keys(
+    key: SharedKey, exchanged: bytes, transcript: bytes
+) -> tuple[AeadSealer, AeadOpener]:
+    """Return the initiator's keys to send and to receive."""
+    to_responder, to_initiator = _derive(key, exchanged, transcript)
+    return AeadSealer(to_responder), AeadOpener(to_initiator)
+
+
+def responder_keys(
+    key: SharedKey, exchanged: bytes, transcript: bytes
+) -> tuple[AeadSealer, AeadOpener]:
+    """Return the responder's keys to send and to receive."""
+    to_responder, to_initiator = _derive(key, exchanged, transcript)
+    return AeadSealer(to_initiator), AeadOpener(to_responder)
+
+
+def _derive(key: SharedKey, exchanged: bytes, transcript: bytes) -> tuple[bytes, bytes]:
+    """Return (key towards the responder, key towards the initiator).
+
+    Both inputs are of fixed length, so joining them is unambiguous. Each connection has
+    its own transcript, hence its own salt.
+    """
+    derived = HKDF(
+        algorithm=SHA256(),
+        length=2 * KEY_BYTES,
+        salt=hashlib.sha256(transcript).digest(),
+        info=LABEL,
+    ).derive(key.secret + exchanged)
+    return derived[:KEY_BYTES], derived[KEY_BYTES:]
+
+
+def _opened(opener: Opener, sealed: bytes) -> bytes:
+    try:
+        return opener.open(sealed)
+    except Forged:
+        raise HandshakeFailed(Reason.FORGED, "a handshake message") from None
+
+
+class Initiator:
+    """The side that dials, and sends the frames afterwards.
+
+    ``names`` are the node ids in the responder's certificate (TLS mode).
+    """
+
+    def __init__(self, party: Party, peer: str, *, names: Collection[str] = ()) -> None:
+        self._party = party
+        self._peer = peer
+        self._names = names
+        self._offer = b""
+        self._share: Share | None = None
+        self._key: SharedKey | None = None
+        self._ends: tuple[Sealer, Opener] | None = None
+
+    def start(self) -> bytes:
+        """Return the offer. Raises HandshakeFailed for the wrong certificate."""
+        party = self._party
+        if isinstance(party.security, Tls) and self._peer not in self._names:
+            raise _wrong_certificate(self._names, self._peer)
+        exchange: tuple[bytes, ...] = ()
+        if isinstance(party.security, SharedKeys):
+            self._share, self._key = Share(), party.security.keys[0]
+            exchange = self._key.key_id, self._share.nonce, self._share.point
+        offer = wire.Offer(party.mode, party.node_id, self._peer, *exchange)
+        self._offer = offer.encode()
+        return self._offer
+
+    def receive(self, message: bytes) -> Step:
+        """Take the responder's next message. Raises HandshakeFailed."""
+        if self._ends is None:
+            return self._receive_answer(message)
+        sealer, opener = self._ends
+        wire.decode_judged(_opened(opener, message))
+        return Step(established=Established(self._peer, sealer, opener))
+
+    def _receive_answer(self, message: bytes) -> Step:
+        head, sealed_hello = wire.decode_answer(message, self._party.mode)
+        sealer: Sealer = Plain()
+        opener: Opener = Plain()
+        if self._share is not None and self._key is not None:
+            sealer, opener = initiator_keys(
+                self._key,
+                self._share.exchange(head.point),
+                self._offer + head.encode(),
+            )
+        self._ends = sealer, opener
+        self._party.check_hello(self._peer, _opened(opener, sealed_hello), sealer)
+        return Step(send=sealer.seal(wire.encode_yes(self._party.hello())))
+
+
+class Responder:
+    """The side that was dialled, and receives the frames afterwards.
+
+    ``names`` are the node ids in the initiator's certificate (TLS mode). ``claimed`` is
+    the id that the initiator claims; it is proved only when the handshake is over.
+    ``Party.judge`` decides whether the initiator is a member, since settings may be
+    old.
+    """
+
+    def __init__(self, party: Party, *, names: Collection[str] = ()) -> None:
+        self._party = party
+        self._names = names
+        self._ends: tuple[Sealer, Opener] | None = None
+        self.claimed = ""
+
+    @property
+    def has_answered(self) -> bool:
+        """True once this side has answered an offer."""
+        return self._ends is not None
+
+    def receive(self, message: bytes) -> Step:
+        """Take the initiator's next message. Raises HandshakeFailed."""
+        if self._ends is None:
+            return self._receive_offer(message)
+        sealer, opener = self._ends
+        hello = wire.decode_judged(_opened(opener, message))
+        self._party.check_hello(self.claimed, hello, sealer)
+        return Step(
+            send=sealer.seal(wire.encode_yes()),
+            established=Established(self.claimed, sealer, opener),
+        )
+
+    def _receive_offer(self, message: bytes) -> Step:
+        offer = wire.decode_offer(message)
+        self._check(offer)
+        self.claimed = offer.initiator
+        head = wire.AnswerHead()
+        sealer: Sealer = Plain()
+        opener: Opener = Plain()
+        if isinstance(self._party.security, SharedKeys):
+            key = _find(self._party.security, offer.key_id)
+            share = Share()
+            head = wire.AnswerHead(share.nonce, share.point)
+            sealer, opener = responder_keys(
+                key, share.exchange(offer.point), message + head.encode()
+            )
+        self._ends = sealer, opener
+        return Step(send=head.encode() + sealer.seal(self._party.hello()))
+
+    def _check(self, offer: wire.Offer) -> None:
+        if offer.mode != self._party.mode:
+            raise _with_alert(Reason.OTHER_SECURITY, offer.initiator)
+        if offer.initiator == self._party.node_id:
+            raise _with_alert(Reason.OWN_ID, offer.initiator)
+        if offer.responder != self._party.node_id:
+            raise _with_alert(Reason.OTHER_NODE, f"the peer wanted {offer.responder!r}")
+        tls = isinstance(self._party.security, Tls)
+        if tls and offer.initiator not in self._names:
+            raise _wrong_certificate(self._names, offer.initiator)
+
+
+def _find(keys: SharedKeys, key_id: bytes) -> SharedKey:
+    for key in keys.keys:
+        if key.key_id == key_id:
+            return key
+    raise _with_alert(Reason.UNKNOWN_KEY, f"key id {key_id.hex()}")
+
+
+def _with_alert(reason: Reason, detail: str) -> HandshakeFailed:
+    return HandshakeFailed(reason, detail, farewell=wire.encode_alert(reason))
+
+
+def _wrong_certificate(names: Collection[str], claimed: str) -> HandshakeFailed:
+    listed = ", ".join(sorted(names)) or "no node"
+    return _with_alert(
+        Reason.WRONG_CERTIFICATE,
+        f"the certificate is for {listed[:200]}, not for {claimed!r}",
+    )

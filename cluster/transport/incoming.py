@@ -1,0 +1,97 @@
+"""A connection that we accepted: after the handshake we only receive on it."""
+
+from collections.abc import Callable
+
+from cluster.transport.connection import Connection, Machine
+from cluster.transport.counters import LinkCounters
+from cluster.transport.handshake import Established, Party, Responder
+from cluster.transport.reasons import Reason
+from cluster.transport.sealing import Forged
+from cluster.transport.settings import LinkLimits, Security
+
+
+class IncomingLink(Connection):
+    """Receives the frames of one peer. Ends if nothing arrives for ``silence_s``.
+
+    ``security`` is set from the connection's first byte, before the connection is made.
+    """
+
+    security: Security
+
+    def __init__(
+        self,
+        party: Callable[[Security], Party],
+        *,
+        limits: LinkLimits,
+        counters: LinkCounters,
+        remote: str,
+        on_up: Callable[["IncomingLink"], None],
+        on_down: Callable[["IncomingLink"], None],
+        on_refused: Callable[[str, str], None],
+        on_frame: Callable[[str, bytes], None],
+    ) -> None:
+        super().__init__(limits=limits, counters=counters, remote=remote)
+        self.peer = ""
+        self._party = party
+        self._responder: Responder | None = None
+        self._on_up = on_up
+        self._on_down = on_down
+        self._notify_refused = on_refused
+        self._deliver = on_frame
+        self._heard_at_s = 0.0
+
+    def data_received(self, data: bytes) -> None:
+        """See asyncio.Protocol."""
+        self._heard_at_s = self._loop.time()
+        super().data_received(data)
+
+    def _begin(self, names: frozenset[str]) -> Machine:
+        self._responder = Responder(self._party(self.security), names=names)
+        return self._responder
+
+    def _may_leave(self, exc: Exception | None) -> bool:
+        # A peer may leave after our answer: it only ran a trial (`trials`), or has
+        # reached us at another address.
+        is_answered = self._responder is not None and self._responder.has_answered
+        return exc is None and is_answered
+
+    def _on_established(self, established: Established) -> None:
+        self.peer = established.peer
+        self._listen_until(self._heard_at_s + self._limits.silence_s)
+        self._on_up(self)
+
+    def _on_frame(self, sealed: bytes) -> None:
+        assert self.established is not None
+        try:
+            frame = self.established.opener.open(sealed)
+        except Forged as error:
+            self.end(Reason.FORGED, str(error))
+            return
+        self._counters.frames_in += 1
+        self._counters.bytes_in += len(sealed)
+        try:
+            self._deliver(self.peer, frame)
+        except ValueError as error:
+            self.end(Reason.BAD_FRAME, str(error))
+
+    def _on_refused(self, reason: str) -> None:
+        assert self._responder is not None
+        self._notify_refused(self._responder.claimed, reason)
+
+    def _on_lost(self) -> None:
+        self._on_down(self)
+
+    def _listen_until(self, at_s: float) -> None:
+        self._timer = self._loop.call_at(at_s, self._listen, at_s)
+
+    def _listen(self, due_at_s: float) -> None:
+        """End the link if nothing has arrived since; else check again later."""
+        if self.is_closing:
+            return
+        if self._stood_still(due_at_s):
+            self._heard_at_s = self._loop.time()
+        silent_from_s = self._heard_at_s + self._limits.silence_s
+        if self._loop.time() >= silent_from_s:
+            self.end(Reason.SILENT)
+        else:
+            self._listen_until(silent_from_s)

@@ -1,0 +1,82 @@
+"""From when to when a certificate is accepted.
+
+That ends with the first certificate of its chain: an authority that has expired makes
+all certificates worthless that it has signed.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+
+from cluster.transport.tls import MALFORMED
+
+MAX_ISSUERS = 10
+
+
+class Lifetime(NamedTuple):
+    """In Unix seconds. ``ends_with`` names the authority that ends before the
+    certificate itself does; empty if none does.
+    """
+
+    begins_s: float
+    ends_s: float
+    ends_with: str = ""
+
+
+def lifetime_of(own: bytes, authorities: bytes = b"") -> Lifetime | None:
+    """Return the lifetime of the first certificate in ``own``.
+
+    Its issuers are looked for behind it and among the ``authorities``; both are PEM.
+    None if ``own`` does not begin with a certificate that is well formed.
+    """
+    try:
+        certificate = x509.load_pem_x509_certificate(own)
+        found = _lifetime(certificate)
+    except MALFORMED:
+        return None
+    # What is known so far is right if an issuer is not well formed.
+    with suppress(*MALFORMED):
+        for issuer in _issuers(certificate, own + b"\n" + authorities):
+            if issuer.not_valid_after_utc.timestamp() < found.ends_s:
+                found = _lifetime(issuer, issuer.subject.rfc4514_string())
+    return found
+
+
+def lifetime_in(cert_file: Path) -> Lifetime | None:
+    """Return the lifetime of the certificate in a file; None if it has none."""
+    try:
+        return lifetime_of(cert_file.read_bytes())
+    except OSError:
+        return None
+
+
+def _lifetime(certificate: x509.Certificate, ends_with: str = "") -> Lifetime:
+    return Lifetime(
+        certificate.not_valid_before_utc.timestamp(),
+        certificate.not_valid_after_utc.timestamp(),
+        ends_with,
+    )
+
+
+def _issuers(certificate: x509.Certificate, pem: bytes) -> Iterator[x509.Certificate]:
+    """Yield the issuer of the certificate, then the issuer of that one, and so on."""
+    known = x509.load_pem_x509_certificates(pem)
+    for _ in range(MAX_ISSUERS):
+        issuers = [one for one in known if _has_signed(one, certificate)]
+        if not issuers or certificate in issuers:
+            return
+        # A renewed authority may stand beside the former one, with the same key.
+        certificate = max(issuers, key=lambda one: one.not_valid_after_utc)
+        yield certificate
+
+
+def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, TypeError, UnsupportedAlgorithm, *MALFORMED):
+        return False
+    return True

@@ -1,0 +1,155 @@
+"""A connection that we dialled: after the handshake we only send on it."""
+
+import asyncio
+import socket
+from collections.abc import Callable
+from dataclasses import replace
+
+from cluster.transport.connection import Connection, Machine
+from cluster.transport.counters import LinkCounters
+from cluster.transport.framing import framed, prefix
+from cluster.transport.handshake import Established, Initiator, Party
+from cluster.transport.reasons import Reason
+from cluster.transport.settings import Address, LinkLimits, Security
+
+LOOKS_PER_SILENCE = 4
+
+
+class OutgoingLink(Connection):
+    """Sends frames to one peer; those of one turn of the loop leave together.
+
+    The peer sends nothing here. So the link ends if the kernel accepts no bytes for
+    ``silence_s``, or the peer's host acknowledges none (TCP_USER_TIMEOUT).
+    """
+
+    def __init__(
+        self,
+        party: Party,
+        peer: str,
+        *,
+        limits: LinkLimits,
+        counters: LinkCounters,
+        remote: str,
+        on_up: Callable[["OutgoingLink"], None],
+        on_down: Callable[["OutgoingLink"], None],
+        on_refused: Callable[[str, str], None],
+    ) -> None:
+        super().__init__(limits=limits, counters=counters, remote=remote)
+        self.peer = peer
+        # Where the peer was dialled.
+        self.address: Address | None = None
+        # Set once the handshake has succeeded or failed.
+        self.decided = asyncio.Event()
+        self.ended.add_done_callback(lambda _: self.decided.set())
+        # Called when the peer's hello is accepted, before ours is sent.
+        self.on_accepted: Callable[[], None] = lambda: None
+        self._party = replace(party, judge=self._judge)
+        self._accepts = party.judge
+        self._on_up = on_up
+        self._on_down = on_down
+        self._notify_refused = on_refused
+        self._unsent: list[bytes] = []
+        self._unsent_bytes = 0
+        self._written_bytes = 0
+        self._taken_bytes = 0
+        self._taken_at_s = 0.0
+
+    def finish(self) -> None:
+        """End the link when everything queued has been sent."""
+        if self.is_closing or self._transport is None:
+            return
+        self._flush()
+        self.is_closing = True
+        if self._timer is not None:
+            self._timer.cancel()
+        # This timer ends the link if the peer does not read.
+        self._timer = self._loop.call_later(self._limits.handshake_s, self._late)
+        self._transport.close()
+
+    @property
+    def security(self) -> Security:
+        """How this connection is secured."""
+        return self._party.security
+
+    def send(self, frame: bytes) -> bool:
+        """Queue a frame. False if the link has ended; a full buffer ends it."""
+        if self.is_closing or self.established is None or self._transport is None:
+            return False
+        waiting_bytes = self._unsent_bytes + self._transport.get_write_buffer_size()
+        if waiting_bytes + len(frame) > self._limits.buffer_bytes:
+            self.end(Reason.BUFFER_FULL, f"{waiting_bytes} bytes wait")
+            return False
+        sealed = self.established.sealer.seal(frame)
+        if not self._unsent:
+            self._loop.call_soon(self._flush)
+        self._unsent += (prefix(len(sealed)), sealed)
+        self._unsent_bytes += len(sealed)
+        self._counters.frames_out += 1
+        self._counters.bytes_out += len(sealed)
+        return True
+
+    def _judge(self, peer: str, hello: bytes) -> str | None:
+        refusal = self._accepts(peer, hello)
+        if refusal is None:
+            self.on_accepted()
+        return refusal
+
+    def _begin(self, names: frozenset[str]) -> Machine:
+        assert self._transport is not None
+        initiator = Initiator(self._party, self.peer, names=names)
+        _limit_unacknowledged(self._transport, self._limits.silence_s)
+        self._transport.write(framed(initiator.start()))
+        return initiator
+
+    def _on_established(self, established: Established) -> None:
+        self.decided.set()
+        self._reader.limit_bytes = 0
+        self._taken_at_s = self._loop.time()
+        self._look(self._taken_at_s)
+        self._on_up(self)
+
+    def _on_frame(self, sealed: bytes) -> None:
+        self.end(Reason.UNEXPECTED)
+
+    def _on_refused(self, reason: str) -> None:
+        self._notify_refused(self.peer, reason)
+
+    def _on_lost(self) -> None:
+        self._unsent.clear()
+        self._on_down(self)
+
+    def _flush(self) -> None:
+        if self.is_closing or self._transport is None:
+            return
+        self._written_bytes += self._unsent_bytes
+        self._transport.write(b"".join(self._unsent))
+        self._unsent.clear()
+        self._unsent_bytes = 0
+
+    def _look(self, due_at_s: float) -> None:
+        """End the link if bytes wait and the kernel has accepted none for too long."""
+        if self.is_closing or self._transport is None:
+            return
+        now_s = self._loop.time()
+        waiting_bytes = self._transport.get_write_buffer_size()
+        taken_bytes = self._written_bytes - waiting_bytes
+        moved = not waiting_bytes or taken_bytes != self._taken_bytes
+        if moved or self._stood_still(due_at_s):
+            self._taken_bytes, self._taken_at_s = taken_bytes, now_s
+        elif now_s - self._taken_at_s >= self._limits.silence_s:
+            self.end(Reason.STUCK, f"{waiting_bytes} bytes wait")
+            return
+        next_at_s = now_s + self._limits.silence_s / LOOKS_PER_SILENCE
+        self._timer = self._loop.call_at(next_at_s, self._look, next_at_s)
+
+
+def _limit_unacknowledged(transport: asyncio.Transport, limit_s: float) -> None:
+    """Let the kernel end a connection without acknowledgements (Linux only).
+
+    Otherwise a peer that lost its power looks connected until the buffer is full.
+    """
+    if hasattr(socket, "TCP_USER_TIMEOUT"):
+        sock = transport.get_extra_info("socket")
+        sock.setsockopt(
+            socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(limit_s * 1_000)
+        )

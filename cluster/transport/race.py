@@ -1,0 +1,324 @@
+"""One round of attempts to connect to a peer, at all addresses where it may be.
+
+The attempts overlap, as in RFC 8305 ("Happy Eyeballs"): a name may lead to the peer's
+former address for as long as a resolver caches it, and nothing may answer there.
+"""
+
+import asyncio
+import os
+import socket
+import ssl
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from cluster.transport.addresses import AddressBook, Resolved, Resolver, render
+from cluster.transport.counters import LinkCounters
+from cluster.transport.outgoing import OutgoingLink
+from cluster.transport.reasons import Reason
+from cluster.transport.settings import Address, LinkLimits, Way
+from cluster.transport.verdicts import (
+    SILENTLY_REFUSED,
+    THEIRS_REFUSED,
+    verdict_in,
+    why_untrusted,
+)
+
+# The next attempt starts when the last one has made no progress for so long.
+NEXT_ATTEMPT_S = 0.2
+
+# The name that OpenSSL gives to the answer of a peer without certificates.
+NO_CERTIFICATE = "ALERT_HANDSHAKE_FAILURE"
+
+_EXPLAINED = {
+    Reason.OTHER_SECURITY: "one of us uses a key or TLS and the other does not",
+    Reason.OTHER_VERSION: "it speaks another version of the handshake",
+    Reason.UNKNOWN_NODE: "it does not have us in its peer list",
+    Reason.OTHER_NODE: "another node listens there",
+    Reason.LATE: "it accepts connections but does not answer",
+    NO_CERTIFICATE: "it has no certificate",
+}
+# Another way to secure the connection would fail for the same reason.
+_FINAL = (
+    Reason.OTHER_VERSION,
+    Reason.OWN_ID,
+    Reason.OTHER_NODE,
+    Reason.UNKNOWN_NODE,
+    Reason.HELLO_REFUSED,
+    Reason.LATE,
+)
+_ANOTHER_NODE = (Reason.OWN_ID, Reason.OTHER_NODE)
+
+
+@dataclass(slots=True, eq=False)
+class _Attempt:
+    """An address, or one of those that a name has."""
+
+    address: Address
+    resolved: Resolved | None = None
+    task: asyncio.Task[bool] | None = None
+    # Set once a connection is accepted there.
+    link: OutgoingLink | None = None
+    # False also if another attempt had dialled the same address.
+    has_failed: bool = False
+
+    def end(self) -> None:
+        if self.task is not None:
+            self.task.cancel()
+        if self.link is not None:
+            self.link.end()
+
+
+class Race:
+    """Attempts to connect to one peer; the first that finds it wins.
+
+    1. The next attempt starts when the last one has failed, or when there was no
+       progress for NEXT_ATTEMPT_S.
+    2. An attempt wins when the peer's hello is accepted. The others end before our own
+       hello is sent, so the peer never sees two established connections.
+
+    ``make(remote, way)`` returns the protocol of a new connection. ``ways()`` lists how
+    to secure it. If one way fails, the next is used at the same address.
+    """
+
+    def __init__(
+        self,
+        peer: str,
+        book: AddressBook,
+        resolver: Resolver,
+        *,
+        make: Callable[[str, Way], OutgoingLink],
+        ways: Callable[[], Sequence[Way]],
+        limits: LinkLimits,
+        counters: LinkCounters,
+    ) -> None:
+        self._peer = peer
+        self._book = book
+        self._resolver = resolver
+        self._make = make
+        self._ways = ways
+        self._limits = limits
+        self._counters = counters
+        self._loop = asyncio.get_running_loop()
+        self._waiting = deque(_Attempt(address) for address in book.of(peer))
+        self._running: list[_Attempt] = []
+        self._dialled: set[Resolved] = set()
+        self._winner: _Attempt | None = None
+        self._next_at_s = 0.0
+        self._changed = asyncio.Event()
+        # Why the attempts failed: whether there was an answer, and a text.
+        self._problems: list[tuple[bool, str]] = []
+        # Why it is secured by the key although we have a certificate.
+        self.setback = ""
+
+    @property
+    def problem(self) -> str:
+        """Why the peer was not reached: an answer says more than the lack of one."""
+        if not self._problems:
+            return "it is not in our peer list, and has not sent its address"
+        return max(self._problems, key=lambda one: one[0])[1]
+
+    async def run(self) -> OutgoingLink | None:
+        """Return an established connection, or None if every attempt has failed."""
+        try:
+            while True:
+                link = self._collect()
+                if link is not None:
+                    return link
+                is_due = self._loop.time() >= self._next_at_s
+                if self._waiting and self._winner is None and is_due:
+                    self._start(self._waiting.popleft())
+                elif not self._running and not self._waiting:
+                    return None
+                await self._wait()
+        finally:
+            for attempt in self._running:
+                attempt.end()
+
+    def restart(self) -> None:
+        """Begin again, since the peer has just been met: it may have moved.
+
+        Attempts whose connection was accepted go on.
+        """
+        if self._winner is not None:
+            return
+        connected = [one for one in self._running if one.link is not None]
+        for attempt in self._running:
+            if attempt not in connected:
+                attempt.end()
+        self._running = connected
+        self._dialled = {one.resolved for one in connected if one.resolved is not None}
+        busy = {one.address for one in connected}
+        addresses = [one for one in self._book.of(self._peer) if one not in busy]
+        self._waiting = deque(_Attempt(one) for one in addresses)
+        if not connected:
+            self._next_at_s = 0.0
+        self._changed.set()
+
+    def _collect(self) -> OutgoingLink | None:
+        """Remove finished attempts; return the connection if one has succeeded."""
+        for attempt in tuple(self._running):
+            if attempt.task is None or not attempt.task.done():
+                continue
+            self._running.remove(attempt)
+            if attempt.task.result():
+                return attempt.link
+            if self._winner is attempt:
+                self._winner = None
+            if attempt.has_failed:
+                self._next_at_s = 0.0
+        return None
+
+    async def _wait(self) -> None:
+        self._changed.clear()
+        wait_s = None
+        if self._waiting and self._winner is None:
+            wait_s = max(0.0, self._next_at_s - self._loop.time())
+        try:
+            async with asyncio.timeout(wait_s):
+                await self._changed.wait()
+        except TimeoutError:
+            return
+
+    def _start(self, attempt: _Attempt) -> None:
+        self._progress()
+        attempt.task = self._loop.create_task(self._attempt(attempt))
+        attempt.task.add_done_callback(lambda _: self._changed.set())
+        self._running.append(attempt)
+
+    def _progress(self) -> None:
+        self._next_at_s = self._loop.time() + NEXT_ATTEMPT_S
+
+    def _win(self, attempt: _Attempt) -> None:
+        """End the other attempts; they are repeated if this one fails after all."""
+        self._winner = attempt
+        for other in self._running:
+            if other is not attempt:
+                other.end()
+                if other.resolved is not None:
+                    self._dialled.discard(other.resolved)
+                self._waiting.appendleft(_Attempt(other.address, other.resolved))
+        self._running = [attempt]
+
+    async def _attempt(self, attempt: _Attempt) -> bool:
+        """Return True once a connection is established."""
+        if attempt.resolved is None:
+            try:
+                found = await self._resolver.resolve(attempt.address)
+            except (OSError, TimeoutError, UnicodeError):
+                # The next attempt asks again.
+                self._note(attempt, "the host name cannot be resolved")
+                return False
+            attempt.resolved = found[0]
+            self._waiting.extendleft(
+                _Attempt(attempt.address, one) for one in reversed(found[1:])
+            )
+        if attempt.resolved in self._dialled:
+            return False
+        self._dialled.add(attempt.resolved)
+        texts: list[str] = []
+        is_other = False
+        for way in self._ways():
+            try:
+                sock = await self._connect(attempt.resolved)
+            except OSError as error:  # also a TimeoutError
+                self._note(attempt, _system_text(error))
+                return False
+            problem = await self._secure(attempt, sock, way)
+            if not problem:
+                # `trials` report a changed certificate that is refused.
+                is_by_key = way.context is None
+                self.setback = "; ".join(dict.fromkeys(texts)) if is_by_key else ""
+                return True
+            texts.append(_explained(problem))
+            is_other = any(reason in problem for reason in _ANOTHER_NODE)
+            if any(reason in problem for reason in _FINAL):
+                break
+        reasons = "; ".join(dict.fromkeys(texts))
+        self._note(attempt, reasons, answered=True, is_other=is_other)
+        return False
+
+    async def _connect(self, address: Resolved) -> socket.socket:
+        sock = socket.socket(address.family, socket.SOCK_STREAM)
+        try:
+            sock.setblocking(False)
+            async with asyncio.timeout(self._limits.connect_s):
+                await self._loop.sock_connect(sock, address.sockaddr)
+        except BaseException:
+            sock.close()
+            raise
+        self._progress()
+        return sock
+
+    async def _secure(self, attempt: _Attempt, sock: socket.socket, way: Way) -> str:
+        """Go through the handshake; return why it failed, or an empty text."""
+        assert attempt.resolved is not None
+        remote = f"{self._peer} at {attempt.resolved}"
+        link = attempt.link = self._make(remote, way)
+        link.address = attempt.resolved.address
+        link.on_accepted = lambda: self._win(attempt)
+        try:
+            # No name for SNI: certificates are checked by node id.
+            async with asyncio.timeout(self._limits.handshake_s):
+                await self._loop.create_connection(
+                    lambda: link,
+                    sock=sock,
+                    ssl=way.context,
+                    server_hostname=None if way.context is None else "",
+                )
+        except ssl.SSLError as error:
+            sock.close()
+            if NO_CERTIFICATE not in str(error):  # else the peer has rejected us
+                self._counters.reject(Reason.TLS_FAILED, remote, str(error))
+            if isinstance(error, ssl.SSLCertVerificationError):
+                return f"{THEIRS_REFUSED}: {why_untrusted(error)}"
+            return f"{Reason.TLS_FAILED}: {error.reason or error}"
+        except TimeoutError:
+            sock.close()
+            return Reason.LATE
+        except OSError:
+            sock.close()
+            return Reason.ENDED
+        except BaseException:
+            sock.close()
+            raise
+        self._progress()
+        await link.decided.wait()
+        if link.established is not None:
+            return ""
+        if not link.problem and way.context is not None:
+            return SILENTLY_REFUSED
+        return link.problem or Reason.ENDED
+
+    def _note(
+        self,
+        attempt: _Attempt,
+        reason: str,
+        *,
+        answered: bool = False,
+        is_other: bool = False,
+    ) -> None:
+        attempt.has_failed = True
+        self._book.failed(self._peer, attempt.address, is_other=is_other)
+        if is_other and attempt.address not in self._book.of(self._peer):
+            return  # an address that is given up; another one has a better reason
+        self._problems.append((answered, f"{render(attempt.address)}: {reason}"))
+
+
+def _system_text(error: OSError) -> str:
+    if isinstance(error, TimeoutError):
+        return "no answer"
+    # asyncio puts a text of its own into strerror.
+    return (os.strerror(error.errno) if error.errno else str(error)).lower()
+
+
+def _explained(problem: str) -> str:
+    """Return the reason of a failed handshake as a sentence."""
+    if verdict := verdict_in(problem):
+        return verdict
+    for reason, text in _EXPLAINED.items():
+        if reason in problem:
+            return text
+    if problem == Reason.ENDED:
+        return "it closed the connection during the handshake"
+    return problem

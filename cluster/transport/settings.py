@@ -1,0 +1,135 @@
+"""Settings of the links: ids, addresses, authentication, bounds."""
+
+import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cluster.config import KIB, MIB
+from cluster.errors import ConfigError
+from cluster.transport.keys import SharedKey
+
+# Host (a name or a literal address) and port.
+Address = tuple[str, int]
+
+NODE_ID_BYTES = 255
+
+
+@dataclass(frozen=True, slots=True)
+class NoSecurity:
+    """No authentication. The caller makes sure that the port is on loopback."""
+
+
+@dataclass(frozen=True, slots=True)
+class SharedKeys:
+    """Keys that the members share. The first one is used to dial; all are accepted.
+
+    A process with one of the keys can pose as any member. To rotate: append the new key
+    on every replica, then move it to the front on every replica, then remove the old
+    one. ``file`` is read again when it has changed.
+    """
+
+    keys: tuple[SharedKey, ...]
+    file: Path | None = None
+
+    def __post_init__(self) -> None:
+        if not self.keys:
+            raise ConfigError("no shared key is given; make one with `registry keygen`")
+
+
+@dataclass(frozen=True, slots=True)
+class Tls:
+    """Mutual TLS 1.3 with PEM files, which are read again when they have changed.
+
+    A certificate contains its node id, so no member can pose as another. The id is a
+    DNS name in the subject alternative names, or the common name if there are no
+    alternative names. If there is an extended key usage, it must allow both server and
+    client.
+    """
+
+    cert_file: Path
+    key_file: Path
+    ca_file: Path
+
+
+# How one connection is secured.
+Security = NoSecurity | SharedKeys | Tls
+
+
+@dataclass(frozen=True, slots=True)
+class TlsAndKey:
+    """Certificates, and a shared key for peers that have none.
+
+    So replicas change from the key to certificates, or back, one after the other. They
+    prefer certificates. While they accept the key, a process with it can pose as any
+    member; deleting the key file ends that. `Credentials` says what missing files mean.
+    """
+
+    tls: Tls
+    key_file: Path
+
+
+@dataclass(frozen=True, slots=True)
+class Way:
+    """How to secure one connection. ``context`` is there if ``security`` is TLS.
+
+    ``is_offered``: with a new certificate or key that no peer has accepted yet.
+    """
+
+    security: Security
+    context: ssl.SSLContext | None = None
+    is_offered: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class LinkLimits:
+    """Bounds and deadlines."""
+
+    # A longer frame ends the link as soon as its length is known.
+    frame_bytes: int = 2 * MIB
+    hello_bytes: int = 4 * KIB
+    # If more waits to be sent to a peer, its link ends.
+    buffer_bytes: int = 16 * MIB
+    # So many connections may be in their handshake; further ones are closed at once.
+    unauthenticated: int = 64
+    handshake_s: float = 3.0
+    # Per address; a name may have several.
+    connect_s: float = 2.0
+    resolve_s: float = 2.0
+    # A link ends if nothing was received, or the kernel accepted no waiting bytes, for
+    # so long.
+    silence_s: float = 4.0
+    retry_min_s: float = 0.05
+    retry_max_s: float = 1.0
+    # A link that was up this long resets the back-off.
+    lasted_s: float = 1.0
+    # Between two connections by key that are replaced by ones with certificates.
+    replace_every_s: float = 1.0
+    # How often the files of keys and certificates are looked at. After a change, and at
+    # intervals, `trials` show whether peers accept new connections.
+    look_every_s: float = 1.0
+    try_every_s: float = 300.0
+
+
+@dataclass(frozen=True, slots=True)
+class LinkConfig:
+    """One replica's id, its port, and its peers.
+
+    ``peers`` maps the other members' ids to addresses; a hello may contain a newer
+    address. Raises ConfigError for an invalid id.
+    """
+
+    node_id: str
+    peers: Mapping[str, Address]
+    bind: Address
+    security: Security | TlsAndKey
+    limits: LinkLimits = field(default_factory=LinkLimits)
+
+    def __post_init__(self) -> None:
+        if self.node_id in self.peers:
+            raise ConfigError(f"node {self.node_id!r} is listed as its own peer")
+        for node_id in (self.node_id, *self.peers):
+            if not 0 < len(node_id.encode()) <= NODE_ID_BYTES:
+                raise ConfigError(
+                    f"node id {node_id[:40]!r} must have 1 to {NODE_ID_BYTES} bytes"
+                )

@@ -1,0 +1,179 @@
+"""TLS contexts from files, with a clear message for each mistake, and names in
+certificates.
+
+A certificate must contain the node id literally. Host names are not checked: OpenSSL
+would accept wildcards, and a replica keeps its id when its address changes.
+"""
+
+import codecs
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.x509.oid import NameOID
+
+from cluster.errors import ConfigError
+from cluster.transport.alerts import AlertingObject, outcome
+from cluster.transport.settings import Tls
+from cluster.transport.verdicts import why_untrusted
+
+_AUTHORITIES = "TLS CA file"
+_BEGIN = b"-----BEGIN"
+# Raised for a certificate that is not well formed.
+MALFORMED = (
+    ValueError,
+    x509.DuplicateExtension,
+    x509.InvalidVersion,
+    x509.UnsupportedGeneralNameType,
+)
+
+
+def certificate_names(certificate: x509.Certificate) -> frozenset[str]:
+    """Return the node ids in a certificate.
+
+    These are the DNS names among its alternative names, or its common name if it has no
+    alternative names at all.
+    """
+    try:
+        extension = certificate.extensions.get_extension_for_class(
+            x509.SubjectAlternativeName
+        )
+    except x509.ExtensionNotFound:
+        names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        return frozenset(str(name.value) for name in names)
+    return frozenset(extension.value.get_values_for_type(x509.DNSName))
+
+
+def peer_names(der: bytes | None) -> frozenset[str]:
+    """Return the node ids in the peer's certificate."""
+    if der is None:
+        return frozenset()
+    try:
+        return certificate_names(x509.load_der_x509_certificate(der))
+    except MALFORMED:
+        # Signed by our authority, but not well formed.
+        return frozenset()
+
+
+def server_context(tls: Tls, node_id: str) -> ssl.SSLContext:
+    """Return the context for accepted connections. Raises ConfigError."""
+    return _context(ssl.PROTOCOL_TLS_SERVER, tls, node_id)
+
+
+def client_context(tls: Tls, node_id: str) -> ssl.SSLContext:
+    """Return the context for dialled connections. Raises ConfigError."""
+    return _context(ssl.PROTOCOL_TLS_CLIENT, tls, node_id)
+
+
+def trust(context: ssl.SSLContext, authorities: str) -> None:
+    """Also trust these authorities, in PEM. Raises ConfigError."""
+    try:
+        context.load_verify_locations(cadata=authorities)
+    except ssl.SSLError as error:
+        why = error.reason or error
+        raise ConfigError(f"the authorities cannot be used ({why})") from error
+
+
+def flaw_of(accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> str:
+    """Return why a peer with the same CA file would refuse our certificate, or nothing.
+
+    Both contexts have it. They greet each other in memory, so the certificate is
+    checked for both purposes, and exactly as a peer does it.
+    """
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    server = accepting.wrap_bio(to_server, to_client, server_side=True)
+    client = dialling.wrap_bio(to_client, to_server)
+    # The caller may be about to accept a connection: this is not its handshake.
+    token = outcome.set(None)
+    try:
+        for side in (client, server, client, server):
+            with suppress(ssl.SSLWantReadError):
+                side.do_handshake()
+        # The object of the server raises its error at the second call.
+        server.do_handshake()
+    except ssl.SSLError as error:
+        return why_untrusted(error)
+    finally:
+        outcome.reset(token)
+    return ""
+
+
+def _context(protocol: int, tls: Tls, node_id: str) -> ssl.SSLContext:
+    _check_own_certificate(tls.cert_file, node_id)
+
+    def no_passphrase() -> str:
+        # Without this, OpenSSL would ask on the terminal.
+        raise ConfigError(
+            f"TLS key file {tls.key_file} is encrypted; give one without a passphrase"
+        )
+
+    context = ssl.SSLContext(protocol)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_REQUIRED
+    # No partial chains: a certificate makes its holder a member, so it must lead to a
+    # root. The CA file may hold other certificates, which must not be trusted alone.
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
+    if protocol == ssl.PROTOCOL_TLS_SERVER:
+        # Tickets are useless, as links last long.
+        context.num_tickets = 0
+        context.sslobject_class = AlertingObject
+    _load(
+        lambda: context.load_verify_locations(cafile=tls.ca_file),
+        f"TLS CA file {tls.ca_file} does not hold PEM certificates",
+        tls.ca_file,
+        _AUTHORITIES,
+    )
+    _load(
+        lambda: context.load_cert_chain(tls.cert_file, tls.key_file, no_passphrase),
+        f"TLS key file {tls.key_file} does not hold the PEM key of the certificate "
+        f"in {tls.cert_file}",
+        tls.key_file,
+    )
+    return context
+
+
+def _check_own_certificate(path: Path, node_id: str) -> None:
+    content = _read(path, "TLS certificate file")
+    try:
+        names = certificate_names(x509.load_pem_x509_certificate(content))
+    except MALFORMED:
+        raise ConfigError(
+            f"TLS certificate file {path} does not begin with a PEM certificate"
+        ) from None
+    if node_id not in names:
+        listed = ", ".join(sorted(names)) or "no node"
+        raise ConfigError(
+            f"the certificate in {path} is for {listed[:200]}, not for node {node_id!r}"
+        )
+
+
+def _load(
+    step: Callable[[], None], wrong: str, path: Path, what: str = "TLS file"
+) -> None:
+    _read(path, what)
+    try:
+        step()
+    except ssl.SSLError as error:
+        raise ConfigError(f"{wrong} ({error.reason or error})") from error
+    except OSError as error:
+        raise ConfigError(f"{wrong} ({error.strerror or error})") from error
+
+
+def _read(path: Path, what: str) -> bytes:
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        raise ConfigError(f"{what} {path} cannot be read: {error.strerror}") from error
+    # OpenSSL skips a certificate behind such a mark without a word. One of several
+    # authorities may be enough.
+    is_hidden = content.startswith(codecs.BOM_UTF8 + _BEGIN)
+    is_only = what != _AUTHORITIES or content.count(_BEGIN) == 1
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    if is_utf16 or (is_hidden and is_only):
+        raise ConfigError(
+            f"{what} {path} has a byte-order mark: save it as UTF-8 without one"
+        )
+    return content

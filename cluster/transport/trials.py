@@ -1,0 +1,224 @@
+"""Tests whether each connected peer would accept a new connection.
+
+Links live for months, and outlast the certificate or key with which they began. Without
+trials, a wrong certificate or key would show only when a replica restarts, and the
+second restart could cost the quorum.
+
+A trial is a handshake up to the peer's answer, which comes only if the peer has
+accepted our certificate or knows our key. (With TLS 1.3 the handshake itself proves
+nothing, as the peer checks our certificate after the handshake has ended on our side.)
+Then the trial disconnects, and the peer's link with us is untouched.
+
+A changed certificate or key is in force once a peer accepts it and none refuses it. A
+refusal still counts while the peer is away, for example during its restart.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+
+from cluster.ports import Report
+from cluster.transport import wire
+from cluster.transport.credentials import Credentials, name_of
+from cluster.transport.framing import PREFIX_BYTES, framed
+from cluster.transport.handshake import Initiator, Party
+from cluster.transport.reasons import HandshakeFailed
+from cluster.transport.settings import Address, LinkLimits, Way
+from cluster.transport.tls import peer_names
+from cluster.transport.verdicts import (
+    KEY_REFUSED,
+    OURS_REFUSED,
+    SILENTLY_REFUSED,
+    THEIRS_REFUSED,
+    verdict_in,
+    why_refused,
+    why_untrusted,
+)
+
+# While a certificate or key is refused or untested, the pause between trials doubles up
+# to this limit.
+RETRY_MAX_S = 5.0
+# Pause before a peer that closed the connection without a reason is tried again: the
+# peer may have stopped, and not refused us.
+ASK_AGAIN_S = 0.5
+
+
+class Trials:
+    """``addresses()`` returns each peer's address; None if the peer is not connected.
+
+    ``knows_trials(peer)`` is false for an older version, which logs each trial as a
+    rejected connection. So such a peer is tried only after a change, and until it
+    accepts us.
+
+    ``judged(name, accepted, refused)`` is called after each trial of an offered
+    ``certificate`` or ``key``: which peers accept it, and why others refuse it.
+    """
+
+    def __init__(
+        self,
+        node_id: str,
+        credentials: Credentials,
+        *,
+        addresses: Callable[[], Mapping[str, Address | None]],
+        knows_trials: Callable[[str], bool],
+        limits: LinkLimits,
+        judged: Callable[[str, list[str], dict[str, str]], None],
+        report: Report,
+    ) -> None:
+        self._node_id = node_id
+        self._credentials = credentials
+        self._addresses = addresses
+        self._knows_trials = knows_trials
+        self._limits = limits
+        self._judged = judged
+        self._report = report
+        self._changed = False
+        # Why peers refuse what is offered, by ``certificate`` or ``key``, then by peer.
+        self._refusals: dict[str, dict[str, str]] = {}
+        # By peer, why a new connection to it would fail.
+        self.problems: dict[str, str] = {}
+
+    def hurry(self) -> None:
+        """Try soon: the files have changed."""
+        self._changed = True
+        self._refusals.clear()
+
+    async def run(self) -> None:
+        """Try again and again until cancelled."""
+        loop, limits = asyncio.get_running_loop(), self._limits
+        due_at_s, retry_s = loop.time() + limits.try_every_s, limits.look_every_s
+        while True:
+            await asyncio.sleep(limits.look_every_s)
+            self._credentials.look()
+            if self._changed:
+                self._changed, due_at_s, retry_s = False, 0.0, limits.look_every_s
+            if loop.time() < due_at_s:
+                continue
+            try:
+                if await asyncio.to_thread(self._credentials.is_changed_unseen):
+                    self._credentials.read_again()
+                await self.round()
+            except Exception as error:
+                # Links do not depend on trials.
+                self._report("could not try new connections", {"reason": repr(error)})
+            is_settled = not self.problems and not self._credentials.offered
+            due_at_s = loop.time() + (limits.try_every_s if is_settled else retry_s)
+            retry_s = min(2 * retry_s, RETRY_MAX_S)
+
+    async def round(self) -> None:
+        """Try all connected peers once, and settle what they accept."""
+        ways = [way for way in self._credentials.ways() if name_of(way.security)]
+        peers = self._addresses()
+        has_offer = any(way.is_offered for way in ways)
+        addresses = {
+            peer: at
+            for peer, at in peers.items()
+            if at is not None
+            and (has_offer or peer in self.problems or self._knows_trials(peer))
+        }
+        said = await asyncio.gather(
+            *(self._try(peer, address, ways) for peer, address in addresses.items())
+        )
+        if self._changed:
+            return  # The answers are about files that have changed since.
+        by_peer = dict(zip(addresses, said, strict=True))
+        self._note(
+            {
+                peer: "; ".join(dict.fromkeys(texts.values()))
+                for peer, texts in by_peer.items()
+                if texts and all(texts.values())
+            }
+        )
+        for way in ways:
+            if way.is_offered:
+                answers = {
+                    p: texts[way] for p, texts in by_peer.items() if way in texts
+                }
+                self._judge(name_of(way.security), answers)
+
+    def _note(self, problems: dict[str, str]) -> None:
+        former, self.problems = self.problems, problems
+        for peer, reason in problems.items():
+            if former.get(peer) != reason:
+                event = "a new connection to a peer would fail"
+                self._report(event, {"peer": peer, "reason": reason})
+
+    def _judge(self, name: str, answers: dict[str, str]) -> None:
+        accepted = [peer for peer, text in answers.items() if not text]
+        now = {
+            peer: text
+            for peer, text in answers.items()
+            if text.startswith((OURS_REFUSED, KEY_REFUSED))
+        }
+        refused = self._refusals[name] = {
+            peer: text
+            for peer, text in (self._refusals.get(name, {}) | now).items()
+            if peer in self._addresses() and peer not in accepted
+        }
+        if accepted and not refused:
+            self._credentials.settle(name)
+        self._judged(name, accepted, refused)
+
+    async def _try(
+        self, peer: str, address: Address, ways: Sequence[Way]
+    ) -> dict[Way, str]:
+        """Return why each way fails, or an empty text if the way works.
+
+        Ways that the peer does not support or did not answer are left out. Every
+        offered way is tried; the other ways are tried until one works.
+        """
+        said: dict[Way, str] = {}
+        for way in ways:
+            if way.is_offered or "" not in said.values():
+                with suppress(_NoAnswer):
+                    text = await self._greet(peer, address, way)
+                    if text == SILENTLY_REFUSED:
+                        await asyncio.sleep(ASK_AGAIN_S)
+                        text = await self._greet(peer, address, way)
+                    said[way] = text
+        return said
+
+    async def _greet(self, peer: str, address: Address, way: Way) -> str:
+        """Return why the peer and we refuse each other, or an empty text.
+
+        Raises _NoAnswer.
+        """
+        writer = None
+        is_tls = way.context is not None
+        try:
+            async with asyncio.timeout(self._limits.handshake_s):
+                reader, writer = await asyncio.open_connection(
+                    *address,
+                    ssl=way.context,
+                    server_hostname="" if is_tls else None,
+                )
+                tls = writer.get_extra_info("ssl_object")
+                names = peer_names(tls.getpeercert(True)) if is_tls else frozenset()
+                party = Party(self._node_id, way.security, bytes, lambda *_: None)
+                writer.write(framed(Initiator(party, peer, names=names).start()))
+                length = int.from_bytes(await reader.readexactly(PREFIX_BYTES), "big")
+                if length > self._limits.hello_bytes + wire.OVERHEAD_BYTES:
+                    raise _NoAnswer
+                wire.decode_answer(await reader.readexactly(length), party.mode)
+        except HandshakeFailed as failed:
+            if verdict := verdict_in(str(failed)):
+                return verdict
+            raise _NoAnswer from failed
+        except ssl.SSLCertVerificationError as error:
+            return f"{THEIRS_REFUSED}: {why_untrusted(error)}"
+        except (OSError, EOFError, TimeoutError) as error:
+            if writer is None or not is_tls:
+                raise _NoAnswer from error
+            why = why_refused(error)
+            if not why and isinstance(error, TimeoutError):
+                raise _NoAnswer from error
+            return f"{OURS_REFUSED}: {why}" if why else SILENTLY_REFUSED
+        finally:
+            if writer is not None:
+                writer.close()
+        return ""
+
+
+class _NoAnswer(Exception):
+    """The peer has said nothing about our certificate or key."""

@@ -1,0 +1,1 @@
+"""Shares a replica's memory and the time of its event loop."""

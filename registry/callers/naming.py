@@ -1,0 +1,36 @@
+"""The name of a caller: what it says, its token, its service, or its address."""
+
+from registry.catalog.commands import DependencyKey
+from registry.catalog.limits import MAX_NAME_LENGTH
+from registry.catalog.outages.callers import ADDRESS, ITSELF, SERVICE, TOKEN
+from registry.catalog.views import Catalog
+from registry.names.addresses import canonical_host
+
+# The name that it gave itself, that of its token, and its address. Each may be empty.
+Client = tuple[str, str, str]
+
+
+class Naming:
+    """Names the callers of one batch. It looks at each address once."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._services: dict[str, list[str]] = {}
+
+    def key(self, service: str, client: Client, *, is_direct: bool) -> DependencyKey:
+        """``is_direct`` is False if the address may be that of a resolver."""
+        said, token, address = client
+        if said or token:
+            return service, ITSELF if said else TOKEN, (said or token)[:MAX_NAME_LENGTH]
+        if is_direct:
+            # Without the service itself, so that the name stays while that is down.
+            others = [name for name in self.services_on(address)[:3] if name != service]
+            if len(others) == 1:
+                return service, SERVICE, others[0]
+        return service, ADDRESS, canonical_host(address)
+
+    def services_on(self, address: str) -> list[str]:
+        """Return the services with an instance at this address, sorted."""
+        if address not in self._services:
+            self._services[address] = sorted(self._catalog.services_on(address))
+        return self._services[address]

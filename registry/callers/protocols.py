@@ -1,0 +1,44 @@
+"""Notes which callers use a protocol that knows no policies. Pure; schema 12.
+
+The ways of a caller are never removed, but a caller may move to our own library. So the
+protocol is stored among them with the period of its last use, as in ``consul@1965695``,
+and a later period replaces it. Answers leave these stamps out of ``ways``.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Literal
+from zlib import crc32
+
+from registry.catalog.commands import DependencyKey
+from registry.catalog.outages.callers import STAMP
+
+Protocol = Literal["consul", "eureka", "dns"]
+PROTOCOLS: tuple[Protocol, ...] = ("consul", "eureka", "dns")
+# A steady caller is written once in this time. One that has been silent for as long has
+# stopped.
+PERIOD_MS = 900_000
+
+
+def stamp(protocol: str, key: DependencyKey, at_ms: int) -> str:
+    """Return the way that says that a caller has used a protocol at this time."""
+    return f"{protocol}{STAMP}{_period(key, at_ms)}"
+
+
+def recent_in(
+    ways: Iterable[str], key: DependencyKey, now_ms: int
+) -> Iterator[Protocol]:
+    """Yield the protocols that a caller has used in this period or the one before."""
+    for way in ways:
+        name, _, period = way.partition(STAMP)
+        if period.isdecimal() and int(period) >= _period(key, now_ms) - 1:
+            yield from (protocol for protocol in PROTOCOLS if protocol == name)
+
+
+def without_stamps(ways: Iterable[str]) -> tuple[str, ...]:
+    """Return the ways that clients know."""
+    return tuple([way for way in ways if STAMP not in way])
+
+
+def _period(key: DependencyKey, at_ms: int) -> int:
+    """The periods of different callers end at different times, to spread the writes."""
+    return (at_ms + crc32(f"{key[0]} {key[2]}".encode()) % PERIOD_MS) // PERIOD_MS

@@ -1,0 +1,329 @@
+"""Keeps the calls of services that have several versions, for ``judging``.
+
+Every replica hears the same counts in the same order, so all come to the same verdicts.
+A replica that has just started knows fewer calls, and says so.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import cache, partial
+from math import inf
+
+from registry.budgets.memory_budget import Worth
+from registry.canaries.verdicts.judging import (
+    ALONE_REASON,
+    NO_EVIDENCE,
+    Evidence,
+    Judgement,
+    Period,
+    VersionVerdict,
+    add_counts,
+    judge,
+    stratum,
+)
+from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
+from registry.catalog.machine import Listener
+from registry.catalog.outages.setbacks import began_ms
+from registry.catalog.policies.policy_history import Release, ReleasePhase
+from registry.catalog.views import Catalog
+from registry.ports import Clock
+from registry.traffic.splits import canary_of, split_of
+
+MINUTE_MS = 60_000
+# The calls that count: while a release runs, and at other times.
+RELEASE_MINUTES, USUAL_MINUTES = 60, 10
+# A stratum ends once two versions have so many calls in it, or after a minute.
+STRATUM_CALLS = 100
+# So long after its first call, a version is not blamed for being slow.
+WARM_UP_MS = 30_000
+# Without a running release, each version but the oldest is new for this time.
+NEW_FOR_MS = 3_600_000
+# A version that has had no call for this time is neither good nor a problem.
+CALLED_WITHIN_MS = 70_000
+# The counts of a call have reached the log after this time.
+REPORTED_WITHIN_MS = 30_000
+# The services that are compared. The places between the two are for running releases.
+MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
+MAX_PERIODS, MAX_VERSIONS = 90, 32
+# Ten minutes of two versions take about so much memory.
+COMPARISON_BYTES = 25_000
+# The services of which the version with the last calls is remembered.
+MAX_SINGLE = 50_000
+# Judging a service takes about a millisecond, and each list of states asks about all.
+# So the states keep an answer for this time per compared service beyond the first ones.
+KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
+
+
+# Versions, each with the reason of its verdict.
+_Worse = tuple[tuple[str, str], ...]
+
+
+class Comparison:
+    """The recent calls of one service, within one attempt at a release."""
+
+    def __init__(self, began_ms: int) -> None:
+        self.began_ms = began_ms
+        # When each version had its first calls, and its last.
+        self._first_ms: dict[str, int] = {}
+        self.last_ms: dict[str, int] = {}
+        self._periods: list[Period] = []
+        # The calls and errors of the stratum that is open, and its period.
+        self._open: dict[str, tuple[int, int]] = {}
+        self._open_ms, self._open_period = 0, Period(0, 0, frozenset())
+
+    def add(self, at_ms: int, item: ServiceCounts) -> None:
+        """Add what one replica has counted in one round."""
+        versions = [one for one in item.versions if self._admits(one.version, at_ms)]
+        period = self._period(at_ms, item)
+        is_late = at_ms - self._open_ms >= MINUTE_MS
+        if is_late or item.step_ms > self._open_period.step_ms:
+            self._end_stratum()
+        if not self._open:
+            self._open_ms, self._open_period = at_ms, period
+        for one in versions:
+            total = period.counts.setdefault(one.version, VersionCounts(one.version))
+            add_counts(total, one)
+            calls, errors = self._open.get(one.version, (0, 0))
+            self._open[one.version] = calls + one.calls, errors + one.errors
+        calls = sum(calls for calls, _ in self._open.values())
+        if len(self._open) > 1 and calls >= STRATUM_CALLS:
+            self._end_stratum()
+
+    def _admits(self, version: str, at_ms: int) -> bool:
+        if version not in self.last_ms and len(self.last_ms) >= MAX_VERSIONS:
+            return False
+        self._first_ms.setdefault(version, at_ms)
+        # The clocks of the replicas differ.
+        self.last_ms[version] = max(at_ms, self.last_ms.get(version, at_ms))
+        return True
+
+    def _period(self, at_ms: int, item: ServiceCounts) -> Period:
+        warm_ms = at_ms - WARM_UP_MS
+        cold = frozenset(v for v, ms in self._first_ms.items() if ms > warm_ms)
+        wanted = (at_ms // MINUTE_MS, item.step_ms, cold)
+        # The rounds of replicas overlap, so an earlier period may be the right one.
+        for period in self._periods[-3:]:
+            if (period.minute, period.step_ms, period.cold) == wanted:
+                return period
+        self._periods.append(Period(*wanted))
+        del self._periods[:-MAX_PERIODS]
+        return self._periods[-1]
+
+    def _end_stratum(self) -> None:
+        self._open_period.failures = self._with_open(self._open_period.failures)
+        self._open = {}
+
+    def _with_open(self, failures: dict[str, Evidence]) -> dict[str, Evidence]:
+        all_calls = sum(calls for calls, _ in self._open.values())
+        all_errors = sum(errors for _, errors in self._open.values())
+        return failures | {
+            version: failures.get(version, NO_EVIDENCE).plus(
+                stratum(calls, errors, all_calls - calls, all_errors - errors)
+            )
+            for version, (calls, errors) in self._open.items()
+        }
+
+    def forget_before(self, minute: int) -> None:
+        """Drop the periods before this minute, and the versions that had only those."""
+        # All services do this in one step, so it looks only at the oldest periods.
+        while self._periods and self._periods[0].minute < minute:
+            del self._periods[0]
+        for version, at_ms in list(self.last_ms.items()):
+            if at_ms // MINUTE_MS < minute:
+                del self.last_ms[version], self._first_ms[version]
+
+    def judge(
+        self,
+        version: str,
+        now_ms: int,
+        *,
+        step_ms: int | None,
+        is_new: Callable[[], bool],
+    ) -> Judgement:
+        """See ``judging.judge``. A version is good only while it can be compared."""
+        periods = [
+            replace(one, failures=self._with_open(one.failures))
+            if one is self._open_period
+            else one
+            for one in self._periods
+        ]
+        judged = judge(version, periods, step_ms=step_ms, is_new=is_new)
+        called = self.called(now_ms)
+        if judged.verdict is not VersionVerdict.GOOD:
+            return judged
+        if version not in called:
+            reason = "it has had no call in the last minute"
+            return Judgement(VersionVerdict.TOO_FEW_CALLS, reason, judged.counts)
+        if called == {version}:
+            return Judgement(VersionVerdict.ALONE, ALONE_REASON, judged.counts)
+        return judged
+
+    def called(self, now_ms: int) -> set[str]:
+        """Return the versions that still get calls."""
+        return {v for v, ms in self.last_ms.items() if ms > now_ms - CALLED_WITHIN_MS}
+
+
+class Comparisons(Listener):
+    """Runs on every replica."""
+
+    # If evicted, a running service would seem to have had no calls.
+    evictable_up_to = Worth.DOWN
+
+    def __init__(self, catalog: Catalog, clock: Clock) -> None:
+        self._catalog = catalog
+        self._clock = clock
+        self._services: dict[str, Comparison] = {}
+        # Callers of different versions may report to different replicas.
+        self._single: dict[str, str] = {}
+        self._judged: dict[str, dict[str, Judgement]] = {}
+        # The worse versions of a service, and the time at which they were found.
+        self._worse: dict[str, tuple[_Worse, float]] = {}
+        self._minute = 0
+
+    def restored(self) -> None:
+        """Calls that were skipped make no verdict false, so the others are kept."""
+        self._judged.clear()
+
+    def policy_changed(self, name: str) -> None:
+        self._judged.pop(name, None)
+        self._worse.pop(name, None)
+
+    def versions_counted(self, command: NoteVersions) -> None:
+        self._forget_old()
+        age_ms = self._clock.wall_ms() - command.at_ms
+        for item in command.versions:
+            name, release = item.service, self._catalog.release(item.service)
+            began = release.began_ms if release else 0
+            is_recent = -MINUTE_MS < age_ms < _minutes(release) * MINUTE_MS
+            if not is_recent or item.step_ms < began:
+                continue
+            if (comparison := self._present(name)) is None:
+                if not self._needs_comparison(item, release):
+                    continue
+                comparison = self._services[name] = Comparison(began)
+            comparison.add(command.at_ms, item)
+            self._judged.pop(name, None)
+
+    def _needs_comparison(self, item: ServiceCounts, release: Release | None) -> bool:
+        if is_running(release):
+            return len(self._services) < MAX_WITH_RELEASES
+        if len(self._single) >= MAX_SINGLE:
+            self._single.clear()
+        version = item.versions[0].version
+        last = self._single.get(item.service, version)
+        self._single[item.service] = version
+        has_several = len(item.versions) > 1 or last != version
+        return has_several and len(self._services) < MAX_SERVICES
+
+    def _present(self, name: str) -> Comparison | None:
+        """A version may have been mended since the last attempt, which so ends."""
+        comparison, release = self._services.get(name), self._catalog.release(name)
+        if comparison and comparison.began_ms != (release.began_ms if release else 0):
+            del self._services[name]
+            return None
+        return comparison
+
+    def _forget_old(self) -> None:
+        minute = self._clock.wall_ms() // MINUTE_MS
+        if minute == self._minute:
+            return
+        self._minute = minute
+        self._judged.clear()
+        for name, comparison in list(self._services.items()):
+            release = self._catalog.release(name)
+            comparison.forget_before(minute - _minutes(release))
+            if len(comparison.last_ms) < (1 if is_running(release) else 2):
+                del self._services[name]
+        self._worse = {n: one for n, one in self._worse.items() if n in self._services}
+
+    @property
+    def memory_bytes(self) -> int:
+        return COMPARISON_BYTES * len(self._services)
+
+    def forget(self, name: str) -> None:
+        self._services.pop(name, None)
+        self.policy_changed(name)
+
+    def names(self) -> list[str]:
+        """Return the services that are compared; a copy."""
+        return list(self._services)
+
+    def of(self, name: str) -> dict[str, Judgement]:
+        """Judge each version that had calls. Empty if the service is not compared."""
+        self._forget_old()
+        if (comparison := self._present(name)) is None:
+            return {}
+        if name not in self._judged:
+            release = self._catalog.release(name)
+            new = cache(partial(self._new_versions, name))
+            self._judged[name] = {
+                version: comparison.judge(
+                    version,
+                    self._clock.wall_ms(),
+                    step_ms=_step_of(version, release),
+                    is_new=partial(lambda v: v in new(), version),
+                )
+                for version in comparison.last_ms
+            }
+        return self._judged[name]
+
+    def worse(self, name: str) -> _Worse:
+        """Return the versions that do worse and still get calls, with the reasons."""
+        if name not in self._services:
+            return ()
+        now_s = self._clock.now_s()
+        found, at_s = self._worse.get(name, ((), -inf))
+        if now_s - at_s >= KEPT_FOR_S * (len(self._services) - JUDGED_AFRESH):
+            found = self._find_worse(name)
+            self._worse[name] = found, now_s
+        return found
+
+    def _find_worse(self, name: str) -> _Worse:
+        now_ms = self._clock.wall_ms()
+        return tuple(
+            (version, judged.reason)
+            for version, judged in self.of(name).items()
+            if judged.verdict is VersionVerdict.WORSE
+            and version in self._services[name].called(now_ms)
+            and not self._is_retired(name, version)
+        )
+
+    def _is_retired(self, name: str, version: str) -> bool:
+        """True if the end of a release has really taken the version's calls away."""
+        release = self._catalog.release(name)
+        split = split_of(self._catalog.policy_in_force(name))
+        if release is None or split is None or split.pcts.get(version) != 0:
+            return False
+        return (
+            self._services[name].last_ms[version] < release.step_ms + REPORTED_WITHIN_MS
+        )
+
+    def _new_versions(self, name: str) -> set[str]:
+        """Return the canary; or else the young versions, and one just rolled back."""
+        catalog, release = self._catalog, self._catalog.release(name)
+        canary = canary_of(catalog.policy_in_force(name), release)
+        if canary and (release is None or is_running(release)):
+            return {canary}
+        is_back = release is not None and release.phase is ReleasePhase.ROLLED_BACK
+        new = {canary} if canary and is_back else set()
+        view, since_ms = catalog.own_service(name), dict[str, int]()
+        for one in view.instances if view else ():
+            version, at_ms = one.registration.version, began_ms(one)
+            since_ms[version] = min(at_ms, since_ms.get(version, at_ms))
+        later = sorted((ms, version) for version, ms in since_ms.items())[1:]
+        return new | {v for ms, v in later if ms > self._clock.wall_ms() - NEW_FOR_MS}
+
+
+def is_running(release: Release | None) -> bool:
+    """True for a release that is neither promoted nor rolled back."""
+    return release is not None and release.phase is ReleasePhase.RUNNING
+
+
+def _minutes(release: Release | None) -> int:
+    return RELEASE_MINUTES if is_running(release) else USUAL_MINUTES
+
+
+def _step_of(version: str, release: Release | None) -> int | None:
+    if release is None or not is_running(release) or release.version != version:
+        return None
+    return release.step_ms

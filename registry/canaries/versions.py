@@ -1,0 +1,210 @@
+"""The versions of a service as clients see them. The structs are the API's answers."""
+
+from collections import Counter
+from datetime import datetime
+from heapq import nlargest
+
+from msgspec import Struct
+
+from registry.canaries.verdicts.judging import ALONE_REASON, Judgement, VersionVerdict
+from registry.catalog.commands import VersionCounts
+from registry.catalog.policies.policy_history import ReleasePhase
+from registry.replication.context import ReplicaContext
+from registry.selection.shares import shares_of
+from registry.selection.steps import is_in, subsets_of
+from registry.service_states.chart_marks import time_of
+from registry.service_states.dependencies import CallerWithoutPolicies
+from registry.traffic.last_hour import LastHour
+from registry.traffic.last_minute import Instances, InstanceTraffic, LastMinute
+from registry.traffic.latencies import add_latencies, percentile_ms
+from registry.traffic.meter import Counted, Traffic, TrafficMeter, summed
+from registry.traffic.splits import canary_of, split_of
+
+# The versions in an answer.
+MAX_SHOWN = 100
+NO_CALLS = "no call has been reported for it"
+
+
+class VersionTraffic(Struct):
+    """One version. The empty `version` stands for the instances without one.
+
+    `share_pct` is what it really gets of the calls that match no route's condition.
+    `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
+    behind the verdict: since its release began, or of the last ten minutes.
+    `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
+    """
+
+    version: str
+    listed: int
+    instances: int
+    share_pct: float
+    traffic: Traffic | None
+    calls: int
+    errors: int
+    p95_ms: float | None
+    verdict: VersionVerdict
+    reason: str
+    has_only_matched_calls: bool
+
+
+class Canary(Struct):
+    """The version that is being released, or whose release has ended lately.
+
+    `pct` is its share in the split. `since` is the time of the last step; it is null if
+    the split was written by hand.
+    """
+
+    version: str
+    phase: ReleasePhase
+    pct: float
+    since: datetime | None
+    step_age_seconds: float | None
+
+
+class ServiceTraffic(Struct):
+    """The calls of a service, by version and by instance, of the whole cluster.
+
+    The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
+    a change of the canary. `callers_without_policies` has the first of those callers
+    that the token may discover.
+    """
+
+    service_name: str
+    traffic: Traffic | None
+    versions: list[VersionTraffic]
+    canary: Canary | None
+    policy_etag: str
+    instances: list[InstanceTraffic]
+    instances_left_out: int
+    callers_without_policies: list[CallerWithoutPolicies]
+    callers_without_policies_count: int
+    versions_left_out: int = 0
+
+
+class Versions:
+    """Hears the counts of versions and instances, and answers for them."""
+
+    def __init__(
+        self, context: ReplicaContext, traffic: TrafficMeter, strategy: str
+    ) -> None:
+        """``strategy``: where the policy of a service does not say."""
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._traffic = traffic
+        self._strategy = strategy
+        self.last_minute = LastMinute(context)
+        self.last_hour = LastHour(context, traffic, self.last_minute)
+        context.listen(self.last_minute)
+        context.listen(self.last_hour)
+
+    def of(
+        self,
+        name: str,
+        *,
+        instances: Instances,
+        callers: tuple[list[CallerWithoutPolicies], int],
+        etag: str,
+    ) -> ServiceTraffic:
+        """Return the traffic of a service."""
+        versions = self.versions(name)
+        shown = self.foremost(name, versions, MAX_SHOWN)
+        return ServiceTraffic(
+            service_name=name,
+            traffic=self._traffic.of(name),
+            versions=shown,
+            canary=self._canary(name),
+            policy_etag=etag,
+            instances=instances.shown,
+            instances_left_out=instances.left_out,
+            callers_without_policies=callers[0],
+            callers_without_policies_count=callers[1],
+            versions_left_out=len(versions) - len(shown),
+        )
+
+    def versions(self, name: str) -> list[VersionTraffic]:
+        """Return the versions that have an instance or calls, and the canary."""
+        catalog, now_ms = self._catalog, self._clock.wall_ms()
+        view, policy = catalog.own_service(name), catalog.policy_in_force(name)
+        every = Counter(i.registration.version for i in view.instances) if view else {}
+        listed = Counter(i.registration.version for i in view.listed) if view else {}
+        shares = shares_of(view, policy, self._strategy)
+        subsets = [
+            s for route in policy.routes if route.match for s in subsets_of(route)
+        ]
+        matched = {
+            one.registration.version
+            for one in (view.listed if view and subsets else ())
+            if one.registration.version not in shares
+            and any(is_in(one.registration, subset) for subset in subsets)
+        }
+        rounds = self.last_minute.of_versions(name)
+        judged = self._traffic.comparisons.of(name)
+        release = catalog.release(name)
+        canary = canary_of(policy, release)
+        # The calls before a release do not count for it.
+        is_released = release is not None and release.phase is ReleasePhase.RUNNING
+        found = []
+        for version in sorted({*every, *rounds, *([canary] if canary else ())}):
+            own = rounds.get(version, [])
+            is_alone = bool(own) and len(rounds) == 1 and not is_released
+            verdict, reason, counts = judged.get(version) or (
+                Judgement(VersionVerdict.ALONE, ALONE_REASON, _total(own))
+                if is_alone
+                else Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
+            )
+            found.append(
+                VersionTraffic(
+                    version,
+                    listed.get(version, 0),
+                    every.get(version, 0),
+                    shares.get(version, 0.0),
+                    summed(own, now_ms),
+                    counts.calls,
+                    counts.errors,
+                    percentile_ms(counts.latencies, 0.95),
+                    verdict,
+                    reason,
+                    version in matched,
+                )
+            )
+        return found
+
+    def foremost(
+        self, name: str, versions: list[VersionTraffic], limit: int
+    ) -> list[VersionTraffic]:
+        """Keep the canary, worse versions with calls, and then the largest versions."""
+        if len(versions) <= limit:
+            return versions
+        canary = canary_of(
+            self._catalog.policy_in_force(name), self._catalog.release(name)
+        )
+
+        def rank(one: VersionTraffic) -> tuple[bool, bool, float, int]:
+            rate = one.traffic.calls_per_second if one.traffic else 0
+            is_worse = one.verdict is VersionVerdict.WORSE and rate > 0
+            return one.version == canary, is_worse, rate, one.listed
+
+        return sorted(nlargest(limit, versions, rank), key=lambda one: one.version)
+
+    def _canary(self, name: str) -> Canary | None:
+        policy, release = (
+            self._catalog.policy_in_force(name),
+            self._catalog.release(name),
+        )
+        version, split = canary_of(policy, release), split_of(policy)
+        if version is None or split is None:
+            return None
+        pct = split.pcts.get(version, 0.0)
+        if release is None:
+            return Canary(version, ReleasePhase.RUNNING, pct, None, None)
+        age_s = max(0, self._clock.wall_ms() - release.step_ms) / 1000
+        return Canary(version, release.phase, pct, time_of(release.step_ms), age_s)
+
+
+def _total(rounds: list[Counted]) -> VersionCounts:
+    total = VersionCounts("")
+    for _, counts in rounds:
+        total.calls += counts.calls
+        total.errors += counts.errors
+        add_latencies(total.latencies, counts.latencies)
+    return total

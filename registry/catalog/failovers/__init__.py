@@ -1,0 +1,1 @@
+"""What the catalog stores about failovers to other datacenters. Pure."""

@@ -1,0 +1,201 @@
+"""Begins, updates and ends failovers after each command. Pure.
+
+The rules are in ``failovers``.
+"""
+
+from collections.abc import Iterable
+
+from registry.catalog import event_log
+from registry.catalog.causes import cause_texts
+from registry.catalog.commands import InstanceKey, Key
+from registry.catalog.failovers.failovers import (
+    AT_HOME,
+    FAILED_OVER,
+    Failover,
+    StoredFailover,
+    copies_at,
+    free_addresses,
+)
+from registry.catalog.instances.name_claims import barred_by
+from registry.catalog.records import When
+from registry.catalog.state import State
+from registry.model import ServiceId, ServiceName, Status
+from registry.names.remote_names import plain_name, remote_name
+
+# The lengths of a state's lists of changes before a command.
+Marks = tuple[int, int, int]
+
+
+def marks_of(state: State) -> Marks:
+    """Return what ``follow`` needs to tell the changes of the next command."""
+    return (
+        len(state.changed),
+        len(state.changed_separately),
+        len(state.changed_policies),
+    )
+
+
+def follow(state: State, marks: Marks, when: When) -> None:
+    """Make the failovers fit what a command has changed."""
+    failovers = state.failovers
+    changed: dict[ServiceName, list[InstanceKey]] = {}
+    for key in (*state.changed[marks[0] :], *state.changed_separately[marks[1] :]):
+        changed.setdefault(plain_name(key[0]), []).append(key)
+    policies = state.changed_policies[marks[2] :]
+    if not (changed or policies or failovers.is_relinked):
+        return
+    if failovers.barren:
+        _revise_barren(state, changed)
+    names = {*changed, *policies}
+    if failovers.is_relinked:
+        failovers.is_relinked = False
+        names.update(map(ServiceName, failovers.sources))
+    doubtful = {one for name in names for one in failovers.spelled(name)}
+    for name in sorted(doubtful.union(filter(failovers.entries.__contains__, names))):
+        former = failovers.entries.get(name)
+        if former is not None:
+            _update(state, former, changed.get(name, ()), when)
+            if name in policies:
+                _announce(state, former, former.addresses, when.index)
+        there = _datacenter_for(state, name, former)
+        if there != (former.datacenter if former else ""):
+            _switch(state, name, there, when)
+
+
+def follow_claims(state: State) -> None:
+    """After an entry, announce the stand-ins whose bars it may have changed."""
+    claims, failovers = state.claims, state.failovers
+    names: set[ServiceName] = set()
+    for lower in claims.changed if failovers.entries else ():
+        names.update(failovers.spelled(lower), claims.of_copies.get(lower, ()))
+    claims.changed.clear()
+    for failover in filter(None, map(failovers.entries.get, sorted(names))):
+        failover.forget_all()
+        index = state.index if state.rules.index_follows_bars else None
+        _announce(state, failover, failover.addresses, index)
+
+
+def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
+    """Add a failover, and derive its stand-ins. No listener is told."""
+    failover = Failover(name, stored, state.claims, state.syncs.records)
+    state.failovers.entries[name] = failover
+    own, source = state.services.get(name), state.services.get(failover.source)
+    if source is None:
+        raise ValueError("a snapshot holds a failover without its copies")
+    failover.addresses.update(free_addresses(source, own))
+    if own is None:
+        state.names.add(name)
+    return failover
+
+
+def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> str:
+    """Return where a service must fail over to; empty: nowhere."""
+    own, failovers = state.services.get(name), state.failovers
+    if (own is not None and own.lists_any) or _has_listing_spelling(state, name):
+        return ""
+    for there in failovers.datacenters_for(name):
+        if now is not None and there == now.datacenter:
+            if now.addresses:
+                return there
+            continue
+        source = state.services.get(remote_name(name, there))
+        if source and source.healthy and source.name not in failovers.barren:
+            if any(free_addresses(source, own)):
+                return there
+            failovers.barren.add(source.name)
+    return ""
+
+
+def _has_listing_spelling(state: State, name: ServiceName) -> bool:
+    """A token without the right to a name must not be able to stop its failover."""
+    services = map(state.services.get, state.claims.spellings_of(name))
+    return any(
+        not barred_by(one.registration)
+        for service in services
+        if service is not None and service.lists_any
+        for one in service.every()
+    )
+
+
+def _is_free(state: State, source_name: ServiceName, here: Key) -> bool:
+    """True if a remote service has a stand-in at an address of the plain one."""
+    source = state.services.get(source_name)
+    speaker = source.shown.get((source_name, here[1], here[2])) if source else None
+    is_healthy = speaker is not None and speaker.status is Status.HEALTHY
+    return is_healthy and here not in state.slots
+
+
+def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) -> None:
+    """Without this cache, each change would search two services at equal addresses."""
+    barren = state.failovers.barren
+    for name, keys in changed.items():
+        for source in barren.intersection(
+            state.failovers.sources.get(name.lower(), ())
+        ):
+            plain = plain_name(source)
+            if any(_is_free(state, source, (plain, key[1], key[2])) for key in keys):
+                barren.remove(source)
+
+
+def _update(
+    state: State, failover: Failover, keys: Iterable[InstanceKey], when: When
+) -> None:
+    """Follow changes of the service's own instances, and of the copies."""
+    name, addresses = failover.empty.name, failover.addresses
+    # Each changed address, and whether it has had a stand-in.
+    had: dict[Key, bool] = {}
+    for key in keys:
+        if key[0] not in (name, failover.source):
+            continue
+        here = (name, key[1], key[2])
+        was = had.setdefault(here, here in addresses)
+        now = _is_free(state, failover.source, here)
+        (addresses.add if now else addresses.discard)(here)
+        if key[0] == name:
+            _announce(state, failover, (here,) if was != now else (), when.index)
+        elif len(key) == 4:  # All copies are separate.
+            failover.forget(key[3])
+            if was or now:
+                state.changed.append(here)
+                state.changed_separately.append((*here, key[3]))
+                _touch(state, failover, when.index)
+
+
+def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
+    """End the failover of a service, begin one, or both."""
+    if (former := state.failovers.entries.pop(name, None)) is not None:
+        _announce(state, former, former.addresses, when.index)
+        if name not in state.services:
+            state.names.remove(name)
+            state.removal_index = when.index
+    if there:
+        since_ms = former.since_ms if former else when.at_ms
+        begun = load(state, name, StoredFailover(there, since_ms, when.index))
+        _announce(state, begun, begun.addresses, when.index)
+        cause = cause_texts.failed_over(there)
+    else:
+        assert former is not None
+        cause = cause_texts.failover_ended(former.datacenter)
+    before, after = (FAILED_OVER if one else AT_HOME for one in (former, there))
+    line = state.history.note((name, "", 0), ServiceId(""), when, before, after, cause)
+    state.events.add(event_log.FAILOVER, name, line)
+
+
+def _announce(
+    state: State, failover: Failover, addresses: Iterable[Key], index: int | None
+) -> None:
+    """Have the listeners told that all stand-ins at some addresses have changed."""
+    source = state.services.get(failover.source)
+    for key in sorted(addresses):
+        state.changed.append(key)
+        for copy in copies_at(source, key) if source else ():
+            state.changed_separately.append((*key, copy.registration.service_id))
+    _touch(state, failover, index)
+
+
+def _touch(state: State, failover: Failover, index: int | None) -> None:
+    """Drop the service's view. Without an ``index``, the service keeps its own."""
+    for service in (failover.empty, state.services.get(failover.empty.name)):
+        if service is not None:
+            service.index = service.index if index is None else index
+            service.view = None

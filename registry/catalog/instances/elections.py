@@ -1,0 +1,141 @@
+"""Which instance of a service leads, as readers see it. Pure; schema 12.
+
+The lock ``leader:SERVICE`` decides that (see ``registry.locks``). The catalog only
+shows its holder, with the tag ``leader``.
+
+1. A service holds elections from its first leader on. That ends when it has neither a
+   leader nor an instance, or when an operator dismisses the missing leader. If the
+   service is down then, the record of its outage keeps the election for its return.
+2. Meanwhile only the leader has the tag. Instances that registered with it lose it.
+3. An election claims the DNS name of the tag, and no other name. The token of its
+   leader may be barred from that name, as if it had registered the tag.
+4. The leader speaks for its address, so that lists and events show the tag.
+5. Since schema 13, a lead ends when its id registers at another address. The holder
+   may still work at the former one, and the process at the new one has no lock.
+"""
+
+from enum import StrEnum, auto
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.catalog.instances.name_claims import Claim, NameClaims, barred_by
+from registry.model import Bar, Registration, ServiceId, ServiceName
+
+LEADER = "leader"
+# In a service's history: whether it has a leader.
+ELECTED, VACANT = "leader:elected", "leader:none"
+
+
+class LockEnd(StrEnum):
+    """Why a holder has lost its lock. The words are a stored format."""
+
+    RELEASED = auto()
+    NOT_RENEWED = auto()
+    # Its instance has failed, was drained or cut off, or has left.
+    NOT_LISTED = auto()
+    BROKEN = auto()
+    RESTORED = auto()
+
+
+class Election(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """The leader of a service, or its last one."""
+
+    service_id: ServiceId
+    address: str
+    # Wall time at which the lead began or ended, for people; 0: not known.
+    since_ms: int
+    # The bar on the DNS name of the tag, if any. It lasts until the next grant.
+    bars: tuple[Bar, ...] = ()
+    # None while that registration leads.
+    end: LockEnd | None = None
+
+    def is_led_by(self, ids: tuple[str, ...]) -> bool:
+        """True if one of these registrations leads."""
+        return self.end is None and self.service_id in ids
+
+    def shown(self, registration: Registration, ids: tuple[str, ...]) -> Registration:
+        """Return what readers see of the instance with these registrations."""
+        tags = without_leader_tag(registration.tags)
+        if self.is_led_by(ids):
+            bars = tuple(dict.fromkeys((*registration.bars, *self.bars)))
+            return replace(registration, tags=(*tags, LEADER), bars=bars)
+        is_same = len(tags) == len(registration.tags)
+        return registration if is_same else replace(registration, tags=tags)
+
+
+class Elections:
+    """The elections by service. Invariant: ``claims`` counts each one without a bar."""
+
+    def __init__(self, claims: NameClaims) -> None:
+        self._claims = claims
+        self.entries: dict[ServiceName, Election] = {}
+
+    def bars_of(
+        self, leader: Registration, rights: tuple[str, ...] | None
+    ) -> tuple[Bar, ...]:
+        """Return the bars of a new lead. ``rights`` are as in ``Register``."""
+        name, bars = leader.name, leader.bars
+        if rights is not None:
+            bars += self._claims.bars(claimant(name), rights)
+        senior = barred_by(claimant(name, bars), LEADER)
+        return (Bar(name, LEADER, ServiceName(senior)),) if senior else ()
+
+    def may_have_own_tags(self, name: ServiceName) -> bool:
+        """False if no instance of a service without an election has the tag."""
+        return self._claims.is_registered(name, LEADER) or name in self._claims.barred
+
+    def is_vacant(self, name: ServiceName) -> bool:
+        """True if a service holds elections, and has no leader."""
+        election = self.entries.get(name)
+        return election is not None and election.end is not None
+
+    def put(self, name: ServiceName, election: Election, position: int) -> None:
+        """Add or replace an election. ``position`` is as in ``NameClaims``."""
+        self._claims.add_claims(_claims_of(name, election), position)
+        if (former := self.entries.get(name)) is not None:
+            self._claims.remove_claims(_claims_of(name, former), position)
+        self.entries[name] = election
+
+    def drop(self, name: ServiceName, position: int) -> None:
+        """Remove an election that exists."""
+        self._claims.remove_claims(_claims_of(name, self.entries.pop(name)), position)
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for _ in range(min(count, len(self.entries))):
+            self.entries.popitem()
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+
+def _claims_of(name: ServiceName, election: Election) -> tuple[Claim, ...]:
+    return () if election.bars else ((name, LEADER),)
+
+
+def without_leader_tag(tags: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the tags that an election leaves alone."""
+    return tuple([tag for tag in tags if not is_leader_tag(tag)])
+
+
+def is_leader_tag(tag: str) -> bool:
+    """Consul's API and DNS ignore the letter case of tags."""
+    return tag.lower() == LEADER
+
+
+def claimant(name: ServiceName, bars: tuple[Bar, ...] = ()) -> Registration:
+    """Return a registration that needs the same rights to names as an election."""
+    return Registration(
+        name,
+        "",
+        0,
+        tags=(LEADER,),
+        service_id=ServiceId(""),
+        generation=0,
+        registered_at_ms=0,
+        ttl_seconds=0.0,
+        bars=bars,
+    )

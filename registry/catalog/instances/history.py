@@ -1,0 +1,133 @@
+"""The history of each service: the last transitions of its instances. Pure.
+
+It is the same on every replica. The oldest transitions are dropped, of each service and
+of all together. A history outlives its service, so that it can explain an empty list.
+
+``before`` and ``after`` show what a transition is about: a status is written as it is,
+a breaker's state as ``breaker:open``, a service's policy as ``policy:set``, and its
+election as ``leader:elected``. The last two belong to the whole service, so their id
+and host are empty. Readers take the last line of an address for its status.
+"""
+
+from collections.abc import Container, Iterable
+from heapq import nlargest
+from itertools import islice
+
+from registry.catalog.commands import Key
+from registry.catalog.records import When
+from registry.model import ServiceId, ServiceName, Transition
+from registry.names.remote_names import is_among
+
+# How many numbers are tried one by one to find the oldest transition. Services that
+# change all the time may have dropped millions of numbers in between.
+MAX_TRIES = 64
+
+
+class History:
+    """Transitions by service, and in the order in which they happened.
+
+    Invariant: ``entries`` holds exactly what the services' lists hold, oldest first;
+    a service without transitions has no list.
+    """
+
+    def __init__(self, *, max_in_all: int, max_of_service: int) -> None:
+        self.max_in_all = max_in_all
+        self.max_of_service = max_of_service
+        # By number. Newer ones have higher numbers.
+        self.entries: dict[int, tuple[ServiceName, Transition]] = {}
+        self._by_service: dict[ServiceName, list[int]] = {}
+        self._next = 0
+        # No transition has a lower number. The dict could tell its first key, too, but
+        # gets slower at that as first ones are removed.
+        self._oldest = 0
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+    def add(self, name: ServiceName, transition: Transition) -> None:
+        """Add the newest transition, and drop the oldest one if there are too many."""
+        self.add_all(((name, transition),))
+
+    def add_all(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
+        """Add transitions with their services, one after the other."""
+        entries, by_service, number = self.entries, self._by_service, self._next
+        max_in_all, max_of_service = self.max_in_all, self.max_of_service
+        for entry in added:
+            entries[number] = entry
+            numbers = by_service.get(entry[0])
+            if numbers is None:
+                by_service[entry[0]] = [number]
+            else:
+                numbers.append(number)
+                if len(numbers) > max_of_service:
+                    del entries[numbers.pop(0)]
+            if len(entries) > max_in_all:
+                self._drop_oldest()
+            number += 1
+        self._next = number
+
+    def note(
+        self,
+        key: Key,
+        service_id: ServiceId,
+        when: When,
+        before: str,
+        after: str,
+        cause: str,
+    ) -> Transition:
+        """Add a transition of an instance, and return it."""
+        name, host, port = key
+        position, at_ms = when.position, when.at_ms
+        transition = Transition(
+            position, at_ms, service_id, host, port, before, after, cause
+        )
+        self.add(name, transition)
+        return transition
+
+    def _drop_oldest(self) -> None:
+        entries = self.entries
+        tries = MAX_TRIES
+        while self._oldest not in entries:
+            tries -= 1
+            self._oldest = self._oldest + 1 if tries else next(iter(entries))
+        name, _transition = self.entries.pop(self._oldest)
+        numbers = self._by_service[name]
+        del numbers[0]
+        if not numbers:
+            del self._by_service[name]
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for entries in (self.entries, self._by_service):
+            for _ in range(min(count, len(entries))):
+                entries.popitem()
+
+    def of(self, name: ServiceName) -> tuple[Transition, ...]:
+        """Return a service's transitions, oldest first."""
+        numbers = self._by_service.get(name, ())
+        return tuple([self.entries[number][1] for number in numbers])
+
+    def latest(
+        self,
+        count: int,
+        names: Iterable[ServiceName] | None = None,
+        datacenters: Container[str] = (),
+    ) -> list[tuple[ServiceName, Transition]]:
+        """Return the last transitions with their services, newest first.
+
+        ``names``: of these services only. Otherwise of ours, and those of
+        ``datacenters``.
+        """
+        if names is None:
+            lines = reversed(self.entries.values())
+            return list(
+                islice((x for x in lines if is_among(x[0], datacenters)), count)
+            )
+        numbers = (
+            number for name in names for number in self._by_service.get(name, ())
+        )
+        return [self.entries[number] for number in nlargest(count, numbers)]
+
+    def names(self) -> tuple[ServiceName, ...]:
+        """Return the names of all services that have a history."""
+        return tuple(self._by_service)

@@ -1,0 +1,192 @@
+"""Machines: their records, and the instances that these take off the lists. Pure.
+
+A record of a machine is a separate registration of no service. So it has checks,
+results and a maintenance by the same commands as an instance has, and the leader probes
+it in the same way. It never expires, and leaves no tombstone and no history.
+
+    name         NO_SERVICE
+    machine      the machine's name, then its addresses
+    host         its main address, at which its checks aim by default
+    tags         the services that its writer may register: names, or prefixes with `*`
+    service_id   follows from the machine's name and those services: see ``record_id``
+
+So a machine has one record for each set of rights, and no writer reaches further than
+its own. While a record is not healthy, it takes each instance of those services off the
+lists whose ``machine``, or else whose host, is one of the record's names.
+"""
+
+import hashlib
+from collections.abc import Iterable
+from functools import lru_cache
+
+from registry.catalog.causes import cause_texts
+from registry.catalog.commands import InstanceKey
+from registry.catalog.indexes import host_value
+from registry.catalog.records import Slot, instance_key
+from registry.model import Instance, Registration, ServiceId, Status
+
+# No id of an instance has a slash.
+RECORD_PREFIX = "machine/"
+_DIGEST_CHARS = 24
+
+
+def record_id(name: str, services: Iterable[str]) -> ServiceId:
+    """Return the id of the record of a writer that may register these services."""
+    return _record_id(name, tuple(services))
+
+
+# One request for a node asks for the id several times.
+@lru_cache(1_024)
+def _record_id(name: str, services: tuple[str, ...]) -> ServiceId:
+    text = "\n".join((host_value(name), *sorted(services)))
+    digest = hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()
+    return ServiceId(RECORD_PREFIX + digest[:_DIGEST_CHARS])
+
+
+def names_of(registration: Registration) -> Iterable[str]:
+    """Return the names and addresses of a registration's machine, for comparing."""
+    return dict.fromkeys(map(host_value, registration.machine or (registration.host,)))
+
+
+def site_of(registration: Registration) -> str:
+    """Return the host of an instance, or the machine of its sync if it runs there."""
+    is_local = registration.copy is not None and registration.machine
+    return registration.machine[0] if is_local else registration.host
+
+
+def reach_of(record: Instance) -> Iterable[str]:
+    """Return the names of the machines whose instances show something of a record.
+
+    A mere description is shown under its own name only. So thousands of machines may
+    give one address, and a write to one of them does not concern the others.
+    """
+    if record.results or record.status is not Status.HEALTHY:
+        return names_of(record.registration)
+    return (host_value(record.registration.machine[0]),)
+
+
+def matches(patterns: Iterable[str], service: str) -> bool:
+    """True if the patterns cover a service, or all that another pattern covers."""
+    return any(
+        service == pattern or (pattern[-1:] == "*" and service.startswith(pattern[:-1]))
+        for pattern in patterns
+    )
+
+
+class _KeysByName:
+    """Keys under the names of machines. A name without keys has no entry."""
+
+    __slots__ = ("entries",)
+
+    def __init__(self) -> None:
+        self.entries: dict[str, dict[InstanceKey, None]] = {}
+
+    def of(self, names: Iterable[str]) -> list[InstanceKey]:
+        """Return each key once, sorted: the order of the entries is not replicated."""
+        return sorted({key for name in names for key in self.entries.get(name, ())})
+
+    def add(self, registration: Registration, names: Iterable[str] = ()) -> None:
+        """``names`` are some of its names; by default all."""
+        key = instance_key(registration)
+        for name in names or names_of(registration):
+            self.entries.setdefault(name, {})[key] = None
+
+    def remove(self, registration: Registration) -> None:
+        key = instance_key(registration)
+        for name in names_of(registration):
+            keys = self.entries.get(name, {})
+            keys.pop(key, None)
+            if not keys:
+                self.entries.pop(name, None)
+
+
+class Machines:
+    """The records of all machines.
+
+    Invariant: snapshots hold ``slots``, and the rest is derived (I8).
+    """
+
+    __slots__ = ("blocking", "guests", "reaching", "records", "shown", "slots")
+
+    def __init__(self) -> None:
+        self.slots: dict[InstanceKey, Slot] = {}
+        self.shown: dict[InstanceKey, Instance] = {}
+        self.records = _KeysByName()
+        # The same records, under the names of ``reach_of`` only.
+        self.reaching = _KeysByName()
+        # The records that are not healthy.
+        self.blocking = _KeysByName()
+        # The instances that name their machine. The others are found by their host.
+        self.guests = _KeysByName()
+
+    def __len__(self) -> int:
+        return len(self.slots) + len(self.guests.entries)
+
+    def put(self, slot: Slot, record: Instance) -> Instance | None:
+        """Add or replace a record; return the replaced one."""
+        key = slot.instance_key
+        former = self.shown.get(key)
+        self._unlist(former)
+        self.slots[key], self.shown[key] = slot, record
+        self.records.add(record.registration)
+        self.reaching.add(record.registration, reach_of(record))
+        if record.status is not Status.HEALTHY:
+            self.blocking.add(record.registration)
+        return former
+
+    def remove(self, key: InstanceKey) -> Instance:
+        """Remove a record, and return it."""
+        del self.slots[key]
+        former = self.shown.pop(key)
+        self._unlist(former)
+        return former
+
+    def _unlist(self, record: Instance | None) -> None:
+        if record is not None:
+            self.records.remove(record.registration)
+            self.reaching.remove(record.registration)
+            self.blocking.remove(record.registration)
+
+    def follow(self, former: Instance | None, instance: Instance | None) -> None:
+        """Update ``guests`` after a change of an instance; None: it is not there."""
+        if former is not None and former.registration.machine:
+            self.guests.remove(former.registration)
+        if instance is not None and instance.registration.machine:
+            self.guests.add(instance.registration)
+
+    def over(self, registration: Registration) -> list[Instance]:
+        """Return the records that apply to a registration's instance."""
+        return self._covering(self.reaching, registration)
+
+    def verdict(
+        self, registration: Registration, status: Status
+    ) -> tuple[Status, str, int] | None:
+        """Return the status, cause and time that an instance gets from its machine.
+
+        ``status`` is the instance's own. A maintenance outranks its failure, but a
+        failure of the machine does not. None: the instance keeps its status.
+        """
+        for record in sorted(
+            self._covering(self.blocking, registration),
+            key=lambda record: record.status is not Status.DRAINING,
+        ):
+            if status is Status.HEALTHY or record.status is Status.DRAINING:
+                name = record.registration.machine[0]
+                cause = cause_texts.of_machine(name, record.cause)
+                return record.status, cause, record.since_ms
+        return None
+
+    def _covering(self, keys: _KeysByName, guest: Registration) -> list[Instance]:
+        if guest.datacenter:  # Its address may be that of one of our machines.
+            return []
+        found = [self.shown[key] for key in keys.of(names_of(guest))]
+        return [
+            record for record in found if matches(record.registration.tags, guest.name)
+        ]
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries of a state that is no longer used."""
+        for _ in range(min(count, len(self.slots))):
+            self.remove(next(reversed(self.slots)))
+        for _ in range(min(count, len(self.guests.entries))):
+            self.guests.entries.popitem()

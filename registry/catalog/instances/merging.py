@@ -1,0 +1,124 @@
+"""One address is one instance, in however many spellings it was registered. Pure.
+
+Before schema 6 the catalog compared texts: ``fd00::a`` and ``fd00:0::a`` were two
+instances of a service, and got twice the calls. Since then only canonical hosts are
+added. What was there before is moved by the log (``Respell``).
+
+Nothing that was acknowledged is lost when two instances merge:
+
+- All registrations stand behind the one instance, with their ids and leases. Beyond the
+  limit, those that have expired end first, then the oldest, as if displaced.
+- It is listed if one of the two was, and gets the status and the breaker of that one.
+- What an operator ordered for one spelling holds for the address: a drain, a breaker
+  that was forced open or closed.
+"""
+
+from msgspec.structs import replace
+
+from registry.catalog.causes.cause_texts import SPELLINGS_MERGED, respelled
+from registry.catalog.commands import Key
+from registry.catalog.interning import shared_host
+from registry.catalog.records import Slot, When
+from registry.catalog.state import State
+from registry.model import CUT_OFF, Breaker, BreakerState, ServiceId, Status
+from registry.names.addresses import canonical_host
+
+_FORCED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
+
+
+def canonical(key: Key) -> Key:
+    """Return the key with the canonical text of its host."""
+    name, host, port = key
+    meant = canonical_host(host)
+    return key if meant == host else (name, shared_host(meant), port)
+
+
+def respell(state: State, key: Key, when: When) -> bool:
+    """Move an instance and its drain to their canonical key.
+
+    Returns False if there is nothing to move. Separate registrations never move: they
+    have always been stored under canonical hosts.
+    """
+    target = canonical(key)
+    slot = state.slots.get(key)
+    if target == key or (slot is None and key not in state.drains):
+        return False
+    _move_drain(state, key, target)
+    if slot is not None:
+        # First, so that the service does not disappear.
+        merged = _merged(state, slot, target, when)
+        state.show(merged, when)
+        state.take_away(slot, slot.ids[-1], when, respelled(target[1]))
+        if len(state.slots_at(target)) > 1:  # The others get the drain and breaker.
+            state.refresh(target, when)
+    else:
+        state.changed.append(key)
+        state.refresh(target, when)
+    return True
+
+
+def _move_drain(state: State, key: Key, target: Key) -> None:
+    """If both keys have a drain, the newer drain stays."""
+    drain, other = state.drains.pop(key, None), state.drains.get(target)
+    if drain is not None and (other is None or other.position < drain.position):
+        state.drains[target] = drain
+
+
+def _merged(state: State, slot: Slot, target: Key, when: When) -> Slot:
+    """Return the instance at ``target`` after ``slot`` has joined it.
+
+    Sets its leases and its breaker.
+    """
+    for service_id in slot.ids:
+        lease = state.leases[service_id]
+        moved = replace(lease.registration, host=target[1])
+        state.leases[service_id] = replace(lease, registration=moved)
+    other = state.slot(target)
+    better = slot
+    if other is not None:
+        better = max(slot, other, key=lambda each: _rank(state, each))
+    _move_breaker(state, slot.key, target, better.key, when)
+    ids = slot.ids if other is None else _joined(state, slot, other, when)
+    return Slot(target, ids, better.status, better.cause, better.since_ms)
+
+
+def _rank(state: State, slot: Slot) -> tuple[bool, bool, int]:
+    """The instance that clients are sent to comes first, then the newest."""
+    breaker = state.breakers.get(slot.key)
+    is_cut_off = breaker is not None and breaker.state in CUT_OFF
+    newest = state.leases[slot.ids[-1]].registration.generation
+    return slot.status is Status.HEALTHY, not is_cut_off, newest
+
+
+def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceId, ...]:
+    """Return all their registrations, after ending those that are too many."""
+
+    def generation(service_id: ServiceId) -> int:
+        return state.leases[service_id].registration.generation
+
+    def worth(service_id: ServiceId) -> tuple[bool, int]:
+        return not state.leases[service_id].expired, generation(service_id)
+
+    ids = sorted((*slot.ids, *other.ids), key=worth)
+    max_ids = state.limits.registrations_per_instance
+    for service_id in ids[:-max_ids]:
+        status = slot.status if service_id in slot.ids else other.status
+        state.displace(service_id, status, when)
+    return tuple(sorted(ids[-max_ids:], key=generation))
+
+
+def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) -> None:
+    """Give ``target`` the breaker of the better instance, unless one is forced."""
+    found = [b for b in map(state.breakers.get, (key, target)) if b is not None]
+    if not found:
+        return
+    forced = [breaker for breaker in found if breaker.state in _FORCED]
+    breaker = state.breakers.get(better)
+    if forced:
+        breaker = max(forced, key=lambda each: each.epoch)
+    if breaker is None:
+        # Its new epoch makes messages about the other one's breaker stale.
+        breaker = Breaker(
+            BreakerState.CLOSED, SPELLINGS_MERGED, when.at_ms, when.position
+        )
+    state.breakers.put(target, breaker)

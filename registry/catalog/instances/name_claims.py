@@ -1,0 +1,452 @@
+"""Which service had a name first, where one name can reach several. Pure; schema 12.
+
+Our own API tells all services apart, but other protocols do not:
+
+    spellings   DNS, Consul, Eureka and xDS ignore letter case: `Shop` is `shop`
+    DNS names   `primary.db` is a service of that name, or the tag `primary` of `db`
+    ports       to xDS, `shop:80` is a service of that name, or `shop`
+
+1. A registration claims the spelling of its service, and a DNS name for each tag. A
+   name with a dot is also claimed in DNS, and one that ends like a port in xDS. An
+   instance of Eureka also claims the spellings of its application and VIP addresses.
+2. Claims of different services on one name are rivals. The earlier claim is senior.
+   Claims from before schema 12 are all equally old.
+3. A registration whose token may not register a senior rival is *barred* from the name.
+   It does not get the claim, and readers of that name leave the registration out. The
+   bar is part of the registration, so it lasts until the client registers again.
+4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
+   tag that moves to another instance, would hand the name to the next service.
+5. The copies of another datacenter claim nothing. In a failover, they are barred from
+   each name that only a rival has here, as their token is not known. These bars are
+   derived, so they begin and end with the claims.
+"""
+
+import re
+from collections import Counter, OrderedDict
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from math import inf
+from typing import TypeVar
+
+import msgspec
+
+from registry.catalog.limits import Limits
+from registry.model import (
+    NO_SERVICE,
+    Bar,
+    InstanceDescription,
+    Registration,
+    ServiceName,
+)
+from registry.names.remote_names import is_remote, plain_name
+
+K = TypeVar("K")
+# A service's name, and either a tag in lower case, SPELLING, WHOLE or WITH_PORT.
+Claim = tuple[ServiceName, str]
+SPELLING = ""
+# The DNS name without a tag, and the name that ends like a port. No tag in lower case
+# is equal to these.
+WHOLE, WITH_PORT = "DNS", "PORT"
+PORT = re.compile(r":[0-9]{1,5}\Z")
+
+# Other tags cannot be part of a service's name.
+_PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
+# `_NAME._TAG`, as in RFC 2782.
+_SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
+_ANY_TAG = ("tcp", "udp")
+_CACHED = 1_024
+# The key of the annotation that holds what a client of Eureka has said, as JSON.
+EUREKA = "eureka"
+
+
+class _EurekaNames(msgspec.Struct):
+    """The part of that annotation with names. Commas separate several."""
+
+    app: str = ""
+    vip_address: str = ""
+    secure_vip_address: str = ""
+
+
+_decode_eureka = msgspec.json.Decoder(_EurekaNames).decode
+
+
+class NameClaims:
+    """All claims. A ``position`` of 0 stores nothing, as before schema 12.
+
+    Invariant: a claim is in ``counts`` with the number of its registrations, or with 0
+    exactly if it is in ``left``. ``since`` has only such claims. An election counts
+    like a registration there, but not in ``barred``.
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self.counts: dict[str, dict[str, int]] = {}
+        # The position at which a claim began, if it had a rival then.
+        self.since: dict[Claim, int] = {}
+        # The position at which the last registration of a claim left, oldest first.
+        # Beyond the limits, the oldest claims end early.
+        self.left: OrderedDict[Claim, int] = OrderedDict()
+        # The tags in ``left`` by service, in the same order. Each service has a limit,
+        # so that one with ever new tags does not push out the claims of others.
+        self._left_tags: dict[str, dict[str, None]] = {}
+        # The ``_readings`` of the claims in ``since``. Not every rivalry is mutual, so
+        # a new claim learns from these that it is not the first.
+        self._contested: Counter[tuple[str, str]] = Counter()
+        # The names in ``counts`` that have a capital letter, by their lower case.
+        self._capitalized: dict[str, set[ServiceName]] = {}
+        # How many registrations of each service have a bar, if any has.
+        self.barred: Counter[str] = Counter()
+        # For each of the ``_other_names``, how many copies of each service have it.
+        self.of_copies: dict[str, Counter[ServiceName]] = {}
+        # The names, in lower case, for which this entry may have changed the bars of
+        # stand-ins.
+        self.changed: set[str] = set()
+
+    def is_registered(self, name: str, tag: str) -> bool:
+        """True if a present registration has this claim."""
+        return bool(self.counts.get(name, {}).get(tag))
+
+    def seniors_of(self, name: str, tag: str = SPELLING) -> list[ServiceName]:
+        """Return the rivals that a new claim would have; none if the claim exists."""
+        if tag in self.counts.get(name, ()):
+            return []
+        rivals = self._rivals(ServiceName(name), tag)
+        return [claim[0] for claim in sorted(rivals, key=self._seniority)]
+
+    def is_free_for(self, name: str, tag: str) -> bool:
+        """True if stand-ins, which claim nothing, may answer to a claim's name."""
+        rivals = self._rivals(ServiceName(name), tag)
+        is_used = any(self.is_registered(*rival) for rival in rivals)
+        return not (is_used or self.seniors_of(name, tag))
+
+    def spellings_of(self, name: str) -> list[ServiceName]:
+        """Return the services with a registration that has this name in any case."""
+        claims = self._claims(name.lower(), SPELLING)
+        return [claim[0] for claim in claims if self.is_registered(*claim)]
+
+    def bars(self, new: Registration, rights: tuple[str, ...]) -> tuple[Bar, ...]:
+        """Return the bars of a registration whose token has these rights."""
+        found = []
+        for name, tag in _wanted_by(new):
+            is_new = tag not in self.counts.get(name, ())
+            since = inf if is_new else self.since.get((name, tag), 0)
+            if not since:
+                continue
+            seniors = [
+                rival
+                for rival in self._rivals(name, tag)
+                if self.since.get(rival, 0) < since and not covers(rights, rival[0])
+            ]
+            if seniors:
+                found.append(Bar(name, tag, min(seniors, key=self._seniority)[0]))
+        return tuple(found)
+
+    def stand_in_bars(
+        self, name: ServiceName, copy: Registration | None = None
+    ) -> tuple[Bar, ...]:
+        """Return the bars of one stand-in of a service, or those that all have.
+
+        DNS names with a dot have a stricter rule: ``is_free_for``.
+        """
+        words = _eureka_names(copy) if copy and copy.annotations else ""
+        return tuple(
+            Bar(*claim, seniors[0])
+            for claim in _wanted(name, (), words)
+            if claim[1] != WHOLE
+            and (seniors := self.seniors_of(*claim))
+            and name not in seniors
+        )
+
+    def would_compete(self, registration: Registration) -> bool:
+        """True if a registration would begin a claim that has a rival."""
+        return any(self.seniors_of(*claim) for claim in claims_of(registration))
+
+    def add(self, registration: Registration, position: int) -> None:
+        """Count the claims of a registration."""
+        if registration.bars:
+            self.barred[registration.name] += 1
+        if claims := claims_of(registration):
+            self.add_claims(claims, position)
+            return
+        for other in _other_names(registration):
+            services = self.of_copies.setdefault(other, Counter())
+            services[plain_name(registration.name)] += 1
+
+    def add_claims(self, claims: Iterable[Claim], position: int) -> None:
+        """Count claims, which need not be those of a registration."""
+        for name, tag in claims:
+            counts = self.counts.get(name) or self._open(name)
+            count = counts.get(tag)
+            if count is None:
+                is_contested = (name.lower(), tag) in self._contested
+                if position and (is_contested or self._rivals(name, tag)):
+                    self.note_later((name, tag), position)
+                if position and tag in (SPELLING, WITH_PORT):
+                    self.changed.add(name.lower())
+                count = 0
+            elif not count:
+                self._drop_left((name, tag))
+            counts[tag] = count + 1
+
+    def join(self, name: ServiceName, tags: tuple[str, ...]) -> bool:
+        """A quick ``add`` for a registration without annotations, whatever its rights.
+
+        Returns False and changes nothing, unless present registrations have all of its
+        claims, and had them before any rival.
+        """
+        counts, wanted = self.counts.get(name), _wanted(name, tags, "")
+        if counts is None:
+            return False
+        for claim in wanted:
+            if not counts.get(claim[1]) or (self.since and claim in self.since):
+                return False
+        for _, tag in wanted:
+            counts[tag] += 1
+        return True
+
+    def remove(self, registration: Registration, position: int) -> None:
+        """Take back the claims of a registration that was added."""
+        if registration.bars:
+            _count_down(self.barred, registration.name)
+        if claims := claims_of(registration):
+            self.remove_claims(claims, position)
+            return
+        for other in _other_names(registration):
+            _count_down(self.of_copies[other], plain_name(registration.name))
+            if not self.of_copies[other]:
+                del self.of_copies[other]
+
+    def remove_claims(self, claims: Iterable[Claim], position: int) -> None:
+        """Take back claims that were added."""
+        for claim in claims:
+            name, tag = claim
+            counts = self.counts[name]
+            counts[tag] -= 1
+            if counts[tag]:
+                continue
+            if not position:
+                self._end(claim)
+                continue
+            self._note_left(claim, position)
+            left_tags = self._left_tags.get(name, {})
+            if len(left_tags) > self._limits.left_tags_of_service:
+                self._end((name, next(iter(left_tags))))
+            if len(self.left) > self._limits.left_claims:
+                self._end(next(iter(self.left)))
+
+    def oldest(self) -> int:
+        """Return the position of the oldest claim without a registration; 0: none."""
+        return next(iter(self.left.values()), 0)
+
+    def forget_before(self, position: int, count: int) -> None:
+        """End up to ``count`` claims that have had no registration since then."""
+        for _ in range(count):
+            if not 0 < self.oldest() < position:
+                return
+            self._end(next(iter(self.left)))
+
+    def load_left(self, claim: Claim, position: int) -> None:
+        """Add a snapshot's entry of ``left``, after all leases. Raises ValueError."""
+        name, tag = claim
+        counts = self.counts.get(name) or self._open(name)
+        if tag in counts:
+            raise ValueError(f"a snapshot holds a claim on the name {name} twice")
+        counts[tag] = 0
+        self._note_left(claim, position)
+
+    def note_later(self, claim: Claim, position: int) -> None:
+        """Add an entry of ``since``."""
+        self.since[claim] = position
+        self._contested.update(_readings(*claim))
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        derived = (self._left_tags, self._contested, self._capitalized, self.barred)
+        for entries in (self.counts, self.since, self.left, self.of_copies, *derived):
+            for _ in range(min(count, len(entries))):
+                entries.popitem()
+
+    def __len__(self) -> int:
+        return len(self.counts) + len(self.since) + len(self.left)
+
+    def _open(self, name: ServiceName) -> dict[str, int]:
+        if (lower := name.lower()) != name:
+            self._capitalized.setdefault(lower, set()).add(name)
+        counts = self.counts[name] = {}
+        return counts
+
+    def _note_left(self, claim: Claim, position: int) -> None:
+        name, tag = claim
+        self.left[claim] = position
+        if tag not in (SPELLING, WHOLE, WITH_PORT):
+            self._left_tags.setdefault(name, {})[tag] = None
+
+    def _drop_left(self, claim: Claim) -> None:
+        name, tag = claim
+        self.left.pop(claim, None)
+        if tag in (tags := self._left_tags.get(name, {})):
+            del tags[tag]
+            if not tags:
+                del self._left_tags[name]
+
+    def _end(self, claim: Claim) -> None:
+        name, tag = claim
+        self._drop_left(claim)
+        if tag in (SPELLING, WITH_PORT):
+            self.changed.add(name.lower())
+        if self.since.pop(claim, 0):
+            for reading in _readings(name, tag):
+                _count_down(self._contested, reading)
+        del self.counts[name][tag]
+        if not self.counts[name]:
+            del self.counts[name]
+            if (lower := name.lower()) != name:
+                self._capitalized[lower].remove(name)
+                if not self._capitalized[lower]:
+                    del self._capitalized[lower]
+
+    def _seniority(self, claim: Claim) -> tuple[int, Claim]:
+        return self.since.get(claim, 0), claim
+
+    def _claims(self, lower: str, tag: str) -> list[Claim]:
+        names = (ServiceName(lower), *self._capitalized.get(lower, ()))
+        return [(name, tag) for name in names if tag in self.counts.get(name, ())]
+
+    def _rivals(self, name: ServiceName, tag: str) -> list[Claim]:
+        """Return the claims of other services on the same name, in no certain order."""
+        found = (self._claims(*reading) for reading in _readings(name, tag))
+        return [claim for claims in found for claim in claims if claim[0] != name]
+
+
+def _count_down(counter: Counter[K], key: K) -> None:
+    counter[key] -= 1
+    if not counter[key]:
+        del counter[key]
+
+
+def dns_name(name: str, tag: str) -> str:
+    """Return the name of a claim in front of ``.service``."""
+    return name.lower() if tag == WHOLE else f"{tag}.{name.lower()}"
+
+
+def possible_rivals(name: str, tag: str) -> list[str]:
+    """Return the services, in lower case, that can have a rival of this claim."""
+    return [reading[0] for reading in _readings(name, tag)]
+
+
+def _readings(name: str, tag: str) -> list[tuple[str, str]]:
+    """Return the claims that would be rivals of this one, with names in lower case."""
+    lower = name.lower()
+    if tag == SPELLING:
+        return [(lower, SPELLING)]
+    if tag == WITH_PORT:
+        return [(PORT.sub("", lower), SPELLING)] if PORT.search(lower) else []
+    dotted = dns_name(name, tag)
+    found, cut = [(dotted, WHOLE)], 0
+    while (cut := dotted.find(".", cut + 1)) > 0:
+        found.append((dotted[cut + 1 :], dotted[:cut]))
+    if srv := _SRV_NAME.fullmatch(dotted):
+        found.append((srv[1], SPELLING if srv[2] in _ANY_TAG else srv[2]))
+    # Among spellings of one name, the claim on the spelling decides.
+    return [reading for reading in found if reading[0] != lower]
+
+
+def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
+    words = _eureka_names(described) if described.annotations else ""
+    return _wanted(described.name, described.tags, words)
+
+
+def _other_names(copy: Registration) -> set[str]:
+    """Return the names, beside its own, whose claims can bar a remote copy."""
+    if not is_remote(copy.name):
+        return set()
+    name = plain_name(copy.name).lower()
+    words = _eureka_names(copy).split(",") if copy.annotations else ()
+    found = {word.strip().lower() for word in words if word.isascii()}
+    return {PORT.sub("", name), *found} - {name, ""}
+
+
+def _eureka_names(described: InstanceDescription) -> str:
+    """Eureka's clients also find an instance by its application and its VIPs."""
+    words = ""
+    for key, value in described.annotations:
+        if key == EUREKA:
+            try:
+                said = _decode_eureka(value)
+            except msgspec.DecodeError:
+                continue
+            words = f"{said.app},{said.vip_address},{said.secure_vip_address}"
+    return words
+
+
+@lru_cache(_CACHED)
+def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim, ...]:
+    if name == NO_SERVICE or is_remote(name):
+        return ()
+    own = [SPELLING, WHOLE] if "." in name else [SPELLING]
+    own += [WITH_PORT] if PORT.search(name) else []
+    own += [tag.lower() for tag in tags if _PLAIN_TAG.fullmatch(tag)]
+    # Only ASCII can be a rival, and its lower case is the same in every Python (I1).
+    others = (word.strip().lower() for word in words.split(",") if word.isascii())
+    claims = [(name, tag) for tag in own]
+    claims += [(ServiceName(other), SPELLING) for other in others if other]
+    return tuple(dict.fromkeys(claims))
+
+
+def is_claimed(name: str, tag: str) -> bool:
+    """True if a tag in lower case, or WHOLE, makes a DNS name that can have rivals."""
+    return "." in name if tag == WHOLE else bool(_PLAIN_TAG.fullmatch(tag))
+
+
+def claims_of(registration: Registration) -> Sequence[Claim]:
+    """Return the claims that a registration has got."""
+    wanted = _wanted_by(registration)
+    if not registration.bars:
+        return wanted
+    barred = {(bar.name, bar.tag) for bar in registration.bars}
+    return [c for c in wanted if c not in barred and (c[0], SPELLING) not in barred]
+
+
+def barred_by(registration: Registration, tag: str = SPELLING) -> str:
+    """Return the senior that keeps a registration from a claim of its service, or ''.
+
+    A bar on the spelling also bars all tags.
+    """
+    for bar in registration.bars:
+        if bar.name == registration.name and bar.tag in (SPELLING, tag):
+            return bar.senior
+    return ""
+
+
+def covers(rights: Iterable[str], name: str) -> bool:
+    """True if one of these names, or prefixes with ``*``, permits a service."""
+    return any(
+        name == right or (right[-1:] == "*" and name.startswith(right[:-1]))
+        for right in rights
+    )
+
+
+def rights_that_matter(
+    rights: tuple[str, ...], described: InstanceDescription
+) -> tuple[str, ...]:
+    """Return the rights that can cover a rival, so that a command stays small."""
+    words = _eureka_names(described) if described.annotations else ""
+    return _that_matter(rights, described.name, described.tags, words)
+
+
+@lru_cache(_CACHED)
+def _that_matter(
+    rights: tuple[str, ...], name: ServiceName, tags: tuple[str, ...], words: str
+) -> tuple[str, ...]:
+    claims = _wanted(name, tags, words)
+    rivals = {other for claim in claims for other, _ in _readings(*claim)}
+    return tuple(
+        right
+        for right in rights
+        if right != name
+        and (
+            any(one.startswith(right[:-1].lower()) for one in rivals)
+            if right[-1:] == "*"
+            else right.lower() in rivals
+        )
+    )

@@ -1,0 +1,272 @@
+"""The results of a registration's named checks, and what they mean for readers. Pure.
+
+    probed     the leader's monitor judges each check, and stores its result together
+               with the status of the instance that follows from all of them.
+    reported   the service sends the result, and it holds for the check's TTL.
+
+Reported results never change the status that the monitor gave. They lie over it, as a
+drain does. So a probe that passes cannot undo a report, nor a report a failed probe.
+
+Invariant: a registration has one result for each of its named checks, in their order.
+"""
+
+from collections.abc import Iterable
+
+from msgspec.structs import asdict, astuple, replace
+
+from registry.catalog.causes import cause_texts
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.records import Slot, When
+from registry.model import (
+    CheckFinding,
+    CheckResult,
+    CheckState,
+    NamedCheck,
+    Registration,
+    ServiceId,
+    Status,
+)
+
+Results = tuple[CheckResult, ...]
+
+# Outputs that the catalog itself gives. They are stored, so they never change.
+NOT_REPORTED = "no report yet"
+NOT_PROBED = "not probed yet"
+
+
+class MarkedResult(CheckResult, frozen=True, gc=False):
+    """A service's own report whose note happens to be ``NOT_REPORTED``. Schema 12.
+
+    Other results lack the field, so they are stored as older versions read them.
+    """
+
+    is_own_note: bool = False
+
+
+def awaits_report(result: CheckResult) -> bool:
+    """True if the result of a reported check only stands in for its first report."""
+    return result.output == NOT_REPORTED and type(result) is not MarkedResult
+
+
+def awaits_probe(result: CheckResult) -> bool:
+    """True if the result of a probed check only stands in for its first probe."""
+    return result.output == NOT_PROBED
+
+
+def is_overdue(check: NamedCheck, result: CheckResult) -> bool:
+    """True if a reported check fails because its TTL is over."""
+    return result.output == no_report_for(check.ttl_seconds)
+
+
+def as_own_note(result: CheckResult) -> CheckResult:
+    """Return a service's report in a form that is not taken for a missing one."""
+    return MarkedResult(**asdict(result), is_own_note=True)
+
+
+def no_report_for(ttl_seconds: float) -> str:
+    """Return the output of a reported check whose TTL is over."""
+    return f"no report for {ttl_seconds:g} s"
+
+
+def place_of(registration: Registration, check_id: str) -> int | None:
+    """Return the place of a check, and so of its result; None if there is none."""
+    for place, check in enumerate(registration.checks):
+        if check.id == check_id:
+            return place
+    return None
+
+
+def starts_by_results(registration: Registration) -> bool:
+    """True if each probed check has its own first result, and the status follows.
+
+    Otherwise the instance gets the status that the registration asserts, and the
+    results follow from that.
+    """
+    return (
+        registration.is_separate
+        and registration.initial_status is Status.STARTING
+        and isinstance(registration.probed, NamedCheck)
+    )
+
+
+def failing_probes(registration: Registration, results: Results) -> list[CheckResult]:
+    """Return the results of the probed checks that fail, or have not passed yet."""
+    return [
+        result
+        for check, result in zip(registration.checks, results, strict=True)
+        if not check.is_reported and result.state is CheckState.FAILING
+    ]
+
+
+def status_by_results(failing: list[CheckResult]) -> tuple[Status, str]:
+    """Return the status and cause of an instance with these ``failing_probes``."""
+    for result in failing:
+        if not awaits_probe(result):
+            cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
+            return Status.UNHEALTHY, cause
+    return Status.STARTING if failing else Status.HEALTHY, cause_texts.REGISTERED
+
+
+def first_results(
+    registration: Registration,
+    status: Status,
+    when: When,
+    former: Iterable[tuple[NamedCheck, CheckResult]] = (),
+) -> Results:
+    """Return the results with which a registration begins; its instance has ``status``.
+
+    A reported check keeps the result that it had in the ``former`` registration with
+    this id, so registering again takes nothing off the list. So does a probed check if
+    the registration ``starts_by_results``. All times begin again.
+    """
+    kept = {(check.id, check.is_reported): result for check, result in former}
+    by_results = starts_by_results(registration)
+    results = []
+    for check in registration.checks:
+        state, output = CheckState.FAILING, NOT_PROBED
+        if not check.is_reported and not by_results:
+            if status is Status.HEALTHY:
+                state, output = CheckState.PASSING, ""
+        elif (result := kept.get((check.id, check.is_reported))) is not None:
+            results.append(replace(result, check_id=check.id, position=when.position))
+            continue
+        elif check.initial_state is not CheckState.FAILING:
+            state, output = check.initial_state, ""
+        elif check.is_reported:
+            output = NOT_REPORTED
+        results.append(CheckResult(check.id, state, output, when.position, when.at_ms))
+    return tuple(results)
+
+
+def passing_results(registration: Registration, when: When) -> Results:
+    """Return the first results of a registration that is known to be healthy."""
+    passing = (CheckState.PASSING, "", when.position, when.at_ms)
+    return tuple([CheckResult(check.id, *passing) for check in registration.checks])
+
+
+def next_result(
+    former: CheckResult, state: CheckState, output: str, when: When
+) -> CheckResult:
+    """Return the result that follows. One that goes on failing keeps its position."""
+    is_same = state is former.state
+    position = when.position
+    if is_same and state is CheckState.FAILING:
+        position = former.position
+    since_ms = former.since_ms if is_same else when.at_ms
+    return CheckResult(former.check_id, state, output, position, since_ms)
+
+
+def with_findings(
+    registration: Registration,
+    results: Results,
+    findings: tuple[CheckFinding, ...],
+    when: When,
+) -> Results:
+    """Return the results after a probe. It is ``results`` if no state has changed."""
+    found = {finding.check_id: finding for finding in findings}
+    after = list(results)
+    for place, check in enumerate(registration.checks):
+        finding, former = found.get(check.id), results[place]
+        if finding is not None and not check.is_reported and is_change(finding, former):
+            after[place] = next_result(former, finding.state, finding.output, when)
+    return results if after == list(results) else tuple(after)
+
+
+def is_change(finding: CheckFinding, result: CheckResult) -> bool:
+    """True if a finding is worth a command: another output alone is not."""
+    return finding.state is not result.state or awaits_probe(result)
+
+
+def is_repeated(
+    registration: Registration, results: Results, finding: CheckFinding
+) -> bool:
+    """True if the report of a reported check is no change for readers."""
+    place = place_of(registration, finding.check_id)
+    if place is None or not registration.checks[place].is_reported:
+        return False
+    former = results[place]
+    is_same = finding.output == former.output and not awaits_report(former)
+    is_passing = finding.state is CheckState.PASSING
+    return finding.state is former.state and (is_same or is_passing)
+
+
+def shown_status(
+    slot: Slot, registration: Registration, results: Results
+) -> tuple[Status, str, int]:
+    """Return the status of an instance as readers see it, its cause and its time."""
+    if slot.status is Status.UNHEALTHY:
+        return slot.status, slot.cause, slot.since_ms
+    cause, since_ms = slot.cause, slot.since_ms
+    waiting = warning = None
+    for place, result in enumerate(results):
+        is_reported = registration.checks[place].is_reported
+        if is_reported and result.state is CheckState.FAILING:
+            if not awaits_report(result):
+                cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
+                return Status.UNHEALTHY, cause, result.since_ms
+            waiting = waiting or result
+        elif result.state is CheckState.WARNING:
+            warning = warning or result
+        elif is_reported and kind_of(cause) is CauseKind.REGISTERED:
+            cause = cause_texts.CHECK_PASSED
+        if result.since_ms > since_ms:
+            since_ms = result.since_ms
+    if waiting is not None:
+        cause = cause_texts.of_check(cause_texts.WAITING, waiting)
+        return Status.STARTING, cause, waiting.since_ms
+    if slot.status is not Status.HEALTHY:
+        return slot.status, slot.cause, slot.since_ms
+    if warning is not None:
+        cause = cause_texts.of_check(cause_texts.WARNING, warning)
+        since_ms = warning.since_ms
+    return slot.status, cause, since_ms
+
+
+class CheckResults:
+    """The results of all registrations with named checks, also by the id of a check.
+
+    Invariant: ``_owners`` is derived from ``entries`` (I8).
+    """
+
+    __slots__ = ("_owners", "entries")
+
+    def __init__(self) -> None:
+        self.entries: dict[ServiceId, Results] = {}
+        self._owners: dict[str, dict[ServiceId, None]] = {}
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+    def owners(self, check_id: str) -> Iterable[ServiceId]:
+        """Return the registrations that have a check with this id, newest first."""
+        return reversed(self._owners.get(check_id, {}))
+
+    def add(self, service_id: ServiceId, results: Results) -> None:
+        """Add the results of a registration that has none here."""
+        self.entries[service_id] = results
+        for result in results:
+            self._owners.setdefault(result.check_id, {})[service_id] = None
+
+    def load(self, service_id: ServiceId, stored: Iterable[MarkedResult]) -> None:
+        """Add the results from a snapshot, which are all decoded with the mark."""
+        results = [
+            r if r.is_own_note else CheckResult(*astuple(r)[:-1]) for r in stored
+        ]
+        self.add(service_id, tuple(results))
+
+    def update(self, service_id: ServiceId, results: Results) -> None:
+        """Replace the results of a registration by others of the same checks."""
+        self.entries[service_id] = results
+
+    def drop(self, service_id: ServiceId) -> None:
+        """Remove the results of a registration, if it has any."""
+        for result in self.entries.pop(service_id, ()):
+            owners = self._owners.get(result.check_id, {})
+            owners.pop(service_id, None)
+            if not owners:
+                self._owners.pop(result.check_id, None)
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries of a state that is no longer used."""
+        for _ in range(min(count, len(self.entries))):
+            self.drop(next(reversed(self.entries)))

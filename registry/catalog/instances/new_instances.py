@@ -1,0 +1,226 @@
+"""Applies the registrations of new instances in one log entry as a batch. Pure.
+
+Most registrations are of this kind: the catalog does not know the id, the service has
+no instance or drain at the address yet, and there is room. ``handlers.register`` needs
+thirty calls to find that out and to store one. Here the maps are looked up once for all
+of them, and the indexes, the history and the events get them together.
+
+State and outcomes must be exactly those of ``handlers.register`` (I1), since replicas
+of other versions know only that way. Whatever is not plainly new is left to it.
+"""
+
+import msgspec
+
+from registry.catalog import outcomes
+from registry.catalog.causes.cause_texts import REGISTERED
+from registry.catalog.commands import OWN_CHECKS, SCHEMA, UNUSED_ID, Key
+from registry.catalog.indexes import host_value
+from registry.catalog.instances.named_checks import shown_status
+from registry.catalog.interning import (
+    decoded_metadata,
+    intern,
+    shared_check,
+    shared_host,
+    shared_seconds,
+    shared_tags,
+)
+from registry.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Slot, When
+from registry.catalog.state import State
+from registry.model import (
+    MARK,
+    Check,
+    Instance,
+    NamedCheck,
+    Registration,
+    ServiceId,
+    ServiceName,
+    Status,
+    Transition,
+)
+from registry.names.addresses import canonical_host
+
+# How every encoded Register begins, after the 1 or 3 bytes that count its fields.
+_TAG = b"\xa4type\xa8register"
+
+
+class _PlainRegister(
+    msgspec.Struct,
+    gc=False,
+    kw_only=True,
+    forbid_unknown_fields=True,
+    tag_field="type",
+    tag="register",
+):
+    """The fields of ``Register`` that are understood here. A command with any other
+    one is not decoded, so a new field needs no change here.
+    """
+
+    schema: int = 1
+    service_id: ServiceId
+    name: ServiceName
+    host: str
+    port: int
+    at_ms: int
+    ttl_seconds: float
+    health_endpoint: str = ""
+    # Not decoded if the same bytes were seen lately.
+    metadata: msgspec.Raw = msgspec.Raw(b"\x80")
+    tags: tuple[str, ...] = ()
+    zone: str = ""
+    weight: int = 1
+    version: str = ""
+    check: Check | None = None
+    initial_status: Status = Status.HEALTHY
+    exclusive: bool = False
+    origin: str = ""
+    is_separate: bool = False
+    rights: tuple[str, ...] | None = None
+    # The following are understood only in a separate registration.
+    checks: tuple[NamedCheck, ...] = ()
+    annotations: tuple[tuple[str, str], ...] = ()
+    machine: tuple[str, ...] = ()
+    expected: int = -1
+
+
+_decode = msgspec.msgpack.Decoder(_PlainRegister).decode
+
+
+def is_register(command: bytes) -> bool:
+    """Tell a Register from other commands, at a fraction of the cost of decoding."""
+    return command.startswith(_TAG, 3) or command.startswith(_TAG, 1)
+
+
+def register_new(
+    state: State, position: int, commands: list[bytes], first: int
+) -> list[bytes]:
+    """Apply the commands from ``first`` on, as long as they register new instances.
+
+    ``position`` is that of the entry's first command. Returns their encoded outcomes.
+    """
+    leases, slots, services = state.leases, state.slots, state.services
+    gone, ended, drains = state.gone.entries, state.ended.entries, state.drains
+    waiting = state.syncs.waiting.leases
+    room = state.limits.registrations - len(leases) - len(waiting)
+    room_bytes = state.limits.bytes - state.bytes
+    healthy, index = Status.HEALTHY, position >> POSITION_BITS
+    blocked, rules = state.machines.blocking.entries, state.rules
+    separates, keeps_origin = rules.separate_instances, rules.check_bodies
+    claims, guards_names = state.claims, rules.guarded_names
+    losses, elections = state.setbacks.losses.entries, state.elections.entries
+    linked, failed_over = state.failovers.sources, state.failovers.entries
+    position += first
+    keys: list[Key] = []
+    transitions: list[tuple[ServiceName, Transition]] = []
+    for command in commands[first : first + max(0, room)]:
+        try:
+            sent = _decode(command)
+            metadata = decoded_metadata(bytes(sent.metadata))
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            break
+        service_id, service = sent.service_id, services.get(sent.name)
+        if service is None:
+            break
+        name, host, port = key = (service.name, shared_host(sent.host), sent.port)
+        size_bytes = len(command)
+        if sent.is_separate:
+            size_bytes += len(sent.checks) * MAX_OUTPUT_LENGTH
+            if blocked or not separates or sent.expected not in (-1, 0, UNUSED_ID):
+                break
+        elif sent.checks or sent.annotations or sent.machine or sent.expected != -1:
+            break
+        if (
+            key in slots
+            or service_id in leases
+            or service_id in gone
+            or service_id in ended
+            or (waiting and service_id in waiting)
+            or (drains and key in drains)
+            or size_bytes > room_bytes
+            or (blocked and host_value(host) in blocked)
+            or (elections and name in elections)
+            or MARK in service_id
+            or (linked and (MARK in name or (failed_over and name.lower() in linked)))
+            or sent.exclusive
+            or sent.schema > SCHEMA
+            or canonical_host(host) != host
+        ):
+            break
+        at_ms, status, ttl_s = sent.at_ms, sent.initial_status, sent.ttl_seconds
+        registration = Registration(
+            name,
+            host,
+            port,
+            intern(sent.health_endpoint),
+            metadata,
+            sent.tags and shared_tags(sent.tags),
+            intern(sent.zone),
+            sent.weight,
+            intern(sent.version),
+            sent.check and shared_check(sent.check),
+            sent.checks,
+            sent.annotations,
+            sent.is_separate,
+            machine=sent.machine and tuple(map(shared_host, sent.machine)),
+            origin=shared_host(sent.origin) if sent.origin and keeps_origin else "",
+            service_id=service_id,
+            generation=position,
+            registered_at_ms=at_ms,
+            ttl_seconds=ttl_s and shared_seconds(ttl_s),
+            initial_status=healthy if sent.schema < OWN_CHECKS else status,
+        )
+        if sent.annotations or not claims.join(name, sent.tags):
+            rights = sent.rights if guards_names else None
+            if rights is not None and claims.bars(registration, rights):
+                break
+            claims.add(registration, position if guards_names else 0)
+        leases[service_id] = Lease(registration, position, at_ms, size_bytes)
+        if sent.is_separate:
+            shown = _separate(state, key, registration, status)
+            status = shown.status
+        else:
+            slots[key] = Slot(key, (service_id,), status, REGISTERED, at_ms)
+            shown = Instance(registration, status, REGISTERED, at_ms, 1, at_ms)
+        service.shown[key] = shown
+        service.index, service.view = index, None
+        may_be_down = service.healthy == service.cut_off
+        if status is healthy:
+            service.healthy += 1
+            state.healthy += 1
+        after = status._value_
+        noted = Transition(
+            position, at_ms, service_id, host, port, "", after, shown.cause
+        )
+        if may_be_down or (losses and name in losses):
+            state.follow_outage(service, noted)
+        transitions.append((name, noted))
+        keys.append(key)
+        room_bytes -= size_bytes
+        position += 1
+    if not keys:
+        return []
+    state.bytes = state.limits.bytes - room_bytes
+    state.addresses.add_all(keys)
+    state.history.add_all(transitions)
+    state.events.add_registered(transitions)
+    state.changed += keys
+    done, encode = Code.OK, outcomes.encode
+    return [encode(Outcome(done, p)) for p in range(position - len(keys), position)]
+
+
+def _separate(state: State, key: Key, new: Registration, status: Status) -> Instance:
+    """Store the slot, results and indexes of a separate registration."""
+    service_id, at_ms, cause = new.service_id, new.registered_at_ms, REGISTERED
+    if new.checks:
+        when = When(new.generation, at_ms)
+        status, cause = state.begin_results(new, None, None, status, cause, when)
+    slot = state.slots[key] = SeparateSlot(key, (service_id,), status, cause, at_ms)
+    if results := state.results.entries.get(service_id, ()):
+        status, cause, _ = shown_status(slot, new, results)
+    state.substitutes.add(new)
+    state.annotated.add(new)
+    if new.machine:
+        state.machines.guests.add(new)
+    state.changed_separately.append((*key, service_id))
+    return Instance(new, status, cause, at_ms, 1, at_ms, None, results)

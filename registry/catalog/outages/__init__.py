@@ -1,0 +1,1 @@
+"""What the catalog stores about outages, callers, setbacks and expectations. Pure."""

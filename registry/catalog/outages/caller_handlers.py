@@ -1,0 +1,101 @@
+"""What the commands about callers and outages do to the catalog. Pure."""
+
+from msgspec.structs import replace
+
+from registry.catalog.commands import Dismiss, NoteCallers
+from registry.catalog.outages.callers import Pulse
+from registry.catalog.outages.outages import Outage, ServiceState, idle_since
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import POSITION_BITS, When
+from registry.catalog.state import State
+from registry.model import ServiceName
+from registry.names.addresses import host_port
+from registry.names.remote_names import is_remote
+
+
+def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
+    """Store what one replica has seen. A service that was missed is down."""
+    callers, replica = state.callers, command.replica
+    pulse = callers.pulses.get(replica)
+    if command.expected != (pulse.position if pulse else 0):
+        return Outcome(Code.STALE_GENERATION)
+    for key in command.dropped:
+        callers.drop(key)
+    for dependency in command.dependencies:
+        callers.note(dependency, position)
+    if replica in callers.steady:
+        seen_ms = command.steady_ms or callers.pulses[replica].seen_ms
+        callers.pulses[replica] = Pulse(position, seen_ms)
+    for name, index in command.missed:
+        if (outage := missed_outage(state, name, index)) is not None:
+            miss(state, name, outage, When(position, command.at_ms))
+    return Outcome(Code.OK)
+
+
+def miss(state: State, name: ServiceName, outage: Outage, when: When) -> None:
+    """Begin or renew the outage of a service that callers miss."""
+    if outage.state is ServiceState.IDLE:
+        outage = replace(outage, since_ms=when.at_ms)
+    down = replace(
+        outage, state=ServiceState.DOWN, renewed_at=when.position, was_missed=True
+    )
+    state.outages.put(name, down)
+    state.setbacks.looks.drop(name)
+
+
+def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
+    """Stop showing an outage, or an unknown name, until an instance is listed.
+
+    It also ends the losses and relapses of the service, which may list instances. A
+    dismissal that names neither an outage nor a failure is about a missing leader.
+    """
+    name = command.name
+    if is_remote(name):
+        return Outcome(Code.STALE_GENERATION)
+    outage = state.outages.get(name)
+    if outage is None and 0 < state.setbacks.last_failure(name) <= command.expected:
+        state.setbacks.dismiss(name)
+        return Outcome(Code.OK)
+    if outage is None and not command.expected and state.elections.is_vacant(name):
+        state.end_election(name, When(position, command.at_ms))
+        return Outcome(Code.OK)
+    if outage is None and name not in state.services:
+        outage = Outage(ServiceState.DISMISSED, 0, command.at_ms, "", "")
+    if outage is None or outage.position != command.expected:
+        return Outcome(Code.STALE_GENERATION)
+    state.outages.put(name, replace(outage, state=ServiceState.DISMISSED))
+    state.setbacks.dismiss(name)
+    return Outcome(Code.OK)
+
+
+def outage_of(state: State, name: ServiceName) -> Outage | None:
+    """Return the record of a service; None: it lists an instance, or is unknown.
+
+    A service has no stored record if it has listed nothing since before schema 11, or
+    if the record was dropped. Then its history or an instance stands in.
+    """
+    service = state.services.get(name)
+    if service is not None and service.lists_any:
+        return None
+    if (outage := state.outages.get(name)) is not None:
+        return outage
+    if service is not None:
+        one = next(iter(service.shown.values()))
+        address = host_port(one.registration.host, one.registration.port)
+        # Before its last change, the service may have listed an instance.
+        position = service.index << POSITION_BITS
+        return Outage(ServiceState.IDLE, position, one.since_ms, one.cause, address)
+    ends = (
+        line for line in reversed(state.history_of(name).of(name)) if not line.after
+    )
+    return next(map(idle_since, ends), None)
+
+
+def missed_outage(state: State, name: ServiceName, index: int) -> Outage | None:
+    """Return the present outage if a look-up at ``index`` counts as its miss."""
+    outage = outage_of(state, name)
+    if outage is None or outage.state is ServiceState.DISMISSED:
+        return None
+    if state.may_be_empty(name) or name in state.failovers.entries or is_remote(name):
+        return None
+    return outage if index >= outage.position >> POSITION_BITS else None

@@ -1,0 +1,122 @@
+"""How many instances a service should have, and who looks after it. Pure; schema 12.
+
+An operator's expectation holds until it is removed, and outranks the metadata. The
+metadata is read from the newest instances, and stored only when the last one leaves.
+"""
+
+import re
+from collections.abc import Iterable
+from itertools import islice
+
+import msgspec
+
+from registry.catalog.expiring import Lapsing, Term
+from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH
+from registry.catalog.records import Service
+from registry.model import Instance, MetadataValue, ServiceName
+
+# The keys of metadata.
+EXPECT, OWNER, RUNBOOK = "registry-expect", "owner", "runbook"
+# So many of the newest instances are searched for a key.
+MAX_SEARCHED = 5
+
+_WHOLE = re.compile(r" *([0-9]{1,7})(?:\.0)? *")
+
+
+class Expectation(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """How many instances a service should list; 0: it may be empty."""
+
+    instances: int
+    is_by_operator: bool = False
+    # That of the operator's command, or of the last instance's end. Otherwise 0.
+    position: int = 0
+
+    @property
+    def term(self) -> Term:
+        """How long one from metadata outlives the last instance.
+
+        A service that may be empty must get through a long weekend. One that wants
+        instances is soon taken as retired.
+        """
+        return Term.HOUR if self.instances else Term.WEEK
+
+
+class Contact(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """Whom to tell about a service, and where to read what to do. Both may be empty."""
+
+    owner: str = ""
+    runbook: str = ""
+
+
+NO_CONTACT = Contact()
+
+
+class Expectations:
+    """The stored expectations."""
+
+    def __init__(self, max_of_term: int) -> None:
+        self.by_operator: dict[ServiceName, Expectation] = {}
+        # From the metadata of services that have no instance any more.
+        self.left = Lapsing[Expectation](max_of_term)
+
+    def of(self, name: ServiceName, service: Service | None) -> Expectation | None:
+        """Return the one that holds. ``service`` has this name, if there is one."""
+        if (own := self.by_operator.get(name)) is not None:
+            return own
+        if service is None or not service.shown:
+            return self.left.get(name)
+        number = expected_in(_value(newest_of(service), EXPECT))
+        return None if number is None else Expectation(number)
+
+    def outlive(self, last: Instance, position: int) -> None:
+        """Keep what the last instance of a service has declared."""
+        number = expected_in(_value((last,), EXPECT))
+        if number is not None:
+            self.left.put(last.registration.name, Expectation(number, False, position))
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        self.left.discard(count)
+        for _ in range(min(count, len(self.by_operator))):
+            self.by_operator.popitem()
+
+    def __len__(self) -> int:
+        return len(self.by_operator) + len(self.left)
+
+
+def newest_of(service: Service) -> Iterable[Instance]:
+    """Return the instances whose metadata speaks for a service, newest first."""
+    return islice(reversed(service.shown.values()), MAX_SEARCHED)
+
+
+def expected_in(value: MetadataValue | None) -> int | None:
+    """Return the number in a value of ``EXPECT``; None if it is no valid one.
+
+    Handlers decide by it, so it must never accept more or less (I1).
+    """
+    found = None if value is None else _WHOLE.fullmatch(str(value))
+    return int(found[1]) if found and int(found[1]) <= MAX_EXPECTED else None
+
+
+def wrong_expectation(service: Service) -> str | None:
+    """Return the value of ``EXPECT`` if it is ignored, as it is no valid number."""
+    value = _value(newest_of(service), EXPECT)
+    return None if value is None or expected_in(value) is not None else str(value)
+
+
+def contact_in(instances: Iterable[Instance]) -> Contact:
+    """Return the first owner and the first runbook that these instances name."""
+    newest = list(instances)
+    owner, runbook = (str(_value(newest, key) or "") for key in (OWNER, RUNBOOK))
+    return Contact(owner[:MAX_LABEL_LENGTH], runbook)
+
+
+def _value(instances: Iterable[Instance], key: str) -> MetadataValue | None:
+    for instance in instances:
+        if (value := instance.registration.metadata.get(key)) is not None:
+            return value
+    return None

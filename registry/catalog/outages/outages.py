@@ -1,0 +1,290 @@
+"""The services that list no instance, and which of them are down. Pure; schema 11.
+
+    up --its last listed instance goes--> idle --a failure, a miss--> down
+                                            ^---a day without a miss---/ \\--> dismissed
+
+1. A name is in one of the three maps at most, and in none while it lists an instance.
+2. A failure is an unhealthy instance, or one that ends without deregistering. A miss is
+   a caller that keeps getting nothing. A copy that is only starting or ending has not
+   failed. Since schema 12 neither has a drained instance, however it ends, and a
+   service that may be empty is never down.
+3. Programs often turn unhealthy while they shut down. So if the last instance then
+   deregisters, and no caller has missed it, the service is idle again. Since schema
+   12 drained instances may remain.
+4. A full map drops its oldest record. Each has its own limit, so that finished jobs
+   cannot push out an outage or a dismissal.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from enum import StrEnum
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.catalog.causes.cause_kinds import (
+    BY_SOURCE,
+    IN_TRANSITION,
+    LOSSES,
+    CauseKind,
+    kind_of,
+)
+from registry.catalog.instances.elections import Election
+from registry.catalog.outages.declarations import NO_CONTACT, Contact
+from registry.catalog.records import Service, When
+from registry.model import Instance, ServiceName, Status, Transition
+from registry.names.addresses import host_port
+
+
+class ServiceState(StrEnum):
+    """How a service is doing. Only the first three are stored."""
+
+    DOWN = "down"
+    DISMISSED = "dismissed"
+    IDLE = "idle"
+    UP = "up"
+    # As far as the catalog remembers, no service has had this name.
+    UNKNOWN = "unknown"
+
+
+class Reason(StrEnum):
+    """Why a service is down."""
+
+    ENDED = "ended"
+    FAILING = "failing"
+    MISSED = "missed"
+
+
+class Outage(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """A time in which a service lists no instance."""
+
+    state: ServiceState
+    # The position at which it began. Commands about another outage have no effect.
+    # 0: the dismissal of an unknown name, which ends with its first registration.
+    position: int
+    since_ms: int
+    # What happened to the instance at ``address``.
+    cause: str
+    address: str
+    reason: Reason = Reason.MISSED
+    # The position of the last miss, or else of the failure.
+    renewed_at: int = 0
+    was_missed: bool = False
+
+
+def idle_since(line: Transition) -> Outage:
+    """Return the record of a service that has listed nothing since this transition."""
+    address = host_port(line.host, line.port)
+    return Outage(ServiceState.IDLE, line.position, line.at_ms, line.cause, address)
+
+
+class Outages:
+    """The records by name. Those in ``down`` are in the order of ``renewed_at``."""
+
+    def __init__(self, max_each: int) -> None:
+        self._max_each = max_each
+        self.down: OrderedDict[ServiceName, Outage] = OrderedDict()
+        self._by_state = {
+            ServiceState.DOWN: self.down,
+            ServiceState.DISMISSED: OrderedDict(),
+            ServiceState.IDLE: OrderedDict(),
+        }
+        self._all: dict[str, Outage] = {}
+        self.get = self._all.get
+        # Only the names with a capital letter are in this index.
+        self._by_lower: dict[str, set[ServiceName]] = {}
+        # Schema 12: from the last instance of a service. It ends with the record.
+        self.contacts: dict[ServiceName, Contact] = {}
+        # Schema 12: the elections of services that are down and have no instance. Each
+        # resumes with the next instance, or ends when its service is no longer down.
+        self.elections: dict[ServiceName, Election] = {}
+
+    def items(self) -> Iterator[tuple[ServiceName, Outage]]:
+        """Yield all records, in the order in which ``put`` restores them."""
+        for records in self._by_state.values():
+            yield from records.items()
+
+    def spelled(self, name: str) -> tuple[ServiceName, ...]:
+        """Return the names of the records that have this name in any letter case."""
+        lower = ServiceName(name.lower())
+        plain = [lower] if lower in self._all else []
+        return tuple(sorted([*plain, *self._by_lower.get(lower, ())]))
+
+    def put(self, name: ServiceName, outage: Outage) -> None:
+        """Store a record as the newest of its state."""
+        if (former := self._all.get(name)) is not None:
+            del self._by_state[former.state][name]
+        if outage.state is not ServiceState.DOWN:
+            self.elections.pop(name, None)
+        records = self._by_state[outage.state]
+        records[name] = self._all[name] = outage
+        if (lower := name.lower()) != name:
+            self._by_lower.setdefault(lower, set()).add(name)
+        if len(records) > self._max_each:
+            self.drop(next(iter(records)))
+
+    def drop(self, name: ServiceName) -> None:
+        """Remove a record, if there is one."""
+        if (former := self._all.pop(name, None)) is not None:
+            del self._by_state[former.state][name]
+            self.contacts.pop(name, None)
+            self.elections.pop(name, None)
+            if (lower := name.lower()) != name:
+                self._by_lower[lower].remove(name)
+                if not self._by_lower[lower]:
+                    del self._by_lower[lower]
+
+    def follow(self, service: Service, line: Transition) -> None:
+        """Update the record of a service after a transition of one of its instances."""
+        former = self._all.get(service.name)
+        if service.lists_any:
+            self.drop(service.name)
+        elif outage := _after(line, former, service, is_last=not service.shown):
+            self.put(service.name, outage)
+
+    def follow_end(self, service: Service, line: Transition) -> None:
+        """Like ``follow``, for the end of an instance that was not drained.
+
+        The loss of the last unhealthy instance is an outage until one is listed, even
+        if others remain that are starting or drained.
+        """
+        former, is_last = self._all.get(service.name), False
+        if former is not None and former.reason is Reason.FAILING:
+            is_lost = kind_of(line.cause) in LOSSES
+            is_last = not _has(service, _is_ill if is_lost else _is_undrained)
+        if outage := _after(line, former, service, is_last=is_last):
+            self.put(service.name, outage)
+
+    def follow_drained(self, service: Service, line: Transition) -> None:
+        """Like ``follow``, for an instance that is drained, or has ended so.
+
+        The cause of ``line`` must be that of the drain.
+        """
+        former = self.down.get(service.name)
+        if not former or former.reason is not Reason.FAILING or _has(service, _is_ill):
+            self.follow(service, line)
+        elif former.was_missed:
+            said = idle_since(line)
+            missed = replace(former, reason=Reason.MISSED, renewed_at=line.position)
+            self.put(
+                service.name, replace(missed, cause=said.cause, address=said.address)
+            )
+        else:
+            self.put(service.name, replace(idle_since(line), position=former.position))
+
+    def excuse(self, name: ServiceName) -> None:
+        """Make a service idle if it is down."""
+        if (o := self.down.get(name)) is not None:
+            idle = Outage(ServiceState.IDLE, o.position, o.since_ms, o.cause, o.address)
+            self.put(name, idle)
+
+    def follow_excused(self, service: Service, line: Transition) -> None:
+        """Like ``follow``, for a service that may be empty, and lists nothing."""
+        former, idle = self._all.get(service.name), idle_since(line)
+        if former is None or not former.position:
+            self.put(service.name, idle)
+        elif former.state is not ServiceState.DISMISSED:
+            self.put(service.name, replace(idle, position=former.position))
+
+    def reconsider(self, service: Service, when: When) -> None:
+        """Begin the outage of an idle service that has an unhealthy instance."""
+        former, ill = self._all.get(service.name), _first_ill(service)
+        if former is not None and former.state is ServiceState.IDLE and ill is not None:
+            address = host_port(ill.registration.host, ill.registration.port)
+            began = (former.position, when.at_ms, ill.cause, address)
+            down = Outage(ServiceState.DOWN, *began, Reason.FAILING, when.position)
+            self.put(service.name, down)
+
+    def keep_contact(self, name: ServiceName, contact: Contact) -> None:
+        """Store what the last instance of a service has said, beside its record."""
+        self.contacts.pop(name, None)
+        if contact != NO_CONTACT and name in self._all:
+            self.contacts[name] = contact
+
+    def oldest(self) -> int:
+        """Return the position that ``lapse_before`` looks at first; 0: none."""
+        return next(iter(self.down.values())).renewed_at if self.down else 0
+
+    def lapse_before(self, position: int, count: int) -> None:
+        """Make up to ``count`` services idle that no caller has missed since then."""
+        for _ in range(count):
+            if not 0 < self.oldest() < position:
+                return
+            self.excuse(next(iter(self.down)))
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for records in self._by_state.values():
+            for _ in range(min(count, len(records))):
+                self.drop(next(iter(records)))
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+
+def fails(status: str, cause: str) -> bool:
+    """True for an unhealthy instance that is not just starting or ending."""
+    return status == Status.UNHEALTHY and kind_of(cause) not in IN_TRANSITION
+
+
+def _first_ill(service: Service) -> Instance | None:
+    return next(filter(_is_ill, service.shown.values()), None)
+
+
+def _is_ill(instance: Instance) -> bool:
+    return fails(instance.status, instance.cause)
+
+
+def _is_undrained(instance: Instance) -> bool:
+    return instance.status is not Status.DRAINING
+
+
+def _has(service: Service, test: Callable[[Instance], bool]) -> bool:
+    """Search from both ends, as many instances mostly change in the order of age."""
+    instances = service.shown.values()
+    pairs = zip(instances, reversed(instances), strict=True)
+    return any(test(older) or test(newer) for older, newer in pairs)
+
+
+def _after(
+    line: Transition, former: Outage | None, service: Service, *, is_last: bool
+) -> Outage | None:
+    """Return the new record of a service that lists nothing; None: no change.
+
+    ``is_last``: no instance remains that keeps an outage by unhealthy ones as it is.
+    """
+    new, reason, kind = idle_since(line), None, kind_of(line.cause)
+    # A copy that fails to start changes only its cause.
+    is_change = line.after != line.before or kind in BY_SOURCE
+    if not line.after and kind in LOSSES:
+        reason = Reason.ENDED
+    elif is_change and fails(line.after, line.cause):
+        reason = Reason.FAILING
+    if former is None or not former.position:
+        if reason is None and (other := _first_ill(service)):
+            reason, r = Reason.FAILING, other.registration
+            new = replace(new, cause=other.cause, address=host_port(r.host, r.port))
+    elif former.state is ServiceState.IDLE:
+        new = replace(new, position=former.position)
+    elif former.state is ServiceState.DISMISSED or former.reason is Reason.ENDED:
+        return None
+    elif former.reason is Reason.MISSED:
+        if reason is None:
+            return None
+        new = replace(former, cause=new.cause, address=new.address)
+    elif not is_last:
+        return None
+    elif kind is CauseKind.CRASHED:
+        new = replace(former, cause=new.cause, address=new.address)
+    elif reason is Reason.ENDED or former.was_missed:
+        # The first cause says more than "unhealthy for too long".
+        new, reason = former, reason or Reason.MISSED
+    else:
+        new = replace(new, position=former.position)
+    if reason is None:
+        return new
+    return replace(
+        new, state=ServiceState.DOWN, reason=reason, renewed_at=line.position
+    )

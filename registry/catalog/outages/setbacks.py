@@ -1,0 +1,333 @@
+"""What has lately gone wrong with each service. Pure; schema 12.
+
+    losses     instances that ended without deregistering, until others replace them
+    failures   the addresses that have failed, one after the other
+    crashes    lost instances, each of which began after the one before had failed
+    relapses   outages that followed each other
+    looks      look-ups that got nothing, until there are enough for an outage
+
+These are facts. ``registry.service_states.verdict`` says what they mean.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.catalog.causes.cause_kinds import EXPIRIES, LOSSES, CauseKind, kind_of
+from registry.catalog.commands import Key
+from registry.catalog.expiring import Lapsing, Term
+from registry.catalog.instances.history import History
+from registry.catalog.outages.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.records import Service, When
+from registry.model import Instance, Registration, ServiceName, Status, Transition
+from registry.names.addresses import host_port
+
+# A deployment starts the new instance first, and may then kill the old one. So a lost
+# instance counts as replaced by one that came in the last fifth of its life, but at
+# most so long before it failed.
+SUCCESSOR_WITHIN_MS, LAST_PART = Term.TEN_MINUTES * 1_000, 5
+# Instances that begin within this time were started together, however soon one fails.
+SIBLINGS_WITHIN_MS = 2_000
+MAX_ADDRESSES = 16
+# The history also has lines about breakers.
+_STATUSES = frozenset(status.value for status in Status)
+
+
+class _Stored(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    position: int
+
+
+class Losses(_Stored, frozen=True, gc=False):
+    """The losses of a service. The time, address and cause are those of the last."""
+
+    # How many are not replaced yet.
+    count: int
+    # Each address beyond this number replaces one.
+    level: int
+    at_ms: int
+    address: str
+    cause: str
+    # So many of them had happened by ``old_ms``. They are the last to be replaced.
+    old: int
+    old_ms: int
+
+    @property
+    def term(self) -> Term:
+        """The level outlasts the losses, so that a successor replaces only one."""
+        return Term.HOUR if self.count else Term.TEN_MINUTES
+
+
+class Failures(_Stored, frozen=True, gc=False):
+    """The last failures of a service's instances. ``cause`` is that of the last."""
+
+    # One for each failure, oldest first.
+    addresses: tuple[str, ...]
+    cause: str
+
+    @property
+    def term(self) -> Term:
+        """Each failure begins it again."""
+        return Term.MINUTES
+
+
+class Crashes(_Stored, frozen=True, gc=False):
+    """A program that is started again and again, perhaps at a new address each time.
+
+    Its former runs may still be listed, so there need not be an outage in between.
+    """
+
+    count: int
+    # When the first and the last one failed. The address and cause are the last one's.
+    since_ms: int
+    failed_ms: int
+    address: str
+    cause: str
+
+    @property
+    def term(self) -> Term:
+        """Each one that counts begins it again."""
+        return Term.MINUTES
+
+
+class Relapses(_Stored, frozen=True, gc=False):
+    """Outages by a failure that have ended, each soon after the one before."""
+
+    count: int
+    # When the first one began.
+    since_ms: int
+    last: Outage
+    # The service was down again when its term ended.
+    is_held: bool = False
+
+    @property
+    def term(self) -> Term:
+        """It begins when an instance is listed."""
+        return Term.HELD if self.is_held else Term.MINUTES
+
+
+class Looks(_Stored, frozen=True, gc=False):
+    """Look-ups that got nothing since the service last listed an instance."""
+
+    count: int
+    since_ms: int
+
+    @property
+    def term(self) -> Term:
+        """Each look-up begins it again."""
+        return Term.HOUR
+
+
+class Setbacks:
+    """The five maps, by the name of the service."""
+
+    def __init__(self, max_of_term: int, history: History) -> None:
+        self._history = history
+        self.losses = Lapsing[Losses](max_of_term)
+        self.failures = Lapsing[Failures](max_of_term)
+        self.crashes = Lapsing[Crashes](max_of_term)
+        self.relapses = Lapsing[Relapses](max_of_term)
+        self.looks = Lapsing[Looks](max_of_term)
+        # What a dismissal ends.
+        self._failed: tuple[Lapsing[Any], ...] = (
+            self.losses,
+            self.failures,
+            self.crashes,
+            self.relapses,
+        )
+        self.maps: tuple[Lapsing[Any], ...] = (*self._failed, self.looks)
+
+    def follow_instance(
+        self, service: Service, line: Transition, before: Instance, alive_ms: int,
+        *, is_job: bool,
+    ) -> None:  # fmt: skip
+        """Note a failure or a loss. ``is_job``: only a reported crash counts.
+
+        ``alive_ms`` is the last renewal of a lease that has ended; 0: there was none.
+        """
+        name, kind = service.name, kind_of(line.cause)
+        was_failing = fails(before.status, before.cause)
+        is_lost = not line.after and kind in LOSSES
+        if before.status is Status.DRAINING:
+            return
+        if is_job and kind is not CauseKind.CRASHED:
+            return
+        if is_lost and (name, line.host, line.port) not in service.shown:
+            failed_ms = _failed_ms(before, line, alive_ms)
+            self._lose(service, line, _successors_after_ms(before, failed_ms))
+            if not is_job:
+                self._crash(name, line, began_ms(before), failed_ms)
+        elif is_lost and kind in EXPIRIES:
+            return  # Only ``follow_restart`` counts these.
+        if not was_failing and (is_lost or fails(line.after, line.cause)):
+            self._fail(name, line.position, _address(line), line.cause)
+        elif not line.after and not is_lost:
+            self._pardon(name, _address(line))
+
+    def follow_restart(
+        self, service: Service, killed: Registration, when: When, cause: str
+    ) -> None:
+        """Note a kill that no list has shown, as the address was registered again.
+
+        If no other address is listed, the service had an outage.
+        """
+        address = host_port(killed.host, killed.port)
+        self._fail(service.name, when.position, address, cause)
+        if service.healthy == 1:
+            began = (when.position, when.at_ms, cause, address)
+            outage = Outage(ServiceState.DOWN, *began, Reason.ENDED, when.position)
+            self.follow_listed(service.name, outage, when.position)
+
+    def was_off(self, key: Key, position: int) -> bool:
+        """True if an address was drained, or had failed, just before a position."""
+        for line in reversed(self._history.of(key[0])):
+            is_status = line.after in _STATUSES and line.position < position
+            if is_status and (line.host, line.port) == key[1:]:
+                return line.after == Status.DRAINING or fails(line.after, line.cause)
+        return False
+
+    def _fail(self, name: ServiceName, position: int, address: str, cause: str) -> None:
+        former = self.failures.get(name)
+        addresses = (*(former.addresses if former else ()), address)
+        self.failures.put(name, Failures(position, addresses[-MAX_ADDRESSES:], cause))
+
+    def _crash(
+        self, name: ServiceName, line: Transition, from_ms: int, failed_ms: int
+    ) -> None:
+        """Count a lost instance, unless it ran beside the last one that has counted."""
+        former = self.crashes.get(name)
+        # If it was written again when it failed, its beginning is not known.
+        if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
+            return
+        failed_ms = max(failed_ms, from_ms + SIBLINGS_WITHIN_MS)
+        count, since_ms = (former.count, former.since_ms) if former else (0, failed_ms)
+        last = (failed_ms, _address(line), line.cause)
+        self.crashes.put(name, Crashes(line.position, count + 1, since_ms, *last))
+
+    def _lose(self, service: Service, line: Transition, after_ms: int) -> None:
+        former, left = self.losses.get(service.name), len(service.shown)
+        newest = next(reversed(service.shown.values()), None)
+        if newest is None or began_ms(newest) <= after_ms:
+            level = left
+        elif former is None:  # Only the first of many losses reads all instances.
+            lines = self._history.of(service.name)
+            level = left - _successors(service, line, lines, after_ms)
+        else:
+            level = min(former.level - 1, left)
+        count, old, old_ms = _carried(former, line.at_ms) if former else (0, 0, 0)
+        last = (line.at_ms, _address(line), line.cause)
+        self.losses.put(
+            service.name, Losses(line.position, count + 1, level, *last, old, old_ms)
+        )
+
+    def _pardon(self, name: ServiceName, address: str) -> None:
+        """Forget the failures of an address: many programs fail as they shut down."""
+        if (former := self.failures.get(name)) is None:
+            return
+        if others := tuple([one for one in former.addresses if one != address]):
+            self.failures.put(name, replace(former, addresses=others))
+        else:
+            self.failures.drop(name)
+
+    def follow_size(self, service: Service, position: int) -> None:
+        """Let new addresses replace the lost ones."""
+        former = self.losses.get(service.name)
+        if former is None:
+            return
+        if (new := min(former.count, len(service.shown) - former.level)) > 0:
+            losses = replace(former, count=former.count - new, level=former.level + new)
+            if not losses.count:
+                losses = replace(losses, position=position)
+            self.losses.put(service.name, losses)
+
+    def follow_listed(
+        self, name: ServiceName, outage: Outage | None, position: int
+    ) -> None:
+        """Note that a service lists an instance. ``outage``: it was down until now."""
+        self.looks.drop(name)
+        former = self.relapses.get(name)
+        if outage is not None and outage.reason is not Reason.MISSED:
+            count = former.count + 1 if former else 1
+            since_ms = former.since_ms if former else outage.since_ms
+            self.relapses.put(name, Relapses(position, count, since_ms, outage))
+        elif former is not None and former.is_held:
+            self.relapses.drop(name)
+
+    def last_failure(self, name: ServiceName) -> int:
+        """Return the newest position of the records that ``dismiss`` ends; 0: none."""
+        records = (each.get(name) for each in self._failed)
+        return max([one.position for one in records if one is not None], default=0)
+
+    def dismiss(self, name: ServiceName) -> None:
+        """Forget the losses, failures, crashes and relapses of a service."""
+        for each in self._failed:
+            each.drop(name)
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for each in self.maps:
+            each.discard(count)
+
+    def __len__(self) -> int:
+        return sum(map(len, self.maps))
+
+
+def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
+    """Return ``count``, ``old`` and ``old_ms`` of the losses before a new one.
+
+    Each loss begins the term again. So the old ones end here, or a large service that
+    loses and replaces an instance twice an hour would keep them for ever.
+    """
+    count, old = former.count, min(former.old, former.count)
+    if old and at_ms - former.old_ms < Term.HOUR * 1_000:
+        return count, old, former.old_ms
+    return count - old, count - old, former.at_ms
+
+
+def _failed_ms(lost: Instance, line: Transition, alive_ms: int) -> int:
+    """Return when a lost instance has failed, as far as that is known."""
+    if lost.status is Status.UNHEALTHY:
+        return lost.since_ms
+    is_silent = kind_of(line.cause) is CauseKind.LEASE_EXPIRED
+    return alive_ms if alive_ms and is_silent else line.at_ms
+
+
+def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
+    """Return the time after which the successor of a lost instance must have begun."""
+    if lost.registration.copy is not None and lost.status is Status.UNHEALTHY:
+        # Its sync wrote it again when it failed, so its beginning is not known.
+        return failed_ms
+    within_ms = min(SUCCESSOR_WITHIN_MS, (failed_ms - began_ms(lost)) // LAST_PART)
+    return max(began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - within_ms)
+
+
+def _successors(
+    service: Service, loss: Transition, lines: Sequence[Transition], after_ms: int
+) -> int:
+    """Count the addresses that a service has gained since a time, before this loss.
+
+    An instance that has restarted, or has replaced one that left, is no gain.
+    """
+    first = {(t.host, t.port): t.before for t in lines[::-1] if t.at_ms > after_ms}
+    first.pop((loss.host, loss.port), None)
+    were_listed = {
+        (service.name, *at) for at, was in first.items() if was == Status.HEALTHY
+    }
+    new = {key for key, one in service.shown.items() if began_ms(one) > after_ms}
+    gone = [key for key in were_listed if key not in service.shown]
+    return max(0, len(new - were_listed) - len(gone))
+
+
+def began_ms(instance: Instance) -> int:
+    """Return when an instance began, as far as that is known.
+
+    Registering again changes only the one time, and a status only the other.
+    """
+    return min(instance.registration.registered_at_ms, instance.since_ms)
+
+
+def _address(line: Transition) -> str:
+    return host_port(line.host, line.port)

@@ -1,0 +1,67 @@
+"""What the commands about expectations, looks and lapses do. Pure; schema 12."""
+
+from msgspec.structs import replace
+
+from registry.catalog.commands import Expect, Lapse, NoteLooks
+from registry.catalog.expiring import Term
+from registry.catalog.outages.caller_handlers import miss, missed_outage
+from registry.catalog.outages.declarations import Expectation
+from registry.catalog.outages.setbacks import Looks
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import POSITION_BITS, When
+from registry.catalog.state import State
+from registry.names.remote_names import is_remote
+
+# So many look-ups that get nothing are a miss. A person who has a look makes fewer.
+LOOKS_OF_A_MISS = 4
+# How many records of each map one Lapse ends: a millisecond or two.
+LAPSED_AT_ONCE = 500
+
+
+def expect(state: State, position: int, command: Expect) -> Outcome:
+    """Set or remove an operator's expectation. The service need not exist."""
+    name, declared = command.name, state.expectations.by_operator
+    if is_remote(name):
+        return Outcome(Code.UNKNOWN_SERVICE_ID)
+    may_have_been_empty = state.may_be_empty(name)
+    if command.instances is None:
+        if declared.pop(name, None) is None:
+            return Outcome(Code.UNCHANGED)
+    elif name in declared or len(declared) < state.limits.expectations:
+        declared[name] = Expectation(command.instances, True, position)
+    else:
+        return Outcome(Code.TOO_MANY_EXPECTATIONS)
+    if state.may_be_empty(name):
+        state.outages.excuse(name)
+        state.setbacks.dismiss(name)
+        state.setbacks.looks.drop(name)
+    elif may_have_been_empty and (service := state.services.get(name)):
+        state.outages.reconsider(service, When(position, command.at_ms))
+    return Outcome(Code.OK)
+
+
+def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
+    """Count look-ups that got nothing. A service whose callers keep asking is down."""
+    looks = state.setbacks.looks
+    for name, index in command.looks:
+        outage = missed_outage(state, name, index)
+        former = looks.get(name) or Looks(0, 0, command.at_ms)
+        # Replicas that were asked at the same time count as one.
+        if outage is None or index < former.position >> POSITION_BITS:
+            continue
+        if former.count + 1 < LOOKS_OF_A_MISS:
+            looks.put(name, replace(former, position=position, count=former.count + 1))
+        else:
+            miss(state, name, outage, When(position, former.since_ms))
+    return Outcome(Code.OK)
+
+
+def lapse(state: State, position: int, command: Lapse) -> Outcome:
+    """End the records of a term that are older than a position: a bounded number."""
+    term, relapses = Term(command.term_seconds), state.setbacks.relapses
+    for records in state.lapsing():
+        for name, record in records.take_before(term, command.before, LAPSED_AT_ONCE):
+            # A restart that is delayed more and more is still one series of crashes.
+            if records is relapses and name in state.outages.down:
+                relapses.put(name, replace(record, is_held=True))
+    return Outcome(Code.OK)

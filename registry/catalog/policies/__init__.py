@@ -1,0 +1,1 @@
+"""What the catalog stores about the policies of services. Pure."""

@@ -1,0 +1,171 @@
+"""The last policies of each service, who set them, and their releases. Pure.
+
+A release says what the split of a policy is for. It is kept beside the policy, so the
+policy has only fields that every client knows.
+"""
+
+from collections import OrderedDict
+from enum import StrEnum, auto
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.catalog.policies.policy import Policy, Route, Subset
+from registry.model import ServiceName
+
+# So many changes by people can be undone. The leader's own do not count.
+MAX_UNDONE = 10
+# What a change, and each route and subset in it, counts besides its texts.
+CHANGE_BYTES, PART_BYTES = 1_024, 128
+
+
+class ReleasePhase(StrEnum):
+    """How far the release of a version has come."""
+
+    RUNNING = auto()
+    PROMOTED = auto()
+    ROLLED_BACK = auto()
+
+
+class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
+    """The release of one version by a split."""
+
+    version: str
+    phase: ReleasePhase
+    # Wall times. They also identify the attempt and its present step, so each is later
+    # than those of the release before.
+    began_ms: int
+    step_ms: int
+    # The shares of the other versions were set by hand, and keep their proportions.
+    keeps_proportions: bool = False
+    # After a promotion: the versions that had calls until then; "" is no version.
+    former: tuple[str, ...] = ()
+
+
+class PolicyChange(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
+    """One SetPolicy that took effect."""
+
+    position: int
+    at_ms: int
+    # None: the defaults.
+    policy: Policy | None = None
+    by: str = ""
+    # The leader has adapted the split of a release to the instances.
+    is_automatic: bool = False
+    release: Release | None = None
+    # For an undo: the position of the change whose policy it has brought back.
+    restores: int | None = None
+
+
+# What a service has before its first policy.
+NEVER_SET = PolicyChange(0, 0)
+
+
+def default_route(policy: Policy | None) -> Route | None:
+    """Return the route that takes all remaining calls, if the policy has one."""
+    if policy is None or not policy.routes or policy.routes[-1].match:
+        return None
+    return policy.routes[-1]
+
+
+def size_of(change: PolicyChange) -> int:
+    """Return about the bytes of a change. Its encoding may differ between versions."""
+    size = CHANGE_BYTES
+    for route in change.policy.routes if change.policy else ():
+        texts = [*route.match, *route.match.values()]
+        subsets = [one.subset for one in route.split] or [route.subset or Subset()]
+        for subset in subsets:
+            texts += [subset.version, subset.zone, *subset.tags, *subset.metadata]
+            texts += map(str, subset.metadata.values())
+        size += PART_BYTES * (1 + len(subsets)) + sum(len(t.encode()) for t in texts)
+    return size
+
+
+class PolicyHistory:
+    """The changes of each service. The first one is what there was before the others.
+
+    1. A service's last change has its present policy, and ``releases`` has the release
+       of that change. It stays for as long as that policy does.
+    2. All other changes are *past*, and have at most ``max_bytes`` together. Beyond
+       that, the service that has not changed for the longest time loses its past.
+    3. All maps but ``releases`` are in the order of the services' last changes.
+    """
+
+    def __init__(self, max_bytes: int) -> None:
+        self.max_bytes = max_bytes
+        self.bytes = 0
+        # The changes of one service are oldest first.
+        self.entries: dict[ServiceName, tuple[PolicyChange, ...]] = {}
+        self.releases: dict[ServiceName, Release] = {}
+        self.past_bytes: OrderedDict[ServiceName, int] = OrderedDict()
+        # The position at which a service's policy was removed.
+        self.removed: OrderedDict[ServiceName, int] = OrderedDict()
+
+    def __len__(self) -> int:
+        return sum(map(len, self._maps()))
+
+    def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
+        """Add the newest change. A split that stays as it is keeps its release.
+
+        ``first``: what it replaces, for a service that has no history yet.
+        """
+        kept = self.entries.get(name, (first,))
+        last, route = kept[-1], default_route(change.policy)
+        if change.release is None and route and route == default_route(last.policy):
+            change = replace(change, release=last.release)
+        # Neither a pipeline that sets the same policy again and again, nor a roll-out,
+        # may push out what people have set.
+        if (change.policy, change.release) == (last.policy, last.release):
+            change = replace(last, position=change.position, policy=change.policy)
+            kept = kept[:-1]
+        elif change.is_automatic and last.is_automatic:
+            kept = kept[:-1]
+        kept = (*kept, change)
+        by_people = [place for place, one in enumerate(kept) if not one.is_automatic]
+        if len(by_people) > MAX_UNDONE:
+            kept = kept[by_people[-MAX_UNDONE] - 1 :]
+        self.put(name, kept)
+        while self.bytes > self.max_bytes:
+            self._drop_past(next(iter(self.past_bytes)))
+
+    def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
+        """Store all changes of the service that has changed last."""
+        self.bytes -= self.past_bytes.get(name, 0)
+        for entries in self._maps():
+            entries.pop(name, None)
+        self.entries[name], last = changes, changes[-1]
+        if last.release is not None:
+            self.releases[name] = last.release
+        if last.policy is None:
+            self.removed[name] = last.position
+        if past := (changes if last.policy is None else changes[:-1]):
+            self.past_bytes[name] = size = sum(map(size_of, past))
+            self.bytes += size
+
+    def oldest(self) -> int:
+        """Return the position that ``forget_before`` looks at first; 0: none."""
+        return next(iter(self.removed.values()), 0)
+
+    def forget_before(self, position: int, count: int) -> None:
+        """End up to ``count`` histories whose policy was removed before a position."""
+        while count and 0 < self.oldest() < position:
+            self._drop_past(next(iter(self.removed)))
+            count -= 1
+
+    def discard(self, count: int) -> None:
+        """Free about ``count`` entries; see ``indexes``."""
+        for entries in self._maps():
+            for _ in range(min(count, len(entries))):
+                entries.popitem()
+
+    def _drop_past(self, name: ServiceName) -> None:
+        self.bytes -= self.past_bytes.pop(name)
+        if self.removed.pop(name, None) is None:
+            self.entries[name] = self.entries[name][-1:]
+        else:
+            del self.entries[name]
+            self.releases.pop(name, None)
+
+    def _maps(self) -> tuple[dict[ServiceName, Any], ...]:
+        return self.entries, self.releases, self.past_bytes, self.removed

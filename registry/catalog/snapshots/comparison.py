@@ -1,0 +1,90 @@
+"""What two catalogs do not have in common. Pure.
+
+After disks went back in time, two sides can both have writes that the other one lacks.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from registry.catalog.commands import Key
+from registry.catalog.views import Catalog
+from registry.model import BreakerState, ServiceName
+from registry.names.addresses import host_port
+
+COMPARED = "instances, policies, drains, maintenance, forced breakers and expectations"
+_FORCED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
+
+
+class Difference(NamedTuple):
+    """Something that one of two catalogs lacks, or that differs between them."""
+
+    what: str
+    service: ServiceName
+    # Empty for a policy or an expectation.
+    address: str
+    # What each catalog has there; None: nothing.
+    first: object
+    second: object
+
+
+def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
+    """Compare what people and services have set; heartbeats and statuses change."""
+    for what, of in _BY_INSTANCE.items():
+        ours, theirs = of(first), of(second)
+        for key in sorted(ours.keys() | theirs.keys()):
+            if ours.get(key) != theirs.get(key):
+                name, host, port = key
+                at = host_port(host, port)
+                yield Difference(what, name, at, ours.get(key), theirs.get(key))
+    for what, by_name in _BY_SERVICE.items():
+        ones, others = by_name(first), by_name(second)
+        for name in sorted(ones.keys() | others.keys()):
+            if ones.get(name) != others.get(name):
+                yield Difference(what, name, "", ones.get(name), others.get(name))
+
+
+def _instances(catalog: Catalog) -> dict[Key, object]:
+    counts = {key: len(catalog.slots_at(key)) for key in catalog.keys()}  # noqa: SIM118
+    return {key: "yes" if count == 1 else count for key, count in counts.items()}
+
+
+def _drains(catalog: Catalog) -> dict[Key, object]:
+    return {key: drain.reason or "drained" for key, drain in catalog.drains()}
+
+
+def _maintenance(catalog: Catalog) -> dict[Key, object]:
+    found: dict[Key, object] = {}
+    for slot in filter(None, map(catalog.slot, catalog.instance_keys())):
+        for maintenance in filter(None, map(catalog.maintenance, slot.ids)):
+            found[slot.key] = maintenance.reason or "in maintenance"
+    return found
+
+
+def _forced(catalog: Catalog) -> dict[Key, object]:
+    found: dict[Key, object] = {}
+    for key in catalog.breakers():
+        instance = catalog.shown(key)
+        breaker = None if instance is None else instance.breaker
+        if breaker is not None and breaker.state in _FORCED:
+            found[key] = breaker.state.value
+    return found
+
+
+def _policies(catalog: Catalog) -> dict[ServiceName, object]:
+    records = {name: catalog.policy(name) for name in catalog.policies()}
+    return {name: record.policy for name, record in records.items() if record}
+
+
+def _expectations(catalog: Catalog) -> dict[ServiceName, object]:
+    """Only those of operators: the others return with their instances."""
+    declared = catalog.expectations.by_operator
+    return {name: one.instances for name, one in declared.items()}
+
+
+_BY_SERVICE = {"policy": _policies, "expectation": _expectations}
+_BY_INSTANCE = {
+    "instance": _instances,
+    "drain": _drains,
+    "maintenance": _maintenance,
+    "forced breaker": _forced,
+}

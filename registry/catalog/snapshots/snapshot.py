@@ -1,0 +1,233 @@
+"""How the catalog's snapshot is written and read. Pure.
+
+    chunk 1   the header: format and schema, the indices, how many items follow
+    then      the ``SECTIONS`` that have items, each in as many chunks as needed
+
+Each chunk is one msgpack array that begins with its tag. A snapshot holds everything
+that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
+states give equal bytes.
+
+In the middle of an upgrade, a member of the former version must be able to install a
+snapshot from a new one. So from schema 12 on a snapshot has the agreed schema, and
+before that the lowest schema that can hold it.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from functools import reduce
+from operator import or_
+from types import GenericAlias
+from typing import Any
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from registry.catalog.commands import (
+    SCHEMA,
+    SEPARATE_INSTANCES,
+    SHIPPED_EVENTS,
+)
+from registry.catalog.event_log import NEVER_SHIPPED
+from registry.catalog.limits import Limits
+from registry.catalog.rules import rules_of
+from registry.catalog.snapshots.sections import (
+    PLAIN_SCHEMA,
+    SECTIONS,
+    Section,
+    connect_sections,
+)
+from registry.catalog.state import State
+
+FORMAT = "registry-catalog"
+
+MAX_CHUNK_BYTES = 1 << 20
+# ``restore`` yields after each chunk, which takes about a millisecond.
+ITEMS_PER_CHUNK = 250
+
+
+class Header(msgspec.Struct, frozen=True, array_like=True, tag="header"):
+    """The first chunk. Later schemas may append fields."""
+
+    format: str
+    schema: int
+    index: int
+    removal_index: int
+    services: int
+    registrations: int
+    instances: int
+    gone: int
+    ended: int = 0
+    drains: int = 0
+    history: int = 0
+    # Schema 3.
+    breakers: int = 0
+    # Schema 3.
+    policies: int = 0
+    # Schema 4.
+    events: int = 0
+    # Schema 4.
+    events_lost: int = 0
+    # Schema 4.
+    shipped: int = NEVER_SHIPPED
+
+
+class CountingHeader(Header, frozen=True):
+    """The header from schema 12 on. Earlier ones count only some of the sections."""
+
+    # The number of items by tag, of each section that has any.
+    counts: dict[str, int] | None = None
+
+
+# The sections that every header counts, and their fields in it.
+_ALWAYS_COUNTED = {
+    "services": "services",
+    "leases": "registrations",
+    "slots": "instances",
+    "gone": "gone",
+    "ended": "ended",
+    "drains": "drains",
+    "history": "history",
+    "breakers": "breakers",
+    "policies": "policies",
+    "notices": "events",
+}
+
+# Each section with a copy of its items.
+_Copies = list[tuple[Section[Any], list[Any]]]
+
+_encoder = msgspec.msgpack.Encoder()
+
+
+def write(state: State) -> Iterator[bytes]:
+    """Copy the state now, and return an iterator that encodes the chunks.
+
+    The copies hold immutable values, so another thread may use the iterator.
+    """
+    copies = [(section, list(section.items(state))) for section in SECTIONS]
+    counts = {section.tag: len(items) for section, items in copies if items}
+    header = Header(
+        FORMAT,
+        _schema_beside_items(state),
+        state.index,
+        state.removal_index,
+        events_lost=state.events.lost,
+        shipped=state.events.shipped,
+        **{field: counts.get(tag, 0) for tag, field in _ALWAYS_COUNTED.items()},
+    )
+    return _chunks(header, counts, copies)
+
+
+def _schema_beside_items(state: State) -> int:
+    """Return the schema that a state needs for reasons that no section shows."""
+    if state.rules.counted_snapshots:
+        return state.rules.schema
+    if state.gone.maintenance:
+        return SEPARATE_INSTANCES
+    return PLAIN_SCHEMA if state.events.shipped == NEVER_SHIPPED else SHIPPED_EVENTS
+
+
+def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator[bytes]:
+    # Here, as it looks at every registration: too long for the event loop.
+    needed = [section.schema_for(items) for section, items in copies if items]
+    header = replace(header, schema=max([header.schema, *needed]))
+    if rules_of(header.schema).counted_snapshots:
+        header = CountingHeader(**asdict(header), counts=counts)
+    yield _encoder.encode(header)
+    for section, items in copies:
+        if section.is_sorted:
+            items.sort()
+        for start in range(0, len(items), ITEMS_PER_CHUNK):
+            yield from _split(section.tag, items[start : start + ITEMS_PER_CHUNK])
+
+
+def _split(tag: str, items: list[Any]) -> Iterator[bytes]:
+    """Yield the items as one chunk, or as several if one would be too large.
+
+    One item of the largest size (see ``limits``) is far smaller than a chunk may be.
+    """
+    chunk = _encoder.encode((tag, items))
+    if len(chunk) <= MAX_CHUNK_BYTES or len(items) == 1:
+        yield chunk
+        return
+    half = len(items) // 2
+    yield from _split(tag, items[:half])
+    yield from _split(tag, items[half:])
+
+
+def _chunk_type(section: Section[Any]) -> type:
+    field: Any = ("items", GenericAlias(list, section.item))
+    return msgspec.defstruct(section.tag, [field], array_like=True, tag=section.tag)
+
+
+_BY_CHUNK_TYPE = {_chunk_type(section): section for section in SECTIONS}
+_decoder: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(
+    reduce(or_, _BY_CHUNK_TYPE, CountingHeader)
+)
+
+
+class Reader:
+    """Builds a new state from the chunks of a snapshot.
+
+    Raises ValueError for a chunk that it does not understand, for a newer schema, and
+    for a snapshot that is incomplete or contradicts itself. The storage has checked
+    before that the bytes are undamaged.
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        self._state = State(limits)
+        self._header: CountingHeader | None = None
+        self._taken: Counter[str] = Counter()
+
+    def take(self, data: bytes) -> None:
+        """Add the next chunk."""
+        try:
+            chunk = _decoder.decode(data)
+        except msgspec.DecodeError as error:
+            raise ValueError(f"a snapshot chunk is not understood: {error}") from error
+        if isinstance(chunk, CountingHeader):
+            self._take_header(chunk)
+        elif self._header is None:
+            raise ValueError("a snapshot does not begin with its header")
+        else:
+            section = _BY_CHUNK_TYPE[type(chunk)]
+            section.load(self._state, chunk.items)
+            self._taken[section.tag] += len(chunk.items)
+
+    def finish(self) -> State:
+        """Return the complete state."""
+        state, header = self._state, self._header
+        if header is None:
+            raise ValueError("a snapshot is empty")
+        if header.counts is not None:
+            # The state cannot tell this, as loading one section may fill another.
+            for tag in header.counts | self._taken:
+                _demand_count(tag, header.counts.get(tag, 0), self._taken[tag])
+        for section in SECTIONS:
+            if field := _ALWAYS_COUNTED.get(section.tag):
+                found = len(section.items(state))
+                _demand_count(section.tag, getattr(header, field), found)
+        connect_sections(state)
+        return state
+
+    def _take_header(self, header: CountingHeader) -> None:
+        if self._header is not None:
+            raise ValueError("a snapshot has a second header")
+        if header.format != FORMAT:
+            raise ValueError(f"not a snapshot of a catalog but of {header.format!r}")
+        if header.schema > SCHEMA:
+            raise ValueError(
+                f"a snapshot has schema {header.schema}; this version knows {SCHEMA}"
+            )
+        self._header, state = header, self._state
+        if (rules := rules_of(header.schema)).counted_snapshots:
+            state.rules = rules
+        state.index, state.removal_index = header.index, header.removal_index
+        state.events.shipped, state.events.lost = header.shipped, header.events_lost
+
+
+def _demand_count(tag: str, promised: int, found: int) -> None:
+    if found != promised:
+        raise ValueError(
+            f"a snapshot promises {promised} items in its section {tag!r},"
+            f" but holds {found}"
+        )

@@ -1,0 +1,1 @@
+"""What the catalog stores about syncs and their copies. Pure."""

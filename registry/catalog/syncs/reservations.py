@@ -1,0 +1,91 @@
+"""The names that syncs have reserved for parts of their sources. Pure. Schema 12.
+
+The owner of a name is a part of the source, such as a namespace of Kubernetes. The
+catalog only stores it; the sync lists no other part under that name.
+
+1. A sync can reserve a name, but only an operator changes or ends a reservation.
+2. A reservation outlives the copies, the lease and the record of its sync.
+3. A reservation counts towards the client that made it. At the limit, new ones replace
+   those of the client that has the most. So no client loses a name to one that has
+   more, and none can keep the others from reserving.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from registry.catalog.syncs.syncs import Syncs, checksum_of
+from registry.model import ServiceName
+
+
+class Reservations:
+    """The owners of names. Snapshots hold ``items``; the rest is derived (I8)."""
+
+    __slots__ = ("_clients", "_shares", "checksums", "owners")
+
+    def __init__(self) -> None:
+        # By sync, and then by service. No entry is empty, and none has an order.
+        self.owners: dict[str, dict[ServiceName, str]] = {}
+        self.checksums: dict[str, int] = {}
+        self._clients: dict[tuple[str, ServiceName], str] = {}
+        # By client, and then by sync. Only the services have an order: oldest first.
+        self._shares: dict[str, dict[str, dict[ServiceName, None]]] = {}
+
+    def __len__(self) -> int:
+        return len(self._clients)
+
+    def of(self, sync: str) -> Mapping[ServiceName, str]:
+        """Return the owners of a sync's names; valid until a change."""
+        return self.owners.get(sync, {})
+
+    def items(self) -> list[tuple[str, ServiceName, str, str]]:
+        """Return the sync, service, owner and client of each name, oldest first."""
+        return [
+            (sync, service, self.owners[sync][service], client)
+            for (sync, service), client in self._clients.items()
+        ]
+
+    def put(self, sync: str, service: ServiceName, owner: str, client: str) -> None:
+        """Reserve a free name."""
+        self.owners.setdefault(sync, {})[service] = owner
+        self.checksums[sync] = self.checksums.get(sync, 0) + checksum_of(service, owner)
+        self._clients[sync, service] = client
+        self._shares.setdefault(client, {}).setdefault(sync, {})[service] = None
+
+    def end(self, sync: str, service: ServiceName) -> str:
+        """End a reservation, and return its client."""
+        self.checksums[sync] -= checksum_of(service, self.owners[sync].pop(service))
+        if not self.owners[sync]:
+            del self.owners[sync], self.checksums[sync]
+        client = self._clients.pop((sync, service))
+        share = self._shares[client]
+        del share[sync][service]
+        if not share[sync]:
+            del share[sync]
+        if not share:
+            del self._shares[client]
+        return client
+
+    def replaceable(
+        self, syncs: Syncs, client: str, count: int
+    ) -> Iterator[tuple[str, ServiceName]]:
+        """Yield what ``count`` new names of a client may replace, in that order.
+
+        First come the names of syncs without a record, then those without copies, each
+        from the largest sync first. A client's own names with copies stay.
+        """
+        totals = {c: sum(map(len, share.values())) for c, share in self._shares.items()}
+        most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))
+        if most - count < totals.get(client, 0) + count:
+            loser = client
+        share = self._shares.get(loser, {})
+        order = sorted(share, key=lambda s: (s in syncs.records, -len(share[s]), s))
+        for has_copies in (False,) if loser == client else (False, True):
+            for sync in order:
+                for service in share[sync]:
+                    if syncs.has_service(sync, service) == has_copies:
+                        yield sync, service
+
+    def discard(self, count: int) -> None:
+        """Free some entries of a state that is no longer used."""
+        for entries in (self._clients, self.owners, self._shares):
+            for _ in range(min(count, len(entries))):
+                entries.popitem()

@@ -1,0 +1,236 @@
+"""What the commands of syncs do to the catalog. Pure; the rules are in ``syncs``."""
+
+from collections.abc import Iterable
+from heapq import nsmallest
+from itertools import islice
+
+from msgspec.structs import replace
+
+from registry.catalog.causes import cause_texts
+from registry.catalog.commands import (
+    SAME_CLIENT,
+    EndCopies,
+    EndSync,
+    Fence,
+    Register,
+    ReleaseName,
+    ReportSync,
+    ReserveNames,
+)
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import Slot, When, key_of
+from registry.catalog.state import State
+from registry.catalog.syncs.syncs import SyncRecord
+from registry.model import InstanceDescription, ServiceId, Status
+from registry.names.remote_names import datacenter_of, is_remote
+
+
+def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
+    """Renew a sync's lease, or begin a term. The outcome's generation is the term."""
+    records, report = state.syncs.records, command.report
+    former, term, step = records.get(command.name), position, 0
+    if command.expected == SAME_CLIENT:
+        is_expected = former is None or former.report.client == report.client
+    else:
+        is_expected = command.expected == (0 if former is None else former.position)
+    if not is_expected:
+        return Outcome(Code.STALE_GENERATION)
+    if former is None and len(records) >= state.limits.syncs:
+        return Outcome(Code.TOO_MANY_SYNCS)
+    if former is not None and former.is_held_by(report):
+        term, step = former.term, former.step
+    records[command.name] = SyncRecord(report, position, command.at_ms, term, step)
+    if is_remote(command.name):
+        state.failovers.relink(command.name, records[command.name])
+        if former is not None and bool(former.report.client) != bool(report.client):
+            # Tokens were turned on or off, so the bars of stand-ins begin or end.
+            state.claims.changed.update(map(str.lower, state.failovers.entries))
+    return Outcome(Code.OK, term)
+
+
+def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
+    """End those of the ids that are copies of this sync."""
+    name = command.name
+    if not is_by_holder(state, name, command.fence):
+        return Outcome(Code.NOT_THE_HOLDER)
+    advance(state, name, command.fence)
+    when, cause = When(position, command.at_ms), cause_texts.left_source(name)
+    if command.crashed and state.rules.crashes:
+        cause = cause_texts.crashed(command.crashed)
+    for service_id in command.service_ids:
+        if state.syncs.has(name, service_id):
+            _end(state, service_id, when, cause)
+    return Outcome(Code.OK)
+
+
+def end_sync(state: State, position: int, command: EndSync) -> Outcome:
+    """End a sync, and a bounded number of its copies."""
+    name, syncs = command.name, state.syncs
+    record, when = syncs.records.get(name), When(position, command.at_ms)
+    if record is not None and command.only_unrenewed:
+        for lease in record.report.unrenewed:
+            if lease.position == command.expected:
+                cause = cause_texts.sync_lost_right(name, lease.ttl_seconds)
+                ids = syncs.all_in(name, lease.services)
+                return Outcome(Code.OK, _end_some(state, ids, when, cause))
+        return Outcome(Code.RENEWED_SINCE)
+    if record is None or record.position != command.expected:
+        return Outcome(Code.RENEWED_SINCE)
+    report = record.report
+    if record.term and state.rules.empty_syncs and not state.has_undrained_copy(name):
+        report = replace(report, ended_empty=True)
+        first = min(syncs.copies_of(name), default=None)
+        if first and not is_remote(name):  # Our drains do not reach a link's copies.
+            copy = state.leases[first].registration
+            drained = key_of(copy), copy.machine or (copy.host,)
+            report = replace(report, ended_drained=(drained,))
+    syncs.records[name] = replace(record, report=report, term=0)
+    cause = cause_texts.sync_expired(name, record.report.ttl_seconds)
+    if command.removes_record:
+        cause = cause_texts.sync_removed(name)
+    due = _first_of_link(state, name) if is_remote(name) else syncs.all_of(name)
+    ended = _end_some(state, due, when, cause)
+    if command.removes_record and not syncs.all_of(name):
+        del syncs.records[name]
+    if is_remote(name):
+        state.failovers.relink(name, syncs.records.get(name))
+    return Outcome(Code.OK, ended)
+
+
+def _first_of_link(state: State, name: str) -> Iterable[ServiceId]:
+    """Return the copies that end next, without a look at each of very many."""
+    most = state.limits.copies_ended
+    names = nsmallest(most, state.syncs.services.get(name, ()))
+    every = (one for each in names for one in state.services[each].every())
+    return islice((one.registration.service_id for one in every), most)
+
+
+def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) -> int:
+    some = nsmallest(state.limits.copies_ended, ids)
+    return sum([_end(state, service_id, when, cause) for service_id in some])
+
+
+def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
+    """End a copy. Return False if it has waited, so that readers see no change."""
+    if service_id in state.syncs.waiting.leases:
+        state.drop_waiting(service_id, when.position)
+        return False
+    state.end_copy(service_id, when, cause)
+    return True
+
+
+def reserve_names(state: State, _position: int, command: ReserveNames) -> Outcome:
+    """Reserve those of the names that are free; see ``reservations``."""
+    name, reserved = command.name, state.reservations
+    if not is_by_holder(state, name, command.fence):
+        return Outcome(Code.NOT_THE_HOLDER)
+    advance(state, name, command.fence)
+    client, most = state.syncs.records[name].report.client, state.limits.reserved_names
+    new = {s: o for s, o in command.owners if o and s not in reserved.of(name)}
+    if (excess := len(reserved) + len(new) - most) > 0:
+        replaceable = reserved.replaceable(state.syncs, client, len(new))
+        for key in list(islice(replaceable, excess)):
+            reserved.end(*key)
+    taken = list(new.items())[: max(0, most - len(reserved))]
+    for service, owner in taken:
+        reserved.put(name, service, owner, client)
+    return Outcome(Code.OK, len(new) - len(taken))
+
+
+def release_name(state: State, _position: int, command: ReleaseName) -> Outcome:
+    """End one reservation of a sync or all, or change an owner."""
+    name, reserved = command.name, state.reservations
+    if command.service in reserved.of(name):
+        client = reserved.end(name, command.service)
+        if command.to:
+            reserved.put(name, command.service, command.to, client)
+    elif reserved.of(name) and not command.service:
+        for service in list(reserved.of(name)):
+            reserved.end(name, service)
+    else:
+        return Outcome(Code.UNCHANGED)
+    return Outcome(Code.OK)
+
+
+def is_by_holder(state: State, name: str, fence: Fence) -> bool:
+    """True if a command with this fence may change the sync's copies."""
+    record = state.syncs.records.get(name)
+    return record is not None and record.admits(fence)
+
+
+def fits_its_sync(command: Register) -> bool:
+    """True if the name, the id and the sync of a copy have the same datacenter.
+
+    A link's copy must also have nothing that this cluster would judge or act on.
+    """
+    there = command.datacenter
+    if not there:
+        return not is_remote(command.name) and not is_remote(command.service_id)
+    is_judged = command.has_any_check or command.ttl_seconds or command.machine
+    return (
+        datacenter_of(command.name) == there == datacenter_of(command.service_id)
+        and command.is_separate
+        and not (is_judged or command.exclusive)
+    )
+
+
+def advance(state: State, name: str, fence: Fence) -> None:
+    """Make the commands of earlier requests void."""
+    state.syncs.records[name] = replace(state.syncs.records[name], step=fence[1])
+
+
+def obstacle(
+    state: State, sync: str, service_id: ServiceId, copy: InstanceDescription
+) -> Code | None:
+    """Return why a sync cannot have this copy."""
+    waits, syncs = must_wait(state, service_id, copy), state.syncs
+    if waits and not state.rules.waiting_copies:
+        return Code.SELF_REGISTERED
+    waiting = syncs.waiting.leases.get(service_id)
+    for owner in (state.leases.get(service_id), state.gone.get(service_id), waiting):
+        if owner is None:
+            continue
+        if (other := owner.registration).copy is not None:
+            may_share = other.copy.sync == sync
+        else:
+            may_share = waits and other.name == copy.name
+        if not may_share:
+            is_needless = _is_registered(state, copy)
+            return Code.SELF_REGISTERED if is_needless else Code.SERVICE_ID_TAKEN
+    return None
+
+
+def must_wait(state: State, service_id: ServiceId, copy: InstanceDescription) -> bool:
+    """True if its instance has registered itself: at its address, or with its id."""
+    has_lent_id = (
+        service_id in state.syncs.waiting.leases and service_id in state.leases
+    )
+    return has_lent_id or _is_registered(state, copy)
+
+
+def _is_registered(state: State, copy: InstanceDescription) -> bool:
+    keys = state.addresses.at(copy.host, copy.port)
+    return any(key[0] == copy.name and key not in state.syncs.at for key in keys)
+
+
+def first_status(
+    state: State, command: Register, slot: Slot | None
+) -> tuple[Status, str] | None:
+    """Return the status and cause of a copy; None: as for any registration.
+
+    To write a copy again asserts nothing, so the verdict of unchanged checks stays.
+    """
+    assert command.copy is not None
+    if command.copy.trouble:
+        status = Status.UNHEALTHY
+        if command.datacenter and command.initial_status is not Status.HEALTHY:
+            status = command.initial_status
+        return status, cause_texts.by_source(command.copy.trouble, status)
+    former = None if slot is None else state.leases[command.service_id].registration
+    if slot and former and former.is_probed and _checks(former) == _checks(command):
+        return slot.status, slot.cause
+    return None
+
+
+def _checks(instance: InstanceDescription) -> object:
+    return instance.health_endpoint, instance.check, instance.checks

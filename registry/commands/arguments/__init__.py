@@ -1,0 +1,1 @@
+"""Reads, completes and corrects the arguments of all commands."""

@@ -1,0 +1,297 @@
+"""Completes names of services, instances and replicas, which the registry knows.
+
+These functions are for ``shell_complete=`` of arguments and options. They catch no
+errors: after an error, `completion` suggests nothing.
+"""
+
+import os
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from http import HTTPStatus
+from typing import TypeVar
+from urllib.parse import urlencode
+
+import click
+import msgspec
+from click.core import ParameterSource
+
+from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
+from registry.client.asking.plain_http import FAILURES
+from registry.commands.arguments import login_files
+from registry.commands.asking.replicas import authorization_for, parse_urls, request
+from registry.commands.change.canary.traffic import ServiceTraffic
+from registry.commands.look.outages import MAX_OUTAGES, Outages
+from registry.commands.look.states import States
+from registry.locks.state.limits import elected_service
+
+# More than anybody reads.
+MAX_SHOWN = 100
+# Without a service on the line, instances are suggested in a registry of this size
+# only: there is no request for the ids and addresses that begin with something.
+MAX_SERVICES = 100
+MAX_INSTANCES = 1_000
+ANSWER_TIMEOUT_S = 1.0
+# Sorts after every other character.
+LAST = "\U0010ffff"
+
+T = TypeVar("T")
+
+
+class _Service(msgspec.Struct):
+    service_name: str
+    instances: int
+
+
+class _Services(msgspec.Struct):
+    services: list[_Service]
+    next: str = ""
+
+
+class _Machine(msgspec.Struct):
+    name: str
+
+
+class _Machines(msgspec.Struct):
+    machines: list[_Machine]
+
+
+class _Expectation(msgspec.Struct):
+    service_name: str
+
+
+class _Expectations(msgspec.Struct):
+    expectations: list[_Expectation] = []
+
+
+class _Lock(msgspec.Struct):
+    name: str
+
+
+class _Locks(msgspec.Struct):
+    locks: list[_Lock]
+
+
+class _Target(msgspec.Struct):
+    targets: list[str]
+    labels: dict[str, str]
+
+
+class _NamedMember(msgspec.Struct):
+    node_id: str
+
+
+class _Cluster(msgspec.Struct):
+    members: list[_NamedMember]
+
+
+def service_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest services, also those that are down and have no instance left."""
+    found = _registered(context, incomplete)
+    return sorted({*found, *_some(_outages(context).names, incomplete)})
+
+
+def down_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest services that are down, and unknown names that callers ask for."""
+    found = _outages(context)
+    unknown = (one.service_name for one in found.unknown_names)
+    return _some((*found.names, *unknown), incomplete)
+
+
+def dismissable_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest ``down_names``, and services that have lost instances."""
+    states = _if_known(context, path_of("states", limit=MAX_OUTAGES), States).services
+    names = {*down_names(context, parameter, incomplete)}
+    names.update(one.service_name for one in states if one.can_dismiss)
+    names.difference_update(one.service_name for one in states if not one.can_dismiss)
+    return _some(names, incomplete)
+
+
+def expected_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest services, also those that have nothing but an expectation."""
+    found = _if_known(context, "/expectations", _Expectations).expectations
+    names = _some((one.service_name for one in found), incomplete)
+    return sorted({*names, *service_names(context, parameter, incomplete)})
+
+
+def called_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest all names that may have callers."""
+    found = _registered(context, incomplete)
+    return sorted({*found, *down_names(context, parameter, incomplete)})
+
+
+def _outages(context: click.Context) -> Outages:
+    return _if_known(context, path_of("outages", limit=MAX_OUTAGES), Outages)
+
+
+def _if_known(context: click.Context, path: str, wanted: type[T]) -> T:
+    """Older replicas lack some paths, which must not cost the other suggestions."""
+    try:
+        return _ask(context, path, wanted)
+    except (*FAILURES, msgspec.MsgspecError):
+        return wanted()
+
+
+def _registered(context: click.Context, incomplete: str) -> list[str]:
+    found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
+    if len(found) < MAX_SHOWN:
+        return found
+    # A shell inserts the prefix that all suggestions share. So if a name that we left
+    # out lacks this prefix, the suggestions must include such a name.
+    while (common := os.path.commonprefix(found)) != incomplete:  # noqa: RUF071
+        other = _names_after(context, common + LAST, incomplete, limit=1)
+        if not other:
+            break
+        found += other
+    return found
+
+
+def instance_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest ids and addresses, of the service on the line if there is one."""
+    return _instances(context, incomplete, status="all")
+
+
+def drained_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest ids and addresses of what is drained."""
+    return _instances(context, incomplete, status="draining")
+
+
+def anything_known(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest services and instances."""
+    services = called_names(context, parameter, incomplete)
+    return services + instance_names(context, parameter, incomplete)
+
+
+def version_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest the versions of the service on the line."""
+    path = path_of("services", context.params["name"], "traffic", instances=0)
+    versions = _ask(context, path, ServiceTraffic).versions
+    return _some((one.version for one in versions if one.version), incomplete)
+
+
+def machine_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest machines."""
+    path = path_of("machines", after=_just_before(incomplete.lower()))
+    machines = _ask(context, path, _Machines).machines
+    return _some((one.name for one in machines), incomplete)
+
+
+def lock_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest locks and elections that are held or delayed."""
+    # The route takes only a name as ``after``. A shorter prefix sorts before them all.
+    path = path_of("locks", after=incomplete[:-1] or None)
+    return _some((one.name for one in _ask(context, path, _Locks).locks), incomplete)
+
+
+def plain_lock_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest ``lock_names`` without the elections."""
+    names = lock_names(context, parameter, incomplete)
+    return [name for name in names if not elected_service(name)]
+
+
+def member_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest replicas."""
+    members = _ask(context, "/cluster", _Cluster).members
+    return _some((one.node_id for one in members), incomplete)
+
+
+def _just_before(name: str) -> str:
+    """A route lists what comes after a name, and the name itself is wanted, too."""
+    return name and f"{name[:-1]}{chr(ord(name[-1]) - 1)}{LAST}"
+
+
+def _instances(context: click.Context, incomplete: str, *, status: str) -> list[str]:
+    services = [context.params.get("service")]
+    if not services[0]:
+        page = _ask(context, f"/services?limit={MAX_SERVICES}", _Services)
+        if page.next or sum(one.instances for one in page.services) > MAX_INSTANCES:
+            return []
+        services = [one.service_name for one in page.services]
+    if not services:
+        return []
+    query = urlencode([("status", status), *(("service", name) for name in services)])
+    targets = _ask(context, f"/sd/prometheus?{query}", list[_Target])
+    ids = (one.labels["__meta_registry_service_id"] for one in targets)
+    addresses = (address for one in targets for address in one.targets)
+    return _some((*ids, *addresses), incomplete)
+
+
+def _names_after(
+    context: click.Context, after: str, incomplete: str, *, limit: int
+) -> list[str]:
+    page = _ask(context, path_of("services", limit=limit, after=after), _Services)
+    names = (one.service_name for one in page.services)
+    return [name for name in names if name.startswith(incomplete)]
+
+
+def _some(names: Iterable[str], incomplete: str) -> list[str]:
+    """Leave out names if there are too many, but keep what they have in common."""
+    found = sorted({name for name in names if name.startswith(incomplete)})
+    return found if len(found) <= MAX_SHOWN else [*found[: MAX_SHOWN - 1], found[-1]]
+
+
+def _ask(context: click.Context, path: str, wanted: type[T]) -> T:
+    """Ask all replicas at once, as time is short, and return the first answer."""
+    typed = _typed(context)
+    # A group, such as `policy NAME`, has no --url of its own.
+    given = typed.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
+    with login_files.in_use(typed):
+        return _first_answer(parse_urls(str(given)), path, wanted)
+
+
+def _typed(context: click.Context) -> dict[str, object]:
+    """Return the parameters on the line, also those of a group such as `breakers`."""
+    elsewhere = (ParameterSource.DEFAULT, ParameterSource.ENVIRONMENT)
+    own = {
+        name: value
+        for name, value in context.params.items()
+        if context.get_parameter_source(name) not in elsewhere
+    }
+    return (_typed(context.parent) if context.parent else {}) | own
+
+
+def _first_answer(urls: list[str], path: str, wanted: type[T]) -> T:
+    token = authorization_for(urls)
+    # Made here, as msgspec crashes if several threads use a new type at the same time.
+    decoder = msgspec.json.Decoder(wanted)
+
+    def ask_one(url: str) -> T:
+        status, content = request(
+            url, "GET", path, token=token, timeout_s=ANSWER_TIMEOUT_S
+        )
+        if status != HTTPStatus.OK:
+            raise ConnectionError(f"answered {status}")
+        return decoder.decode(content)
+
+    pool = ThreadPoolExecutor(len(urls))
+    questions = [pool.submit(ask_one, url) for url in urls]
+    # The time limit of a request covers neither its DNS query nor a trickling answer.
+    for asked in as_completed(questions, ANSWER_TIMEOUT_S):
+        if asked.exception() is None:
+            break
+    return asked.result()

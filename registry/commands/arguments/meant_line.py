@@ -1,0 +1,264 @@
+"""Finds the line that was probably meant by one that click refuses.
+
+People bring words and orders from other tools: ``policy edit shop``, ``get services``,
+``token revoke``, ``-o json``. The answer is a whole line, to be copied.
+"""
+
+import shlex
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import click
+from click.core import ParameterSource
+
+from registry.names.addresses import split_host_port
+from registry.parsing.spelling import Names
+
+# What other tools call these commands.
+OTHER_WORDS = {
+    "catalog services": "services",
+    "cluster-info": "status",
+    "cordon": "drain --host",
+    "describe": "why",
+    "discover": "services",
+    "elect": "run --elect",
+    "endpoint health": "doctor",
+    "endpoint status": "status",
+    "explain": "why",
+    "flock": "lock",
+    "get": "services",
+    "health": "doctor",
+    "info": "status",
+    "inspect": "why",
+    "list": "services",
+    "list locks": "locks",
+    "get locks": "locks",
+    "ls": "services",
+    "operator raft list-peers": "member list",
+    "ps": "services",
+    "delete": "deregister",
+    "remove": "deregister",
+    "rm": "deregister",
+    "start": "serve",
+    "uncordon": "undrain --host",
+    "unlock": "locks --break",
+    "unregister": "deregister",
+    "version": "--version",
+}
+# What commands are about, as in `get nodes`.
+THINGS = {
+    "backup": "snapshot",
+    "instance": "services",
+    "node": "member",
+    "peer": "member",
+    "pod": "services",
+    "replica": "member",
+    "service": "services",
+    "setting": "config",
+    "svc": "services",
+}
+# Words that mean the same to people; a group has at most a few of each line.
+SAME = (
+    ("list", "ls", "show", "get", "print", "view", "status", "inspect", "describe"),
+    ("remove", "delete", "del", "rm", "revoke", "drop", "leave"),
+    ("add", "create", "new", "make", "join"),
+    ("check", "validate", "verify", "test"),
+    ("save", "create", "take", "dump", "backup"),
+    ("restore", "load"),
+    ("compare", "diff"),
+    ("newest", "latest", "last"),
+    ("finalize", "finish", "complete", "commit"),
+    ("force-open", "open", "trip"),
+    ("force-closed", "close"),
+    ("reset", "clear", "unset", "remove", "delete", "rm"),
+    ("edit", "change", "update"),
+    ("set", "put", "apply", "replace"),
+)
+OTHER_OPTIONS = {
+    "--output": ("-o", "-w", "--format", "--write-out"),
+    "--output json": ("--json", "-j"),
+    "--url": (
+        "-u", "-s", "--server", "--endpoint", "--endpoints", "--address", "--http-addr",
+    ),
+    "--watch": ("-f", "--follow"),
+    "--for": ("--time", "--timeout", "--duration"),
+    "--reason": ("-m", "--message", "--comment"),
+    "--all": ("-a", "-A"),
+    "--wait 0": ("-n", "--nonblock", "--no-wait"),
+}  # fmt: skip
+
+
+class _Line(NamedTuple):
+    """A line whose command exists; ``words`` lead to it."""
+
+    words: tuple[str, ...]
+    command: click.Command
+    arguments: tuple[str, ...]
+
+
+def meant_line(root: click.Group, typed: Sequence[str]) -> str | None:
+    """Return the line to copy; None if there is no good guess."""
+    if not typed or not all(word.isprintable() for word in typed):
+        return None
+    line = _with_command(root, _options_last(root, tuple(typed)))
+    if line is None:
+        return None
+    arguments = _with_known_options(line)
+    if arguments is None:
+        return None
+    made = (*line.words, *arguments)
+    if made == tuple(typed):
+        return None
+    missing = _missing(line.command, arguments)
+    return None if missing is None else shlex.join(("registry", *made, *missing))
+
+
+# -- the command
+
+
+def _options_last(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
+    """Move options before the command behind it."""
+    if not typed[0].startswith("-"):
+        return typed
+    known = (number for number, word in enumerate(typed) if word in root.commands)
+    start = next(known, 0)
+    return typed[start:] + typed[:start]
+
+
+def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
+    words = _in_our_words(root, typed)
+    first, *rest = words
+    command = root.commands.get(first)
+    if command is None:
+        # Such as --help, which needs no more.
+        return _Line(words, root, ()) if rest == [] and first[:2] == "--" else None
+    if isinstance(command, click.Group):
+        return _within_group(command, first, rest)
+    verb = rest[0] if rest else ""
+    if first == "services" and len(rest) > 1:  # As in `services register shop …`.
+        other = OTHER_WORDS.get(verb, verb)
+        if other in root.commands:
+            return _with_command(root, (other, *rest[1:]))
+    if first == "lock" and verb in SAME[0] and "--" not in rest:
+        return _with_command(root, ("locks", *rest[1:]))
+    if first == "locks" and verb in ("break", *SAME[1]) and len(rest) > 1:
+        rest = [*rest[1:], "--break"]
+    if first in ("status", "doctor") and verb and not verb.startswith("-"):
+        return _with_command(root, ("why", *rest))  # These are about the cluster.
+    if first == "register" and len(rest) > 1 and (at := split_host_port(rest[1])):
+        rest[1:2] = map(str, at)
+    return _Line((first,), command, tuple(rest))
+
+
+def _in_our_words(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
+    """Replace the beginning of the line by the name of a command."""
+    first = typed[0]
+    if first in root.commands:
+        return typed
+    if first == "help":
+        return (*typed[1:], "--help")
+    for length in (3, 2):
+        if found := OTHER_WORDS.get(" ".join(typed[:length])):
+            return (*found.split(), *typed[length:])
+    if len(typed) > 1 and (thing := _thing(root, typed[1])):
+        if thing != "services":
+            return (thing, first, *typed[2:])
+        typed = (first, *typed[2:])  # As in `describe service shop`.
+    if thing := _thing(root, first):
+        if thing == "services" or len(typed) > 1:
+            return (thing, *typed[1:])
+        return (thing, "list")
+    names = Names(root.commands, also=OTHER_WORDS)
+    found = names.meant(first) or names.nearest(first)
+    return (*found.split(), *typed[1:]) if found else typed
+
+
+def _thing(root: click.Group, word: str) -> str | None:
+    """Return the command that is about this, in the singular or the plural."""
+    one = word.lower().removesuffix("s").replace("policie", "policy")
+    if one in THINGS:
+        return THINGS[one]
+    return one if isinstance(root.commands.get(one), click.Group) else None
+
+
+def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line | None:
+    """Find the command of a group, wherever it stands in the line."""
+    found = next((word for word in rest if word in group.commands), None)
+    verb = found
+    if verb is None:
+        for word in rest:
+            if verb := _same(group, word):
+                found = word
+                break
+    if verb is None and rest and not rest[0].startswith("-"):
+        found, verb = rest[0], Names(group.commands).nearest(rest[0])
+    others = list(rest)
+    if verb is None:
+        if not group.invoke_without_command:
+            return None
+        if others and others[0] in SAME[0]:  # `breakers` lists them.
+            del others[0]
+        if others and not others[0].startswith("-"):
+            others.insert(0, "--service")
+        return _Line((name,), group, tuple(others))
+    assert found is not None
+    others.remove(found)
+    words = [name, verb]
+    if any(isinstance(one, click.Argument) for one in group.params):
+        # As in `policy NAME edit`.
+        words.insert(1, others.pop(0) if others else "NAME")
+    return _Line(tuple(words), group.commands[verb], tuple(others))
+
+
+def _same(group: click.Group, word: str) -> str | None:
+    meant = (name for line in SAME if word in line for name in line)
+    return next((name for name in meant if name in group.commands), None)
+
+
+# -- what follows it
+
+
+def _with_known_options(line: _Line) -> tuple[str, ...] | None:
+    """Replace options that the command does not have. None: we do not know by what."""
+    known = {"--help", "-h"}
+    for parameter in line.command.params:
+        if isinstance(parameter, click.Option) and not parameter.hidden:
+            known |= {*parameter.opts, *parameter.secondary_opts}
+    also = {
+        other: ours
+        for ours, others in OTHER_OPTIONS.items()
+        if ours.split()[0] in known
+        for other in others
+    }
+    made: list[str] = []
+    for number, word in enumerate(line.arguments):
+        if word == "--":
+            return (*made, *line.arguments[number:])
+        name, equals, value = word.partition("=")
+        if not word.startswith("-") or name in known:
+            made.append(word)
+            continue
+        found = also.get(name) or Names(known).nearest(name)
+        if not found:
+            return None
+        made += [*found.split(), *([value] if equals else [])]
+    return tuple(made)
+
+
+def _missing(command: click.Command, arguments: Sequence[str]) -> list[str] | None:
+    """Name what must still be given. None: there are too many words."""
+    if "--help" in arguments:
+        return []
+    context = command.make_context(
+        command.name, list(arguments), resilient_parsing=True
+    )
+    if context.args and not isinstance(command, click.Group):
+        return None
+    missing: list[str] = []
+    for parameter in command.params:
+        source = context.get_parameter_source(parameter.name or "")
+        if parameter.required and source is not ParameterSource.COMMANDLINE:
+            name = (parameter.name or "").upper()
+            is_option = isinstance(parameter, click.Option)
+            missing += [parameter.opts[0], name] if is_option else [name]
+    return missing

@@ -1,0 +1,152 @@
+"""Options that several commands share, and the types of their values."""
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import click
+
+from registry.commands.failures import WrongSetting
+from registry.names.labels import LABELS
+from registry.parsing import scalars
+from registry.parsing.check_settings import CHECK_KINDS, check_of
+
+F = TypeVar("F", bound=Callable[..., object])
+
+# The bounds of the API. Its parser takes too long to import; a test compares them.
+INTERVAL_S = (0.1, 86_400.0)
+TIMEOUT_S = (0.05, 300.0)
+
+
+class _InSeconds:
+    """Lets the numbers of a range be written with units: 90, 1.5, 5m, 1m30s."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> Any:
+        """Return the number of seconds; click reports a value that is no number."""
+        number = scalars.seconds(value) if isinstance(value, str) else None
+        text = value if number is None else f"{number:.15g}"
+        return super().convert(text, param, ctx)  # type: ignore[misc]
+
+
+class Seconds(_InSeconds, click.FloatRange):
+    """A range of seconds."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> Any:
+        """Click's own words for a wrong unit are "not a valid float range"."""
+        try:
+            return super().convert(value, param, ctx)
+        except click.BadParameter:
+            if isinstance(value, str) and scalars.seconds(value) is None:
+                self.fail(f"{value!r} is not a time such as 90, 30s or 5m", param, ctx)
+            raise
+
+
+class LockTtl(Seconds):
+    """The TTL of a lock. People often think that it must cover the work."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> Any:
+        if self.max and (scalars.seconds(str(value)) or 0) > self.max:
+            self.fail(
+                f"it may be {self.max:g} s at most. It need not cover the work, as the"
+                " lock is renewed while the program runs",
+                param,
+                ctx,
+            )
+        return super().convert(value, param, ctx)
+
+
+class WholeSeconds(_InSeconds, click.IntRange):
+    """A range of whole seconds."""
+
+
+def for_option(until: str) -> Callable[[F], F]:
+    """Make ``--for``; ``until`` says what ends an order that has no time limit."""
+    text = f"End it after this time, such as 90 or 5m. Default: until {until}."
+    return click.option(
+        "--for", "--seconds", "seconds", type=WholeSeconds(min=1), help=text
+    )
+
+
+def reason_option(*, required: bool = False) -> Callable[[F], F]:
+    return click.option(
+        "--reason",
+        required=required,
+        # Bytes that are not UTF-8 must not keep an instance from being drained.
+        callback=lambda _c, _p, text: text and text.encode(errors="replace").decode(),
+        help="The reason, which `registry why` shows.",
+    )
+
+
+_INSTANCE_OPTIONS = (
+    click.option(
+        "--ttl",
+        "ttl_seconds",
+        type=Seconds(min=0),
+        metavar="TIME",
+        help="The lease: the instance expires after this time without a heartbeat or a"
+        " passing check. With 0 it never expires.",
+    ),
+    click.option(
+        "--health-endpoint", default="", help="Path to check, such as /health."
+    ),
+    click.option(
+        "--check",
+        type=click.Choice(CHECK_KINDS, case_sensitive=False),
+        help="How the registry checks its port; tcp only connects.",
+    ),
+    click.option(
+        "--interval",
+        type=Seconds(*INTERVAL_S),
+        metavar="TIME",
+        help="Time between two checks, such as 5s.",
+    ),
+    click.option(
+        "--timeout",
+        type=Seconds(*TIMEOUT_S),
+        metavar="TIME",
+        help="How long a check waits for its answer.",
+    ),
+    click.option("--tag", "tags", multiple=True, help="A tag; may be repeated."),
+    click.option(
+        "--metadata",
+        multiple=True,
+        metavar="KEY=VALUE",
+        help="An entry of its metadata; may be repeated.",
+    ),
+    *(click.option(f"--{one.name}", default="", help=one.about) for one in LABELS),
+)
+
+
+def instance_options(command: F) -> F:
+    """Add what `register` and `run` pass on; ``instance_fields`` reads it."""
+    for option in reversed(_INSTANCE_OPTIONS):
+        command = option(command)
+    return command
+
+
+def instance_fields(given: dict[str, Any]) -> dict[str, Any]:
+    """Turn ``instance_options`` into a registration's fields. Raises WrongSetting."""
+    fields = given | {"metadata": parse_metadata(given["metadata"])}
+    times = fields.pop("interval"), fields.pop("timeout")
+    try:
+        check = check_of("--", fields["check"], fields["health_endpoint"], *times)
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
+    return fields | {"check": check}
+
+
+def key_and_value(option: str, pair: str) -> tuple[str, str]:
+    """Split the KEY=VALUE of an option. Raises WrongSetting."""
+    key, equals, value = pair.partition("=")
+    if not equals or not key:
+        raise WrongSetting(f"{option} {pair!r} must be KEY=VALUE")
+    return key, value
+
+
+def parse_metadata(pairs: tuple[str, ...]) -> dict[str, str]:
+    return dict(key_and_value("--metadata", pair) for pair in pairs)

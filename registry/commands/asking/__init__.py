@@ -1,0 +1,1 @@
+"""Sends the requests of all commands to the replicas."""

@@ -1,0 +1,564 @@
+"""Asks every replica the same question, at the same time, for the command line."""
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from http import HTTPStatus
+from ssl import SSLCertVerificationError, SSLError
+from typing import NamedTuple, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+
+from registry.client.asking.addresses import DEFAULT_URL, MAX_REPLICAS, URL_SETTING
+from registry.client.asking.plain_http import CONNECT_TIMEOUT_S, FAILURES
+from registry.client.asking.reasons import (
+    NO_KEY_USAGE,
+    NOT_LISTENING,
+    UNKNOWN_AUTHORITY,
+    UNKNOWN_HOST,
+    may_need_certificate,
+    reason,
+)
+from registry.client.authorities import CA_SETTING
+from registry.client.credentials import FILE_SETTING, Authorization
+from registry.commands.asking import own_replica
+from registry.commands.asking.answer import LEADER_SILENT, TOKEN_CODES, JsonAnswer
+from registry.commands.asking.replicas import (
+    TOKEN_WITHHELD,
+    ask,
+    authorization_for,
+    no_answer,
+    request,
+)
+from registry.commands.printing.waiting import Cause, waiting_for
+from registry.config.parsers import parse_advertise
+from registry.config.settings import Config
+from registry.diagnosis.replica_rules import is_heard
+from registry.keys.usage import KeyUsage
+from registry.locks.usage import LockUsage
+from registry.names.addresses import host_port, is_loopback, split_host_port
+from registry.wording.enumerations import listed
+
+# With this setting, a command on a replica's machine uses that replica's certificate.
+CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
+# A replica that hangs must not hold up the command for long.
+EACH_TIMEOUT_S = 3.0
+NO_REGISTRY = "it is not a service registry"
+NO_ADDRESS = "its address is not known"
+
+A = TypeVar("A")
+T = TypeVar("T")
+
+
+# -- what is known of a replica
+
+
+class Place(NamedTuple):
+    """Where to ask a member."""
+
+    # Empty if it is not known.
+    url: str
+    # The address at which a peer is connected to the member. It is our second try: DNS
+    # answers are cached, so the URL's name can lead to a former address for a while.
+    ip_address: str = ""
+    # True if only that address has answered, so the name is not worth another wait.
+    is_name_outdated: bool = False
+
+
+class MemberStatus(msgspec.Struct, frozen=True):
+    """One member, as the answering replica sees it."""
+
+    node_id: str
+    http: str = ""
+    connected: bool = False
+    index: int | None = None
+    lag: int | None = None
+    trouble: str = ""
+    contact_age_ms: int | None = None
+    # The member's Raft address.
+    raft: str = ""
+    # What protects the connection to the member: "certificate", "key", or nothing.
+    secured_by: str = ""
+    # Whether the member has greeted the answering replica since that replica started.
+    greeted: bool | None = None
+    # The address at which the answering replica is connected to the member.
+    ip_address: str = ""
+    votes: bool = True
+    # Whether it has the tokens of the answering replica; None if that is not known.
+    same_tokens: bool | None = None
+
+    @property
+    def place(self) -> Place:
+        """Where to ask the member. A loopback URL cannot be outdated."""
+        is_local = is_loopback(urlsplit(self.http).hostname or "localhost")
+        return Place(self.http, "" if is_local else self.ip_address)
+
+
+def connection_to(member: Mapping[str, object]) -> object:
+    """Return True, False, or "silent" if a connected member sends nothing."""
+    age_ms = member.get("contact_age_ms")
+    if member.get("connected") is True and isinstance(age_ms, int):
+        return is_heard(True, age_ms) or "silent"
+    return member.get("connected")
+
+
+class PartlyReachable(msgspec.Struct, frozen=True):
+    """An instance that the leader cannot reach, while most replicas can."""
+
+    name: str
+    host: str
+    port: int
+    cause: str
+
+
+class ReplicaStatus(msgspec.Struct, frozen=True):
+    """The answer to ``GET /cluster``. Older versions leave out the later fields."""
+
+    node_id: str
+    role: str
+    term: int
+    index: int
+    leader: str | None
+    members: tuple[MemberStatus, ...]
+    cluster_id: str = ""
+    caught_up: bool = True
+    degraded: tuple[str, ...] = ()
+    waiting_for: str = ""
+    version: str = ""
+    schema: int = 0
+    written_schema: int = 0
+    open: bool = False
+    time_ms: int | None = None
+    disk_free_bytes: int | None = None
+    # None also if the file system has no limit.
+    disk_free_inodes: int | None = None
+    sync_p99_ms: float | None = None
+    partly_reachable: tuple[PartlyReachable, ...] = ()
+    # How other replicas may authenticate themselves: "certificate", "key".
+    raft_security: tuple[str, ...] | None = None
+    # Details for some of the codes in ``degraded``.
+    reasons: Mapping[str, str] = {}
+    consul_agent_per_machine: bool = False
+    tokens: bool | None = None
+    # Also None while the replica catches up, or if the token may not see the totals.
+    key_store: KeyUsage | None = None
+    locks: LockUsage | None = None
+
+    @property
+    def hears_leader(self) -> bool:
+        """True if the replica knows a leader, and has heard from it lately."""
+        return bool(self.leader) and LEADER_SILENT not in self.degraded
+
+
+# Made once, as msgspec crashes if several threads use a new type at the same time.
+_STATUS = msgspec.json.Decoder(ReplicaStatus)
+
+
+@dataclass(frozen=True, slots=True)
+class Replica:
+    """One member of the cluster, and its answer, if it gave one."""
+
+    node_id: str
+    # Where it was asked; empty if its address is not known.
+    url: str
+    status: ReplicaStatus | None
+    # Why there is no status.
+    reason: str = ""
+    # If the replica runs but refuses us: the setting that would let us in.
+    missing_setting: str = ""
+    # How far its clock is ahead of ours, and the error of that measurement.
+    clock_ahead_s: float = 0.0
+    clock_error_s: float = 0.0
+    # The address at which the replica answered, if its URL gave no connection.
+    ip_address: str = ""
+
+    @property
+    def place(self) -> Place:
+        """Where to ask this replica again."""
+        return Place(self.url, self.ip_address, is_name_outdated=bool(self.ip_address))
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterState:
+    """All replicas at one moment, sorted by id."""
+
+    replicas: tuple[Replica, ...]
+    # Addresses of --url that gave no answer, and belong to no known member.
+    strays: tuple[Replica, ...] = ()
+
+    @property
+    def is_complete(self) -> bool:
+        """True if every replica gave an answer."""
+        return all(one.status is not None for one in self.replicas)
+
+    @property
+    def statuses(self) -> list[ReplicaStatus]:
+        """The answers that we got."""
+        return [one.status for one in self.replicas if one.status is not None]
+
+    @property
+    def leader(self) -> str | None:
+        """The leader of the newest term, among the leaders that some replica hears."""
+        heard = [status for status in self.statuses if status.hears_leader]
+        return max(heard, key=lambda status: status.term).leader if heard else None
+
+    @property
+    def answering(self) -> dict[str, Place]:
+        """Where to ask the replicas that answered, by node id."""
+        return {r.node_id: r.place for r in self.replicas if r.status is not None}
+
+    @property
+    def views(self) -> list[tuple[ReplicaStatus, MemberStatus]]:
+        """A pair for each answering replica and each member that it describes."""
+        return [(status, one) for status in self.statuses for one in status.members]
+
+    @property
+    def seen_by_leader(self) -> list[MemberStatus]:
+        """The members as the leader sees them; empty if no leader has answered."""
+        leader = self.leader
+        return [member for status, member in self.views if status.node_id == leader]
+
+
+# -- the state of all
+
+
+def cluster_state(
+    urls: list[str], *, timeout_s: float = EACH_TIMEOUT_S
+) -> ClusterState:
+    """Ask these replicas, and all members that any of them names.
+
+    If only the replica of this machine is named and does not answer, its settings say
+    where the others are. Raises Unavailable if no replica answers.
+    """
+    token = authorization_for(urls)
+
+    asked: dict[str, Replica] = {}
+
+    def ask_once(place: Place) -> Replica:
+        before = None if place.ip_address else asked.get(place.url)
+        return before or replica_at(place, token, timeout_s=timeout_s)
+
+    asked |= _at_once(ask_once, {url: Place(url) for url in urls})
+    peers = [] if any(r.status for r in asked.values()) else _peers_of_own(urls)
+    if peers:
+        token = authorization_for([*urls, *peers])
+        asked |= _at_once(ask_once, {url: Place(url) for url in peers})
+    found = {r.node_id: r for r in asked.values() if r.status is not None}
+    if not found:
+        tried: list[dict[str, object]] = [
+            {"url": r.url, "detail": r.reason}
+            | ({"problem": {"code": "not_asked"}} if r.missing_setting else {})
+            for r in asked.values()
+        ]
+        raise no_answer(urls, tried)
+    # A replica that has just started may not know yet where the others are. So ask
+    # again while answers name new members or addresses.
+    while True:
+        members = _members_of(found.values())
+        others = {
+            one.node_id: one
+            for one in members
+            if one.node_id not in found or (one.http and not found[one.node_id].url)
+        }
+        if not others:
+            break
+        token = authorization_for([*urls, *(one.http for one in members)])
+        found |= _at_once(lambda one: _ask_member(one, ask_once), others)
+    if peers:  # Our own replica may not be a member.
+        own_id = own_replica.settings().cluster.node_id
+        found.setdefault(own_id, replace(asked[urls[0]], node_id=own_id))
+    advertised = {_known_url(m.http) for m in _members_of(found.values())}
+    known = advertised | {one.url for one in found.values()}
+    strays = [r for r in asked.values() if r.status is None and r.url not in known]
+    replicas = [*found.values(), *_namesakes(found, asked.values())]
+    replicas.sort(key=lambda one: one.node_id)
+    return ClusterState(tuple(replicas), tuple(strays))
+
+
+def _namesakes(
+    found: Mapping[str, Replica], asked: Iterable[Replica]
+) -> Iterator[Replica]:
+    """Return replicas of other clusters that have the id of one in ``found``.
+
+    Replicas that run alone are all called `registry`. Several of them, on machines
+    that were to be one cluster, must not be taken for one replica.
+    """
+    reported = {one.status.cluster_id for one in found.values() if one.status}
+    for one in asked:
+        if one.status and one.status.cluster_id not in {*reported, ""}:
+            reported.add(one.status.cluster_id)
+            yield one
+
+
+def _peers_of_own(urls: list[str]) -> list[str]:
+    """Return where the peers of this machine's replica probably serve HTTP.
+
+    We assume that they use our own replica's port. Empty if --url names another one.
+    """
+    own = own_replica.settings()
+    if not all(own_replica.is_own(own, url) for url in urls):
+        return []
+    peers = own.cluster.peers.items()
+    others = [at.host for node_id, at in peers if node_id != own.cluster.node_id]
+    return [_url_like_own(own, host) for host in dict.fromkeys(others[:MAX_REPLICAS])]
+
+
+def peers_with_data() -> dict[str, str]:
+    """Return the cluster id of each peer in this machine's settings, by node id.
+
+    Peers that do not answer, or have no cluster yet, are left out.
+    """
+    urls = _peers_of_own([DEFAULT_URL])
+    ask_one = partial(replica_at, token=authorization_for(urls))
+    found = _at_once(ask_one, {url: Place(url) for url in urls}).values()
+    return {
+        r.node_id: r.status.cluster_id
+        for r in found
+        if r.status and r.status.cluster_id
+    }
+
+
+def _members_of(replicas: Iterable[Replica]) -> list[MemberStatus]:
+    """Return all members that these replicas name, with their addresses."""
+    known: dict[str, MemberStatus] = {}
+    for replica in replicas:
+        for member in replica.status.members if replica.status else ():
+            before = known.get(member.node_id) or MemberStatus(member.node_id)
+            known[member.node_id] = MemberStatus(
+                member.node_id,
+                before.http or _known_url(member.http),
+                raft=before.raft or member.raft,
+                ip_address=before.ip_address or member.ip_address,
+            )
+    return [known[node_id] for node_id in sorted(known)[:MAX_REPLICAS]]
+
+
+# -- any other question to all
+
+
+def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
+    """Return where to ask each member from here, by node id, and the token for them.
+
+    Raises Unavailable if no replica names the members.
+    """
+    cluster = ask(urls, "GET", "/cluster", has="members")
+    members = [
+        MemberStatus(
+            str(member.get("node_id")),
+            _known_url(member.get("http")),
+            raft=str(member.get("raft") or ""),
+            ip_address=str(member.get("ip_address") or ""),
+        )
+        for member in cluster.items("members")[:MAX_REPLICAS]
+    ]
+    token = authorization_for([*urls, *(one.http for one in members)])
+
+    def place_of(member: MemberStatus) -> Place:
+        if urls == [DEFAULT_URL] and member.node_id == cluster.field("node_id"):
+            # The replica on this machine, perhaps by its socket.
+            return Place(DEFAULT_URL)
+        if not _second_url(member):
+            return member.place
+        return _ask_member(member, partial(replica_at, token=token)).place
+
+    places = _at_once(place_of, {one.node_id: one for one in members})
+    return places, authorization_for([*urls, *(at.url for at in places.values())])
+
+
+def ask_each(
+    places: Mapping[str, Place], path: str, token: Authorization
+) -> tuple[dict[str, JsonAnswer], dict[str, str]]:
+    """Get a JSON object from each replica.
+
+    Returns the answers, and the reasons why other replicas gave none, both by node id.
+    """
+
+    def read(content: bytes) -> JsonAnswer | str:
+        answer = JsonAnswer.of(HTTPStatus.OK, content)
+        return answer if isinstance(answer.body, dict) else answer.problem()
+
+    return _read_each(places, path, token, read)
+
+
+def metrics_of(
+    places: Mapping[str, Place], names: Iterable[str], token: Authorization
+) -> tuple[dict[str, dict[str, float]], dict[str, str]]:
+    """Like `ask_each`, for these metrics, each summed over its labels."""
+
+    def read(content: bytes) -> dict[str, float] | str:
+        if b"registry_" not in content:  # Every replica has many such metrics.
+            return NO_REGISTRY
+        return sums(content.decode("utf-8", "replace"), frozenset(names))
+
+    return _read_each(places, "/metrics", token, read)
+
+
+def _read_each(
+    places: Mapping[str, Place],
+    path: str,
+    token: Authorization,
+    read: Callable[[bytes], T | str],
+) -> tuple[dict[str, T], dict[str, str]]:
+    """``read`` parses the content of an answer, or returns why it is of no use."""
+
+    def ask_one(place: Place) -> T | str:
+        if not place.url:
+            return NO_ADDRESS
+        try:
+            status, content, _ = _get(place, path, token, EACH_TIMEOUT_S)
+        except FAILURES as error:
+            return reason(error)
+        if status != HTTPStatus.OK:
+            return JsonAnswer.of(status, content).problem()
+        return read(content)
+
+    results = _at_once(ask_one, places)
+    answers = {n: r for n, r in results.items() if not isinstance(r, str)}
+    return answers, {n: r for n, r in results.items() if isinstance(r, str)}
+
+
+def _at_once(ask_one: Callable[[A], T], asked: Mapping[str, A]) -> dict[str, T]:
+    """Call ``ask_one`` for all values at the same time; return the results by key."""
+    with ThreadPoolExecutor(MAX_REPLICAS) as pool:
+        answers = {name: pool.submit(ask_one, one) for name, one in asked.items()}
+
+        def cause() -> Cause:
+            late = [name for name, answer in answers.items() if not answer.done()]
+            return Cause(f"an answer from {listed(late or list(answers))}")
+
+        with waiting_for(cause):
+            return {name: answer.result() for name, answer in answers.items()}
+
+
+def sums(text: str, names: frozenset[str]) -> dict[str, float]:
+    """Sum up these metrics of a text in Prometheus' format over their labels."""
+    found: dict[str, float] = {}
+    for line in text.splitlines():
+        name = line.partition(" ")[0].partition("{")[0]
+        if name in names:
+            found[name] = found.get(name, 0.0) + float(line.rpartition(" ")[2])
+    return found
+
+
+# -- one replica
+
+
+def replica_at(
+    place: Place, token: Authorization, *, timeout_s: float = EACH_TIMEOUT_S
+) -> Replica:
+    """Ask one replica for its status; its id is empty if it does not answer."""
+    url = place.url
+    if not url:
+        return Replica("", "", None, NO_ADDRESS)
+    began_s, at_s = time.monotonic(), time.time()
+    try:
+        status, content, ip_address = _get(place, "/cluster", token, timeout_s)
+        if status != HTTPStatus.OK:
+            return _refused(url, JsonAnswer.of(status, content), token)
+        found = _STATUS.decode(content)
+    except SSLCertVerificationError as error:
+        is_ours = error.verify_code in (*UNKNOWN_AUTHORITY, NO_KEY_USAGE)
+        return Replica("", url, None, reason(error), CA_SETTING if is_ours else "")
+    except FAILURES as error:
+        if may_need_certificate(error, url):
+            return Replica("", url, None, reason(error, url), CERTIFICATE_SETTING)
+        return Replica("", url, None, reason(error))
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return Replica("", url, None, NO_REGISTRY)
+    half_s = (time.monotonic() - began_s) / 2
+    ahead_s = 0.0 if found.time_ms is None else found.time_ms / 1000 - at_s - half_s
+    return Replica(
+        found.node_id,
+        url,
+        found,
+        clock_ahead_s=ahead_s,
+        clock_error_s=half_s,
+        ip_address=ip_address,
+    )
+
+
+def _refused(url: str, answer: JsonAnswer, token: Authorization) -> Replica:
+    if answer.field("code") not in TOKEN_CODES:
+        return Replica("", url, None, answer.problem())
+    if token.is_withheld_from(url):
+        return Replica("", url, None, TOKEN_WITHHELD, URL_SETTING)
+    return Replica("", url, None, answer.problem(), FILE_SETTING)
+
+
+def _ask_member(member: MemberStatus, ask_one: Callable[[Place], Replica]) -> Replica:
+    """Ask a member at its address, or else where the other replicas reach it.
+
+    A replica in a container can have the address of a port that is published to its
+    host. From other containers, that address leads elsewhere.
+    """
+    first = _as_member(member.node_id, ask_one(member.place))
+    second_url = _second_url(member)
+    if first.status or not second_url:
+        return first
+    second = _as_member(member.node_id, ask_one(Place(second_url)))
+    # If both fail, report the second failure only if its host name resolves here, and
+    # the first address was missing or led to a closed port of our own machine.
+    is_known = not second.reason.startswith(UNKNOWN_HOST)
+    is_better = is_known and (not first.url or first.reason == NOT_LISTENING)
+    return second if second.status or is_better else first
+
+
+def _as_member(node_id: str, answer: Replica) -> Replica:
+    if answer.status is None or answer.node_id == node_id:
+        return replace(answer, node_id=node_id)
+    return Replica(node_id, answer.url, None, f"{answer.node_id} answers there")
+
+
+def _second_url(member: MemberStatus) -> str:
+    """For a member with a loopback URL, make a URL from the host of its Raft address.
+
+    Empty if the member's own URL works from anywhere, or if that host is this machine.
+    """
+    own, url = own_replica.settings(), urlsplit(member.http)
+    # A refused replica has not learnt the Raft address, so fall back on the settings.
+    raft = split_host_port(member.raft) or own.cluster.peers.get(member.node_id)
+    if not raft or is_loopback(raft[0]) or not is_loopback(url.hostname or "localhost"):
+        return ""
+    return _url_like_own(own, raft[0].strip("[]"), url.scheme)
+
+
+def _url_like_own(own: Config, host: str, scheme: str = "") -> str:
+    scheme = scheme or ("https" if own.tls.cert_file else "http")
+    return f"{scheme}://{host_port(host, own.bind_address.port)}"
+
+
+def _known_url(reported: object) -> str:
+    """Return the HTTP address of a member; empty if ``reported`` is not valid."""
+    try:
+        return parse_advertise(reported)
+    except ValueError:
+        return ""
+
+
+def _get(
+    place: Place, path: str, token: Authorization, timeout_s: float
+) -> tuple[int, bytes, str]:
+    """Ask by the URL; if that gets no answer, at the IP address.
+
+    Returns the status, the content, and the IP address if that was needed. Both
+    attempts share the time. Raises one of FAILURES.
+    """
+    ip_address = place.ip_address
+    get = partial(request, place.url, "GET", path, token=token)
+    if place.is_name_outdated:
+        return *get(timeout_s=timeout_s, ip_address=ip_address), ip_address
+    give_up_at_s = time.monotonic() + timeout_s
+    connect_timeout_s = timeout_s / 3 if ip_address else CONNECT_TIMEOUT_S
+    try:
+        return *get(timeout_s=timeout_s, connect_timeout_s=connect_timeout_s), ""
+    except OSError as error:
+        left_s = give_up_at_s - time.monotonic()
+        if not ip_address or isinstance(error, SSLError) or left_s <= 0:
+            raise
+        with suppress(*FAILURES):
+            return *get(timeout_s=left_s, ip_address=ip_address), ip_address
+        raise

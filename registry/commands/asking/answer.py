@@ -1,0 +1,101 @@
+"""What one replica has answered, for the command line."""
+
+import json
+from dataclasses import dataclass
+
+from registry.client.asking.reasons import NOT_A_REGISTRY
+from registry.client.credentials import FILE_SETTING
+from registry.commands.failures import Unavailable
+from registry.commands.printing.output import plain
+from registry.errors import TokenRequired, UnknownToken
+
+# The codes of refusals that another token would avoid.
+TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
+GIVE_A_TOKEN = f"set {FILE_SETTING} to a token file, or use --token-file"
+# In ``degraded`` of a replica that hears no leader.
+LEADER_SILENT = "leader_silent"
+
+
+@dataclass(frozen=True, slots=True)
+class JsonAnswer:
+    """The HTTP status and the parsed body. Another program may have sent them."""
+
+    status: int
+    # The JSON value, or the beginning of a text that is not JSON.
+    body: object
+    # An earlier try, at another replica, may have taken effect already.
+    repeated: bool = False
+    # How long the replica has heard no leader: the answer may be that old.
+    age_ms: int = 0
+    # The replica that has answered, if ``ask`` chose it.
+    url: str = ""
+
+    @classmethod
+    def of(
+        cls, status: int, content: bytes, *, repeated: bool = False, age_ms: int = 0
+    ) -> "JsonAnswer":
+        """Read the content of an answer."""
+        try:
+            body: object = json.loads(content)
+        except ValueError:
+            body = content[:200].decode("utf-8", "replace")
+        return cls(status, body, repeated, age_ms)
+
+    def field(self, name: str) -> object:
+        """Look up a field; None if it is missing, or the answer is not an object."""
+        return self.body.get(name) if isinstance(self.body, dict) else None
+
+    def fields(self) -> dict[str, object]:
+        """Return the answer as an object. Raises Unavailable if it is no object."""
+        if not isinstance(self.body, dict):
+            raise Unavailable(NOT_A_REGISTRY)
+        return self.body
+
+    def name(self, field: str) -> str:
+        """Return a field that holds a name. Raises Unavailable if it is no text."""
+        value = self.field(field)
+        if not isinstance(value, str):
+            raise Unavailable(NOT_A_REGISTRY)
+        return value
+
+    def items(self, name: str) -> list[dict[str, object]]:
+        """Return a field that lists objects. Raises Unavailable if it is no list."""
+        if not isinstance(self.field(name), list):
+            raise Unavailable(NOT_A_REGISTRY)
+        return objects_in(self.field(name))
+
+    def texts(self, name: str) -> list[str]:
+        """Return an optional field that lists texts; empty if it is missing."""
+        found = self.field(name)
+        return [str(text) for text in found] if isinstance(found, list) else []
+
+    def document(self) -> dict[str, object]:
+        """Return the problem document of a refusal, or make one."""
+        if isinstance(self.body, dict):
+            return self.body
+        return {"status": self.status, "detail": self.problem()}
+
+    def problem(self) -> str:
+        """Describe a refusal in one line."""
+        detail = self.field("detail") or self.field("title")
+        code = self.field("code")
+        if code == TokenRequired.code:
+            return f"it needs a token; {GIVE_A_TOKEN} ({code})"
+        if not code:
+            return f"answered {self.status}; is a service registry there?"
+        return plain(f"{detail or 'refused'} ({code})")
+
+    @property
+    def hears_leader(self) -> bool:
+        """True if a replica's ``GET /cluster`` names a leader that it has heard."""
+        return bool(self.field("leader")) and not self.is_leader_silent
+
+    @property
+    def is_leader_silent(self) -> bool:
+        """True if a replica says in its ``GET /cluster`` that it hears no leader."""
+        return LEADER_SILENT in self.texts("degraded")
+
+
+def objects_in(value: object) -> list[dict[str, object]]:
+    """Return the objects in a JSON list; none if the value is no list."""
+    return [v for v in value if isinstance(v, dict)] if isinstance(value, list) else []

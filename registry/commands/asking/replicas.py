@@ -1,0 +1,435 @@
+"""Asks the first replica that can answer, for the command line.
+
+Each request may be repeated (reads, deregistrations, registrations under an id that we
+chose), so if a replica cannot be reached or cannot answer, the next one gets the same
+request. `all_replicas` asks every one.
+"""
+
+import re
+import time
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from functools import partial, wraps
+from http import HTTPStatus
+from http.client import HTTPResponse
+from typing import cast
+
+import click
+
+from registry.client.asking import plain_http
+from registry.client.asking.addresses import (
+    DEFAULT_URL,
+    MAX_REPLICAS,
+    URL_SETTING,
+    path_of,
+)
+from registry.client.asking.plain_http import (
+    ANSWER_TIMEOUT_S,
+    CONNECT_TIMEOUT_S,
+    FAILURES,
+    Reading,
+)
+from registry.client.asking.reasons import NOT_A_REGISTRY, reason
+from registry.client.credentials import Authorization
+from registry.commands.arguments import login_files
+from registry.commands.arguments.options import F
+from registry.commands.asking import own_replica
+from registry.commands.asking.answer import GIVE_A_TOKEN, JsonAnswer, objects_in
+from registry.commands.failures import (
+    CommandFailed,
+    Silence,
+    Unavailable,
+    WrongSetting,
+    silence_of,
+)
+from registry.commands.printing.output import output_option, say
+from registry.commands.printing.waiting import (
+    Cause,
+    begin_notices,
+    is_for_programs,
+    waiting_for,
+)
+from registry.config.env_values import plain_value
+from registry.config.parsers import NO_LOGIN, items, parse_advertise
+from registry.errors import NoAvailableInstance, NoLeader, TokenRequired
+from registry.wording.enumerations import listed
+from registry.wording.redaction import redact_address
+
+AGENT = "registry-cli"
+ELSEWHERE = f"name others with --url or {URL_SETTING}"
+# The replica, or the way to it, cannot answer now; another one may.
+UNAVAILABLE = (502, 503, 504)
+TOKEN_WITHHELD = (
+    "it needs a token, but ours is sent by https only, because another address is https"
+)
+# A token may permit few requests a second, and some commands need several.
+PAUSE_S = 1.0
+MAX_PAUSES = 3
+# If a replica has heard no leader for so long, another one is asked, too.
+OLD_MS = 3_000
+AGE_HEADER = "X-Registry-Age-Ms"
+LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
+# How long that second replica may take.
+BETTER_ANSWER_S = 3.0
+# How long a replica may take to say whether it hears a leader.
+LOOK_S = 1.0
+SILENT = "it does not answer"
+PAGE = 1000
+MAX_PAGES = 1000
+
+
+# -- options
+
+
+def target_options(command: F, *, has_ca_option: bool = True) -> F:
+    """Give a command all that it needs to ask a cluster.
+
+    It gets ``--url``, ``--token-file``, ``--ca-file`` and ``--output``, and tells about
+    long waits. Its errors say so if there is no leader. Arguments that are empty or not
+    UTF-8 are refused.
+    """
+
+    @wraps(command)
+    def checked(**values: object) -> object:
+        context = click.get_current_context()
+        # Until the context is closed, so that a group's files count for its commands.
+        context.with_resource(login_files.in_use(context.params))
+        values.pop(login_files.TOKEN)
+        values.pop(login_files.CA, None)
+        for parameter in context.command.params:
+            if isinstance(parameter, click.Argument) and values[parameter.name] == "":
+                name = parameter.human_readable_name
+                raise WrongSetting(f"{name} is empty; is a shell variable unset?")
+        for name, value in values.items():
+            for item in value if isinstance(value, tuple) else (value,):
+                _require_utf8(name, item)
+        begin_notices()
+        try:
+            return command(**values)
+        except CommandFailed as error:
+            url = login_files.typed_url() or str(values["url"])
+            raise _explained(error, url) from None
+
+    with_output = output_option(cast(F, checked))
+    with_files = login_files.add_options(with_output, has_ca_option=has_ca_option)
+    return click.option(
+        "--url",
+        envvar=URL_SETTING,
+        default=DEFAULT_URL,
+        show_default=True,
+        help=f"Replicas, separated by commas, tried in order. [{URL_SETTING}]",
+    )(with_files)
+
+
+def _explained(error: CommandFailed, url: str) -> CommandFailed:
+    """Add what a person needs to know about a missing leader or a missing token."""
+    if is_for_programs():
+        return error
+    if isinstance(error, Unavailable) and _lacks_leader(error, url):
+        told = Unavailable(f"the cluster has no leader: {error.message}", error.problem)
+        return told.with_hint(f"try: {login_files.command_line('doctor')}")
+    # The client library's errors do not say how a command gets its token.
+    is_explained = "-token-file" in error.message  # Also that of a sync's source.
+    if f"({TokenRequired.code})" in error.message and not is_explained:
+        return error.with_hint(GIVE_A_TOKEN)
+    return error
+
+
+def _lacks_leader(error: Unavailable, url: str) -> bool:
+    """Ask the replicas, unless the error tells: a write can also just time out."""
+    codes = {
+        str(one["url"]): _code(one) for one in objects_in(error.problem.get("tried"))
+    }
+    is_refusal = error.problem.get("detail") == Silence.REFUSED
+    if is_refusal or NoAvailableInstance.code in codes.values():
+        return False
+    if NoLeader.code in codes.values():
+        return True
+    urls = list(codes) or parse_urls(url)
+    # A replica that has just been silent is not asked again.
+    answering = [one for one in urls if codes.get(one, True)]
+    return _is_leaderless(_look_at(answering, urls))
+
+
+def _require_utf8(name: str, value: object) -> None:
+    try:
+        str(value).encode()
+    except UnicodeEncodeError:
+        raise WrongSetting(f"{name} must be UTF-8 text, not {value!r}") from None
+
+
+def parse_urls(text: str, name: str = "--url") -> list[str]:
+    """Split the list of addresses; ``host:port`` means http. Raises WrongSetting."""
+    try:
+        urls = [parse_advertise(part) for part in items(plain_value(text))]
+    except ValueError as error:
+        shown, why = redact_address(text), str(error)
+        if "@" in text:
+            # Other reasons may repeat a part of the password.
+            why = f"{NO_LOGIN}; give a token by --token-file or SERVICE_REGISTRY_TOKEN"
+        raise WrongSetting(f"{name} {shown!r}: {why}") from None
+    if not urls:
+        raise WrongSetting(f"{name} is empty: it must name a replica")
+    if len(urls) > MAX_REPLICAS:
+        raise WrongSetting(
+            f"{name} may name at most {MAX_REPLICAS} replicas, not {len(urls)}"
+        )
+    return urls
+
+
+def authorization_for(urls: Iterable[str]) -> Authorization:
+    """Read the token for these replicas. Raises WrongSetting if it cannot be used.
+
+    Pass the addresses of the members that they name, too: if any address has https, the
+    token is never sent by http. An empty address stands for an unknown one.
+    """
+    try:
+        return Authorization([url for url in urls if url])
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
+
+
+# -- why it takes long
+
+
+def waiting_for_cluster(
+    urls: list[str], what: str = "an answer of the cluster"
+) -> AbstractContextManager[None]:
+    """As ``waiting_for``, but name the cluster's trouble instead, if it has any."""
+    return waiting_for(lambda: _cause(urls, urls, what))
+
+
+def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
+    found = _look_at(asked, urls)
+    if _is_leaderless(found):
+        text = "a leader: the cluster has none; `registry doctor` says why"
+        return Cause(text, is_trouble=True)
+    silent = [f"{url} ({why})" for url, why in found.items() if isinstance(why, str)]
+    if len(silent) == len(found):
+        return Cause(listed(silent), is_trouble=True)
+    return Cause(f"{what}; no answer from {listed(silent)}" if silent else what)
+
+
+def _look_at(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
+    """Return each replica's ``GET /cluster``, or in a few words why there is none.
+
+    All ``urls`` together decide which replicas get the token.
+    """
+
+    def look(url: str) -> JsonAnswer | str:
+        try:
+            token = authorization_for(urls)
+            answer = request(url, "GET", "/cluster", token=token, timeout_s=LOOK_S)
+        except TimeoutError:
+            return SILENT
+        except (*FAILURES, WrongSetting) as error:
+            return re.split(r";| \(", reason(error))[0]
+        return JsonAnswer.of(*answer)
+
+    pool = ThreadPoolExecutor(MAX_REPLICAS)
+    try:
+        looks = {url: pool.submit(look, url) for url in asked}
+    except RuntimeError:  # The command is exiting.
+        return {}
+    # The time limit of a request does not cover its DNS query.
+    wait(looks.values(), LOOK_S)
+    pool.shutdown(wait=False)
+    return {url: one.result() if one.done() else SILENT for url, one in looks.items()}
+
+
+def _is_leaderless(found: Mapping[str, JsonAnswer | str]) -> bool:
+    answers = [one for one in found.values() if isinstance(one, JsonAnswer)]
+    hearing = [one.hears_leader for one in answers if one.field("node_id")]
+    return bool(hearing) and not any(hearing)
+
+
+# -- one request
+
+
+def ask(
+    urls: list[str],
+    method: str,
+    path: str,
+    body: object = None,
+    *,
+    absent: int = 0,
+    has: str = "",
+    read: Reading = plain_http.read_answer,
+    timeout_s: float = ANSWER_TIMEOUT_S,
+    headers: Mapping[str, str] | None = None,
+    what: str = "an answer",
+) -> JsonAnswer:
+    """Send one request to the first replica that can answer it.
+
+    ``has`` is a field that a registry always sends here. If it is missing, another
+    program has answered, and the next address is tried. ``read`` reads each answer,
+    whatever its status, and returns the JSON to parse. Returns an answer with status
+    2xx, or with the one status ``absent``. Raises CommandFailed for any other refusal,
+    Unavailable if no replica could answer. ``what`` names the answer if it takes long.
+
+    If a replica hears no leader, its list may be old. Then the others are asked, too;
+    if they know no better, the user is told.
+    """
+    tried: list[dict[str, object]] = []
+    old: list[JsonAnswer] = []
+    repeated, age_ms, token = False, 0, authorization_for(urls)
+
+    def read_with_age(response: HTTPResponse) -> bytes:
+        nonlocal age_ms
+        age_ms = _milliseconds(response, AGE_HEADER)
+        if link_age_ms := _milliseconds(response, LINK_AGE_HEADER):
+            _say_once(
+                LINK_AGE_HEADER,
+                f"the instances of the other datacenter are as of"
+                f" {link_age_ms / 1000:.0f} s ago: its link is not current;"
+                " `registry sync list` says why",
+            )
+        return read(response)
+
+    def send(url: str) -> tuple[int, bytes]:
+        return request(
+            url, method, path, body,
+            token=token, read=read_with_age, headers=headers,
+            timeout_s=min(timeout_s, BETTER_ANSWER_S) if old else timeout_s,
+        )  # fmt: skip
+
+    for url in urls:
+        try:
+            with waiting_for(partial(_cause, [url], urls, f"{what} from {url}")):
+                status, content = send(url)
+            if status == HTTPStatus.TOO_MANY_REQUESTS:
+                status, content = _send_slowly(partial(send, url))
+        except FAILURES as error:
+            tried.append({"url": url, "detail": reason(error, url)})
+            repeated = repeated or not isinstance(error, ConnectionRefusedError)
+            continue
+        answer = JsonAnswer.of(status, content, repeated=repeated, age_ms=age_ms)
+        answer = replace(answer, url=url)
+        if status == HTTPStatus.UNAUTHORIZED and token.is_withheld_from(url):
+            problem = answer.document()
+            tried.append({"url": url, "detail": TOKEN_WITHHELD, "problem": problem})
+        elif status in UNAVAILABLE:
+            problem = answer.document()
+            tried.append({"url": url, "detail": answer.problem(), "problem": problem})
+            repeated = repeated or status == HTTPStatus.GATEWAY_TIMEOUT
+        elif status < 300 and isinstance(answer.body, dict):
+            if has and has not in answer.body:
+                tried.append({"url": url, "detail": NOT_A_REGISTRY})
+            # A caller with its own ``read``, such as `snapshot save`, judges the age.
+            elif age_ms < OLD_MS or read is not plain_http.read_answer:
+                return answer
+            else:
+                old.append(answer)
+        elif not answer.field("code"):
+            tried.append({"url": url, "detail": answer.problem()})
+        elif status == absent:
+            return answer
+        else:
+            raise CommandFailed(answer.problem(), answer.document())
+    if old:
+        newest = min(old, key=lambda one: one.age_ms)
+        _say_once(
+            AGE_HEADER,
+            f"as of {newest.age_ms / 1000:.0f} s ago: no leader has been heard since"
+            f" then; {login_files.to_copy('doctor')} says why",
+        )
+        return newest
+    raise no_answer(urls, tried)
+
+
+def _send_slowly(send: Callable[[], tuple[int, bytes]]) -> tuple[int, bytes]:
+    with waiting_for("the rate limit of the token"):
+        for _ in range(MAX_PAUSES):
+            time.sleep(PAUSE_S)
+            status, content = send()
+            if status != HTTPStatus.TOO_MANY_REQUESTS:
+                break
+    return status, content
+
+
+def _milliseconds(response: HTTPResponse, header: str) -> int:
+    value = response.headers.get(header, "")
+    return int(value) if value.isascii() and value.isdigit() else 0
+
+
+def _say_once(topic: str, warning: str) -> None:
+    """A command may ask several times."""
+    context = click.get_current_context(silent=True)
+    warned = {} if context is None else context.meta
+    if not warned.get(topic):
+        warned[topic] = True
+        say(f"registry: {warning}", err=True)
+
+
+def ask_pages(
+    urls: list[str], *segments: str, **query: object
+) -> list[dict[str, object]]:
+    """Read all pages of the list at a path, whose last segment names its field."""
+    name = segments[-1]
+    found: list[dict[str, object]] = []
+    after = ""
+    for _ in range(MAX_PAGES):
+        path = path_of(*segments, **query, limit=PAGE, after=after or None)
+        answer = ask(urls, "GET", path, has=name)
+        found += answer.items(name)
+        following = answer.field("next")
+        if not isinstance(following, str) or following == after:
+            break
+        after = following
+    return found
+
+
+def no_answer(urls: list[str], tried: list[dict[str, object]]) -> Unavailable:
+    """Make the error that lists why each replica gave no answer."""
+    nothing_to_pick = [
+        t["detail"] for t in tried if _code(t) == NoAvailableInstance.code
+    ]
+    if nothing_to_pick:  # The registry did answer: the service cannot take a call now.
+        return Unavailable(str(nothing_to_pick[0]), tried=tried)
+    detail = silence_of(each["detail"] for each in tried).value
+    lines = [detail, *(f"{each['url']}: {each['detail']}" for each in tried)]
+    error = Unavailable("\n  ".join(lines), {"detail": detail, "tried": tried})
+    # The user named no address, so perhaps the replicas are elsewhere.
+    is_default = urls == parse_urls(DEFAULT_URL) and "problem" not in tried[0]
+    return error.with_hint(ELSEWHERE) if is_default else error
+
+
+def _code(tried: dict[str, object]) -> object:
+    problem = tried.get("problem")
+    return problem.get("code") if isinstance(problem, dict) else None
+
+
+def request(
+    url: str,
+    method: str,
+    path: str,
+    body: object = None,
+    *,
+    token: Authorization,
+    timeout_s: float,
+    connect_timeout_s: float = CONNECT_TIMEOUT_S,
+    read: Reading = plain_http.read_answer,
+    ip_address: str = "",
+    headers: Mapping[str, str] | None = None,
+) -> tuple[int, bytes]:
+    """Send one request to one replica, as `plain_http.request` does."""
+    own = own_replica.settings()
+    socket = own_replica.admin_socket(own, url)
+    is_https = socket is None and url.lower().startswith("https:")
+    return plain_http.request(
+        url,
+        method,
+        path,
+        body,
+        authorization=token,
+        agent=AGENT,
+        timeout_s=timeout_s,
+        connect_timeout_s=connect_timeout_s,
+        read=read,
+        unix_socket=socket,
+        ip_address=ip_address,
+        more_headers=headers,
+        tls=own_replica.tls_context(own, [url]) if is_https else None,
+    )

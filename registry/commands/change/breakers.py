@@ -1,0 +1,115 @@
+"""`registry breakers`: list the breakers, and force one open or closed, or reset it."""
+
+import click
+from click.core import ParameterSource
+
+from registry.client.asking.addresses import path_of
+from registry.commands.arguments.known_names import instance_names, service_names
+from registry.commands.arguments.options import for_option, reason_option
+from registry.commands.asking.replicas import ask, ask_pages, parse_urls, target_options
+from registry.commands.look.outages import callers_of
+from registry.commands.look.services import NOTHING_REGISTERED, is_known
+from registry.commands.printing.output import (
+    address_of,
+    note,
+    plain,
+    print_json,
+    print_objects,
+    print_result,
+    say,
+)
+
+COLUMNS = (
+    "service", "service_id", "address", "state", "since", "until", "ejections", "limit",
+    "cause",
+)  # fmt: skip
+INSTANCE_HELP = "INSTANCE is the id of an instance, or its HOST:PORT."
+STATES = ("all", "open", "half_open", "forced_open", "disabled", "monitor", "closed")
+
+
+@click.group(invoke_without_command=True)
+@click.option("--service", help="List only this service.", shell_complete=service_names)
+@click.option(
+    "--state",
+    type=click.Choice(STATES),
+    help="List only this state. With `all`, closed breakers are listed, too.",
+)
+@target_options
+def breakers(service: str | None, state: str | None, url: str, output: str) -> None:
+    """List the circuit breakers that are not closed, or set one by hand.
+
+    A breaker opens when the calls to an instance fail. The instance then gets no calls
+    for a while.
+
+    \b
+    Examples:
+      registry breakers
+      registry breakers --service shop --state all
+      registry breakers reset shop 10.0.0.7:9000
+    """
+    if click.get_current_context().invoked_subcommand is not None:
+        return
+    urls = parse_urls(url)
+    listed = ask_pages(urls, "breakers", service=service or None, state=state)
+    if output == "json":
+        print_json({"breakers": listed})
+    elif listed:
+        print_objects(COLUMNS, [one | {"limit": time_limit(one)} for one in listed])
+    elif service and not is_known(urls, service):
+        down = callers_of(urls, service).outage_lines()
+        first, *details = down or [f"{service}: unknown; {NOTHING_REGISTERED}"]
+        say(first)
+        note(*details)
+    else:
+        what = f"no breaker of {service}" if service else "no breaker"
+        say(f"{what} is {'in that state' if state else 'open'}")
+
+
+def time_limit(breaker: dict[str, object]) -> str | None:
+    """Return for how long an operator has forced a breaker; None without a limit."""
+    limit_ms = breaker.get("limit_ms")
+    return f"{limit_ms / 1000:g} s" if isinstance(limit_ms, int) and limit_ms else None
+
+
+def _add_order(action: str, summary: str, options: str = "") -> None:
+    """Add the subcommand that sends this order to the breaker of one instance."""
+    forces = action != "reset"
+
+    @click.argument("service", shell_complete=service_names)
+    @click.argument("instance", shell_complete=instance_names)
+    @reason_option(required=forces)
+    @target_options
+    def order(
+        service: str, instance: str, url: str, output: str, **given: object
+    ) -> None:
+        fields = {"reason": given["reason"], "limit_seconds": given.get("seconds")}
+        body = {name: value for name, value in fields.items() if value}
+        path = path_of("breakers", service, instance, action)
+        urls = parse_urls(_inherited("url", url))
+        answer = ask(urls, "POST", path, body, has="state")
+        which = f"{plain(answer.field('service'))} {address_of(answer.fields())}"
+        state = f"{plain(answer.field('state'))} ({plain(answer.field('cause'))})"
+        print_result(_inherited("output", output), answer.body, f"{which} is {state}")
+
+    command = for_option("reset")(order) if forces else order
+    example = f"registry breakers {action} shop 10.0.0.7:9000 {options}".strip()
+    text = f"{summary}\n\n{INSTANCE_HELP}\n\n\b\nExample:\n  {example}"
+    breakers.command(action, help=text)(command)
+
+
+_add_order("force-open", "Keep calls away from INSTANCE.", "--reason slow --for 5m")
+_add_order(
+    "force-closed", "Let calls go to INSTANCE even if they fail.", "--reason test"
+)
+_add_order("reset", "Close the breaker of INSTANCE, and let calls decide again.")
+
+
+def _inherited(name: str, value: str) -> str:
+    """Return an option's value, which may also be given before the subcommand."""
+    context = click.get_current_context()
+    typed = ParameterSource.COMMANDLINE
+    parent = context.parent
+    if parent is None or context.get_parameter_source(name) is typed:
+        return value
+    is_typed = parent.get_parameter_source(name) is typed
+    return str(parent.params[name]) if is_typed else value

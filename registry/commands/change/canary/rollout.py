@@ -1,0 +1,243 @@
+"""Decides what a release by steps does next. Pure: the caller asks, writes and waits.
+
+1. The state of the release is in the registry. Each decision follows from the latest
+   answer, so a lost answer or a killed command needs no repair.
+2. The release is ours while the canary has the share that we saw last, or the one that
+   we have asked for. Any other change is a person's, and ends the command.
+3. A step passes once it is ``every_s`` old and its verdict is good.
+4. Only time in which the registry answers counts against the canary.
+5. A decision to roll back is final.
+"""
+
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import NamedTuple
+
+from registry.commands.change.canary.traffic import (
+    GOOD,
+    PROMOTED,
+    ROLLED_BACK,
+    RUNNING,
+    WORSE,
+    Canary,
+    ServiceTraffic,
+    Version,
+)
+
+# Replicas write the counts of a release this often, so it is no use to look more often.
+LOOK_S = 2.0
+# A longer time between two answers is an interruption. Replicas keep their counts
+# meanwhile, so the figures are complete only SETTLE_S later.
+GAP_S, SETTLE_S = 5.0, 5.0
+# A release that cannot be watched or advanced for this time is rolled back.
+MAX_SILENCE_S = 300.0
+# How long a rollback is tried.
+ROLLBACK_S = 60.0
+MIN_TIMEOUT_S = 60.0
+
+
+class Action(Enum):
+    """What the caller must do."""
+
+    WAIT = auto()
+    SHARE = auto()
+    PROMOTE = auto()
+    ROLL_BACK = auto()
+
+
+class End(Enum):
+    """How a release has ended. In lower case, the names are codes in JSON."""
+
+    PROMOTED = auto()
+    ROLLED_BACK = auto()
+    # Somebody else has changed the split.
+    TAKEN_OVER = auto()
+    NOT_BEGUN = auto()
+    NOT_ROLLED_BACK = auto()
+
+
+class Decision(NamedTuple):
+    """What to do, and why. ``pct`` is the share that SHARE asks for."""
+
+    what: Action | End
+    reason: str = ""
+    pct: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """The rising shares of a version, and the least and the most time of each."""
+
+    version: str
+    steps: tuple[float, ...]
+    every_s: float
+    timeout_s: float
+
+    @property
+    def look_s(self) -> float:
+        """The time between two looks."""
+        return min(LOOK_S, self.every_s / 4)
+
+
+def default_timeout_s(every_s: float) -> float:
+    """Return how long a step may take if the user does not say."""
+    return max(2 * every_s, MIN_TIMEOUT_S)
+
+
+class Rollout:
+    """One run of the command. Times are monotonic."""
+
+    def __init__(self, schedule: Schedule, first: ServiceTraffic, now_s: float) -> None:
+        """``first`` is the first answer; pass it to ``decide``, too."""
+        self._schedule = schedule
+        canary = self._own(first)
+        # The share of the present step; 0 until the release has begun.
+        self.pct = canary.pct if canary and _is_running(canary) else 0.0
+        # The share that a write may have set; 100 stands for the promotion.
+        self.asked_pct = 0.0
+        self._step_before = canary.step if canary else None
+        self._has_come_up = self.pct > schedule.steps[0]
+        # The age of the step when the canary came up, and the time watched since.
+        self._up_at_s = self._watched_s = 0.0
+        self._answered_s = self._settled_s = self._in_control_s = now_s
+        self._rollback: Decision | None = None
+        self._rollback_until_s = 0.0
+
+    @property
+    def has_given_up(self) -> bool:
+        """True once it has decided to roll back."""
+        return self._rollback is not None
+
+    def give_up(self, reason: str, now_s: float) -> Decision:
+        """Decide to roll back. The first reason stays."""
+        if self._rollback is None:
+            is_touched = self.pct or self.asked_pct
+            what = Action.ROLL_BACK if is_touched else End.NOT_BEGUN
+            self._rollback = Decision(what, reason)
+            self._rollback_until_s = now_s + ROLLBACK_S
+        return self._rollback
+
+    def decide(self, traffic: ServiceTraffic | None, now_s: float) -> Decision:
+        """Take a consistent answer, or None if there was none."""
+        if traffic is not None:
+            self._count_time(now_s)
+            if (end := self._follow(traffic, now_s)) is not None:
+                return end
+        if now_s - self._in_control_s > MAX_SILENCE_S:
+            silence = duration(MAX_SILENCE_S)
+            self.give_up(f"the registry has not answered properly for {silence}", now_s)
+        if self._rollback is not None:
+            if now_s > self._rollback_until_s:
+                return Decision(End.NOT_ROLLED_BACK, self._rollback.reason)
+            return self._rollback
+        return Decision(Action.WAIT) if traffic is None else self._judge(traffic, now_s)
+
+    def _own(self, traffic: ServiceTraffic) -> Canary | None:
+        canary = traffic.canary
+        return canary if canary and canary.version == self._schedule.version else None
+
+    def _count_time(self, now_s: float) -> None:
+        pause_s, self._answered_s = now_s - self._answered_s, now_s
+        if pause_s > GAP_S:
+            self._settled_s = now_s + SETTLE_S
+        else:
+            self._watched_s += pause_s
+
+    def _follow(self, traffic: ServiceTraffic, now_s: float) -> Decision | None:
+        """Note a step that has taken effect. Return the end, if the release is over."""
+        canary = self._own(traffic)
+        if canary is None:
+            if self.pct:
+                return Decision(End.TAKEN_OVER, "somebody has replaced the split")
+            # The leader removes the split some time after a promotion.
+            own = traffic.of(self._schedule.version)
+            others = (one for one in traffic.versions if one is not own)
+            if own.share_pct and not any(one.instances for one in others):
+                return Decision(End.PROMOTED, "no other version has an instance")
+            return None
+        if canary.phase == PROMOTED:
+            if self.asked_pct == 100:
+                return Decision(End.PROMOTED)
+            is_earlier = canary.step == self._step_before
+            reason = "this was done earlier" if is_earlier else "somebody else did this"
+            return Decision(End.PROMOTED, reason)
+        if canary.phase == ROLLED_BACK and self._rollback is not None:
+            return Decision(End.ROLLED_BACK, self._rollback.reason)
+        if not self.pct and canary.step == self._step_before:
+            return None
+        if canary.phase == ROLLED_BACK:
+            return Decision(End.ROLLED_BACK, "somebody else did this")
+        if not _is_running(canary) or canary.pct not in (self.pct, self.asked_pct):
+            reason = f"somebody has set its share to {canary.pct:g} %"
+            return Decision(End.TAKEN_OVER, reason)
+        if canary.pct != self.pct:
+            self.pct, self._in_control_s = canary.pct, now_s
+            self._up_at_s = self._watched_s = 0.0
+        return None
+
+    def _judge(self, traffic: ServiceTraffic, now_s: float) -> Decision:
+        schedule, own = self._schedule, traffic.of(self._schedule.version)
+        if not self.pct:
+            return self._advance()
+        if own.verdict == WORSE:
+            reason = f"it does worse than the others: {own.reason}"
+            return self.give_up(reason, now_s)
+        if not own.listed and (self._has_come_up or not own.instances):
+            return self.give_up("none of its instances is listed any more", now_s)
+        if self.pct < schedule.steps[0]:
+            return self._advance()
+        assert traffic.canary is not None
+        age_s = traffic.canary.step_age_seconds or 0.0
+        if not own.listed:
+            self._up_at_s = age_s
+        elif not self._has_come_up:
+            self._has_come_up, self._watched_s = True, 0.0
+        if now_s < self._settled_s:
+            return Decision(Action.WAIT, "waiting for the latest figures")
+        left_s = schedule.every_s - (age_s - self._up_at_s)
+        lack = _lack(traffic, own)
+        if not lack and left_s <= 0:
+            return self._advance()
+        if lack and self._watched_s >= schedule.timeout_s:
+            within = f"it could not be judged within {duration(schedule.timeout_s)}"
+            return self.give_up(f"{within}: {lack}; {_advice(traffic, own)}", now_s)
+        self._in_control_s = now_s
+        return Decision(Action.WAIT, lack or f"good, {duration(left_s)} to go")
+
+    def _advance(self) -> Decision:
+        higher = (pct for pct in self._schedule.steps if pct > self.pct)
+        self.asked_pct = next(higher, 100.0)
+        what = Action.PROMOTE if self.asked_pct == 100 else Action.SHARE
+        return Decision(what, pct=self.asked_pct)
+
+
+def _is_running(canary: Canary) -> bool:
+    return canary.phase == RUNNING and canary.since is not None
+
+
+def _lack(traffic: ServiceTraffic, own: Version) -> str:
+    """Say why a version cannot pass a step; empty if it can."""
+    if not own.listed:
+        return "none of its instances is listed yet"
+    if not any(one.traffic for one in traffic.versions):
+        return "no caller has reported a call in the last minute"
+    if own.verdict != GOOD:
+        return f"{own.verdict.replace('_', ' ')} ({own.reason})"
+    return "" if own.traffic else "it has had no call in the last minute"
+
+
+def _advice(traffic: ServiceTraffic, own: Version) -> str:
+    if not own.listed:
+        return "`registry why` shows the cause"
+    if not any(one.traffic for one in traffic.versions):
+        return "callers must use the Python library, or send POST /report"
+    if own.errors * 2 >= own.calls > 0:
+        return "find out first why so many calls fail"
+    return "use larger steps, or a longer --timeout"
+
+
+def duration(seconds: float) -> str:
+    """Write a duration as the options take it, such as 1m30s."""
+    minutes, whole = divmod(max(1, round(seconds)), 60)
+    parts = zip((*divmod(minutes, 60), whole), "hms", strict=True)
+    return "".join(f"{count}{unit}" for count, unit in parts if count)

@@ -1,0 +1,237 @@
+"""Runs a release by steps: asks, writes and waits as ``rollout`` decides.
+
+Nothing interrupts this loop. A signal, or output that cannot be written, only becomes a
+reason to roll back, so a second signal cannot cut the rollback short.
+"""
+
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+
+from registry.commands.change.canary import words
+from registry.commands.change.canary.asking import Service, is_outdated, is_temporary
+from registry.commands.change.canary.rollout import (
+    Action,
+    Decision,
+    End,
+    Rollout,
+    Schedule,
+)
+from registry.commands.change.canary.traffic import ServiceTraffic
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.printing.output import print_json, say
+
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+# How soon a wait notices a signal, and how soon a failed write is tried again.
+TICK_S, RETRY_S = 0.1, 0.5
+# If only the figures change, a line of progress comes this often.
+PROGRESS_S = 30.0
+
+
+class Steps:
+    """One release, from its present step to its end."""
+
+    def __init__(
+        self,
+        service: Service,
+        schedule: Schedule,
+        *,
+        as_json: bool,
+        now_s: Callable[[], float] = time.monotonic,
+        sleep: Callable[[float], None] = time.sleep,
+    ) -> None:
+        """Reads the release. Raises CommandFailed."""
+        self._service, self._schedule, self._as_json = service, schedule, as_json
+        self._now_s, self._sleep = now_s, sleep
+        self._seen = service.read()
+        self._began_s = now_s()
+        self._rollout = Rollout(schedule, self._seen, self._began_s)
+        self._subject = f"{service.name} {schedule.version}"
+        self._stop_reason = ""
+        self._error: CommandFailed | None = None
+        # What the last line of progress was about, and its time.
+        self._topic: object = None
+        self._said_s = 0.0
+        self._warned: set[str] = set()
+
+    def run(self) -> int:
+        """Return the exit code, once the release has ended."""
+        with self._stopped_by_signals():
+            decision = self._decide(self._seen)
+            while isinstance(decision.what, Action):
+                if decision.what is Action.WAIT:
+                    decision = self._wait(decision)
+                else:
+                    decision = self._write(decision)
+            return self._finish(decision)
+
+    def _decide(self, traffic: ServiceTraffic | None) -> Decision:
+        if traffic is not None:
+            self._seen = traffic
+        if self._stop_reason:
+            self._rollout.give_up(self._stop_reason, self._now_s())
+        return self._rollout.decide(traffic, self._now_s())
+
+    def _look(self) -> Decision:
+        try:
+            return self._decide(self._service.read())
+        except CommandFailed as error:
+            self._error = error
+            self._show_trouble(error)
+            return self._decide(None)
+
+    def _wait(self, decision: Decision) -> Decision:
+        if decision.reason:
+            self._show_step(decision.reason)
+        until_s = self._now_s() + self._schedule.look_s
+        while not self._stop_reason and self._now_s() < until_s:
+            self._sleep(TICK_S)
+        # A rollback does not wait for a read: If-Match finds out if one is needed.
+        return self._decide(None) if self._stop_reason else self._look()
+
+    def _write(self, decision: Decision) -> Decision:
+        service, version = self._service, self._schedule.version
+        try:
+            if decision.what is Action.ROLL_BACK:
+                return self._decide(service.roll_back(version))
+            if self._rollout.pct:
+                self._show_step("passed")
+            if decision.what is Action.PROMOTE:
+                return self._decide(service.promote(version))
+            return self._decide(service.share(version, decision.pct))
+        except CommandFailed as error:
+            self._error = error
+            if not is_temporary(error):
+                return self._refused(decision, error)
+            if not is_outdated(error):
+                self._show_trouble(error)
+        self._sleep(RETRY_S)
+        return self._look()
+
+    def _refused(self, decision: Decision, error: CommandFailed) -> Decision:
+        if not self._rollout.pct:
+            raise error
+        if decision.what is Action.ROLL_BACK:
+            return decision._replace(what=End.NOT_ROLLED_BACK)
+        reason = f"the next step was refused: {error.message}"
+        return self._rollout.give_up(reason, self._now_s())
+
+    # -- what it says
+
+    def _show_step(self, state: str) -> None:
+        pct, steps = self._rollout.pct, self._schedule.steps
+        own = self._seen.of(self._schedule.version)
+        number = max(1, sum(step <= pct for step in steps))
+        text = (
+            f"step {number} of {len(steps)}, {pct:g} %: {words.figures(own)}; {state}"
+        )
+        # The numbers in a state change with each look.
+        self._progress((pct, "".join(filter(str.isalpha, state))), text)
+        self._warn()
+
+    def _show_trouble(self, error: CommandFailed) -> None:
+        state = "cannot roll back yet" if self._rollout.has_given_up else "no answer"
+        self._progress(state, f"{state}, trying again: {_summary(error)}")
+
+    def _progress(self, topic: object, text: str) -> None:
+        now_s = self._now_s()
+        if topic == self._topic and now_s - self._said_s < PROGRESS_S:
+            return
+        self._topic, self._said_s = topic, now_s
+        minutes, seconds = divmod(int(now_s - self._began_s), 60)
+        self._say(f"{minutes:2}:{seconds:02}  {text}")
+
+    def _warn(self) -> None:
+        for text in words.unsteered_calls(self._seen):
+            if (effect := text.partition(":")[0]) not in self._warned:
+                self._warned.add(effect)
+                self._say(f"registry: {text}", err=True)
+
+    def _finish(self, decision: Decision) -> int:
+        if decision.what is not End.PROMOTED:
+            self._warn()
+            failure = self._failure(decision)
+            self._output(failure.show)
+            return failure.exit_code
+        if self._as_json:
+            self._output(partial(print_json, self._service.document))
+        reason = f": {decision.reason}" if decision.reason else ""
+        self._say(f"{self._subject} is promoted{reason}", colour="green")
+        self._warn()
+        return 0
+
+    def _failure(self, decision: Decision) -> CommandFailed:
+        kind, subject, reason = CommandFailed, self._subject, decision.reason
+        end = decision.what
+        if end is End.ROLLED_BACK and (text := words.failed_rollback(self._seen)):
+            end, text = End.NOT_ROLLED_BACK, f"{text}\n  it was retired, as {reason}"
+        elif end is End.ROLLED_BACK:
+            text = f"{subject} is rolled back: {reason}"
+        elif end is End.NOT_BEGUN:
+            text = f"{subject} was not released, and nothing was changed: {reason}"
+        elif end is End.TAKEN_OVER:
+            text = f"{subject} is no longer watched, and stays as it is: {reason}"
+        else:
+            assert self._error is not None
+            kind = Unavailable if is_temporary(self._error) else CommandFailed
+            pct = max(self._rollout.pct, self._rollout.asked_pct)
+            undo = words.command_line(
+                self._service.name, self._schedule.version, "--abort"
+            )
+            text = (
+                f"{subject} is NOT rolled back, and may get {pct:g} % of the calls"
+                f"\n  it must be rolled back, as {reason}"
+                f"\n  that failed: {_summary(self._error)}"
+                f"\n  run this as soon as you can: {undo}"
+            )
+        return kind(text, code=end.name.lower(), traffic=self._service.document)
+
+    def _say(self, line: str, *, err: bool = False, colour: str = "") -> None:
+        if not self._as_json:
+            self._output(partial(say, line, err=err, colour=colour))
+
+    def _output(self, write: Callable[[], None]) -> None:
+        try:
+            write()
+        except OSError:
+            self._stop_reason = self._stop_reason or "the command's output was closed"
+            _discard_unwritten()
+
+    @contextmanager
+    def _stopped_by_signals(self) -> Iterator[None]:
+        """Signals that are ignored, as under `nohup`, stay so."""
+
+        def stop(number: int, _frame: object) -> None:
+            self._stop_reason = f"the command got {signal.Signals(number).name}"
+
+        is_main = threading.current_thread() is threading.main_thread()
+        former = {
+            number: signal.signal(number, stop)
+            for number in STOP_SIGNALS
+            if is_main and signal.getsignal(number) is not signal.SIG_IGN
+        }
+        try:
+            yield
+        finally:
+            for number, handler in former.items():
+                signal.signal(number, handler)
+
+
+def _summary(error: CommandFailed) -> str:
+    first, *others = (line.strip() for line in error.message.split("\n"))
+    return f"{first} ({'; '.join(others)})" if others else first
+
+
+def _discard_unwritten() -> None:
+    """Python flushes at the end, and would replace the exit code if that fails."""
+    for stream in (sys.stdout, sys.stderr):
+        try:
+            stream.flush()
+        except OSError:
+            with suppress(OSError), open(os.devnull, "wb") as nothing:
+                os.dup2(nothing.fileno(), stream.fileno())

@@ -1,0 +1,196 @@
+"""The tables and sentences of `registry canary`."""
+
+from collections.abc import Iterator
+
+from registry.commands.arguments import login_files
+from registry.commands.change.canary.traffic import (
+    PROMOTED,
+    ROLLED_BACK,
+    RUNNING,
+    WORSE,
+    ServiceTraffic,
+    Version,
+)
+from registry.commands.look.outages import some_of
+from registry.commands.printing.output import note, print_table
+from registry.wording.enumerations import listed
+from registry.wording.phrases import age
+
+COLUMNS = ("version", "instances", "share", "calls", "errors", "p95", "verdict")
+INSTANCE_COLUMNS = ("address", "version", "calls", "errors", "p95")
+PROTOCOLS = {"consul": "Consul", "eureka": "Eureka", "dns": "DNS"}
+MAX_NAMED = 5
+NO_REPORTS = (
+    "no caller has reported a call in the last minute; a verdict needs callers that use"
+    " the Python library, or send POST /report"
+)
+
+
+def print_versions(traffic: ServiceTraffic) -> None:
+    """Write a row for each version, and the reasons of the verdicts."""
+    rows = [
+        (
+            one.version,
+            one.listed if one.listed == one.instances else _of(one),
+            f"{_pct(one)}%",
+            one.calls,
+            _share(one.errors, one.calls),
+            _latency(one.p95_ms),
+            one.verdict.replace("_", " "),
+        )
+        for one in traffic.versions
+    ]
+    print_table(COLUMNS, rows, keep_empty=True)
+    if traffic.versions_left_out:
+        note(f"{traffic.versions_left_out} more versions are not shown")
+    if any(one.traffic for one in traffic.versions):
+        note(*(f"{_name(one.version)}: {one.reason}" for one in traffic.versions))
+
+
+def print_instances(traffic: ServiceTraffic) -> None:
+    """Write a row for each instance that had calls in the last minute."""
+    rows = [
+        (
+            one.address,
+            one.version,
+            one.calls,
+            _share(one.errors, one.calls),
+            _latency(one.traffic.p95_ms),
+        )
+        for one in traffic.instances
+    ]
+    print_table(INSTANCE_COLUMNS, rows, keep_empty=True)
+    if traffic.instances_left_out:
+        note(f"{traffic.instances_left_out} instances with fewer errors are not shown")
+
+
+def figures(one: Version) -> str:
+    """Such as "120 calls, 2 failed, p95 14ms"."""
+    p95 = "" if one.p95_ms is None else f", p95 {_latency(one.p95_ms)}"
+    return f"{one.calls:,} call{'s' * (one.calls != 1)}, {one.errors:,} failed{p95}"
+
+
+def release_line(traffic: ServiceTraffic, *, with_age: bool = False) -> str:
+    """Say how far the release has come."""
+    name, canary = traffic.service_name, traffic.canary
+    if canary is None:
+        return f"{name} has no canary"
+    state = {
+        RUNNING: f"gets {canary.pct:g} % of the calls",
+        PROMOTED: "is promoted",
+        ROLLED_BACK: "is rolled back",
+    }.get(canary.phase, f"is {canary.phase}")
+    age_s = canary.step_age_seconds
+    when = "by a split in its policy" if age_s is None else age(age_s * 1000)
+    return f"{name} {canary.version} {state}{f' ({when})' * with_age}"
+
+
+def warnings(traffic: ServiceTraffic) -> Iterator[str]:
+    """Say what keeps the release from working as it seems to."""
+    canary = traffic.canary
+    has_ended = canary is not None and canary.phase != RUNNING
+    if not has_ended and not any(one.traffic for one in traffic.versions):
+        yield NO_REPORTS
+    if canary is not None and canary.phase != ROLLED_BACK:
+        own = traffic.of(canary.version)
+        if not own.listed:
+            yield f"{own.version} has no listed instance, so the others take its calls"
+        if own.verdict == WORSE:
+            undo = command_line(traffic.service_name, own.version, "--abort")
+            yield f"{own.version} does worse than the others; to roll back: {undo}"
+        if canary.phase == PROMOTED and own.listed:
+            yield from _later_versions(traffic, own)
+    yield from unsteered_calls(traffic)
+
+
+def _later_versions(traffic: ServiceTraffic, promoted: Version) -> Iterator[str]:
+    later = [v for v in traffic.versions if v.version and v.share_pct and v != promoted]
+    for one in later[:MAX_NAMED]:
+        limit = command_line(traffic.service_name, one.version, "10")
+        yield (
+            f"{one.version} came later, and gets {_pct(one)} % of the calls by its"
+            f" instances; to make it a canary: {limit}"
+        )
+
+
+def shares_line(traffic: ServiceTraffic) -> str:
+    """Say which versions get the calls."""
+    shares = [
+        f"{_name(one.version)} ({_pct(one)} %)"
+        for one in traffic.versions
+        if one.share_pct
+    ]
+    return f"calls go to {listed(shares, MAX_NAMED) if shares else 'no version'}"
+
+
+def failed_rollback(traffic: ServiceTraffic) -> str:
+    """Say that a retired canary stands in for the others; empty if it does not."""
+    canary, name = traffic.canary, traffic.service_name
+    if canary is None or not (own := traffic.of(canary.version)).share_pct:
+        return ""
+    return (
+        f"{name} {own.version} is retired, but still gets {_pct(own)} % of the calls,"
+        " as no other version can take them"
+        "\n  it loses them once another one is listed; see:"
+        f" {login_files.command_line('why', name)}"
+    )
+
+
+def unsteered_calls(traffic: ServiceTraffic) -> Iterator[str]:
+    """Name the calls that the split does not decide."""
+    if matched := [
+        _name(v.version) for v in traffic.versions if v.has_only_matched_calls
+    ]:
+        yield (
+            f"routes with a match still send calls to {listed(matched, MAX_NAMED)}; to"
+            " change that: "
+            + login_files.command_line("policy", traffic.service_name, "edit")
+        )
+    yield from _ignoring_callers(traffic)
+
+
+def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
+    """Name the callers that a split does not steer, and say what they get."""
+    if not (count := traffic.callers_without_policies_count):
+        return
+    names = [
+        f"{one.name} ({PROTOCOLS.get(one.protocol, one.protocol)}"
+        f"{', if it calls this service' * one.fetches_everything})"
+        for one in traffic.callers_without_policies
+    ]
+    which = some_of(names, count) if names else f"{count} that you may not discover"
+    if traffic.canary is None or traffic.canary.phase == RUNNING:
+        effect = "get each version at its share of the instances"
+    else:
+        retired = [_name(one.version) for one in traffic.retired]
+        if not retired:
+            return
+        effect = f"reach {listed(retired, MAX_NAMED)} until you stop those instances"
+    yield f"these callers ignore policies, and {effect}: {which}"
+
+
+def command_line(*arguments: str) -> str:
+    """Return a line of this command, to be copied."""
+    return login_files.command_line("canary", *arguments)
+
+
+def _name(version: str) -> str:
+    return version or "(no version)"
+
+
+def _pct(one: Version) -> str:
+    return f"{round(one.share_pct, 1):g}"
+
+
+def _of(one: Version) -> str:
+    return f"{one.listed}/{one.instances}"
+
+
+def _share(errors: int, calls: int) -> str | None:
+    if not calls:
+        return None
+    return "<0.1%" if 0 < errors / calls < 0.001 else f"{errors / calls:.1%}"
+
+
+def _latency(ms: float | None) -> str | None:
+    return None if ms is None else f"{ms:.10g}ms"

@@ -1,0 +1,547 @@
+"""`registry policy NAME`: show, change and undo how a service is routed to."""
+
+import json
+from contextlib import suppress
+from http.client import HTTPResponse
+from tempfile import mkstemp
+from typing import IO, TYPE_CHECKING, TypeVar
+
+import click
+import msgspec
+
+from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.catalog.policies.policy_history import MAX_UNDONE
+from registry.client.asking import plain_http
+from registry.client.asking.addresses import path_of
+from registry.client.asking.reasons import NOT_A_REGISTRY
+from registry.commands.arguments.known_names import service_names
+from registry.commands.arguments.login_files import command_line
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask, parse_urls, target_options
+from registry.commands.change.canary.asking import Service
+from registry.commands.change.canary.traffic import RUNNING
+from registry.commands.change.policy_lines import (
+    author,
+    policy_lines,
+    share_lines,
+    undoable,
+)
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
+from registry.commands.look.services import NOTHING_REGISTERED, is_known, similar_names
+from registry.commands.printing.output import (
+    is_terminal,
+    note,
+    plain,
+    print_json,
+    print_result,
+    print_table,
+    say,
+)
+from registry.errors import NotFound
+from registry.parsing.text_files import decode, parse_json
+from registry.routing.policies.document import Document, difference, full
+from registry.routing.policies.history import ChangeOfPolicy, PolicyChanges
+from registry.routing.policies.preview import PolicyPreview
+from registry.wording.phrases import ago
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
+T = TypeVar("T")
+
+COLUMNS = ("field", "value", "")
+HISTORY_COLUMNS = ("undo", "at", "by", "change")
+# Fields of an answer that are not part of the policy.
+ANSWER_FIELDS = ("service_name", "default", "position", "updated_at")
+# Begins each line of explanation in the editor.
+COMMENT = "// "
+HEAD = "Deleted fields get their defaults. To cancel, leave this unchanged or empty."
+CHANGED = "The policy was changed meanwhile. If you save, yours replaces this one:"
+MAX_CHARS = 64 * 1024
+# UTF-16 and letters beyond ASCII take more bytes than characters.
+MAX_FILE_BYTES = 4 * MAX_CHARS
+SETTING = "(the registry's setting)"
+# Scripts may say `reset history`, and mean a service with that name.
+ALSO_NAMES = ("history", "undo")
+SHOW_OPTIONS = ("--url", "--token-file", "--ca-file", "--output", "--all")
+NOT_RECORDED = "former policies are kept only after `registry upgrade finalize`"
+
+
+class _PolicyGroup(click.Group):
+    def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
+        """Allow `NAME --url URL` without `show`, and `edit NAME` for `NAME edit`."""
+        verbs = [word in self.commands for word in args[:2]]
+        if (
+            verbs == [True, True]
+            and args[0] not in ALSO_NAMES
+            and args[1] in ALSO_NAMES
+        ):
+            verbs[1] = False
+        if verbs == [True, False] and not args[1].startswith("-"):
+            args = [args[1], args[0], *args[2:]]
+        if len(args) > 1 and args[1].startswith(SHOW_OPTIONS):
+            args = [args[0], "show", *args[1:]]
+        return super().parse_args(context, args)
+
+    def shell_complete(
+        self, context: click.Context, incomplete: str
+    ) -> "list[CompletionItem[str]]":
+        """Suggest services after `edit`, and the commands after a NAME."""
+        from click.shell_completion import CompletionItem
+
+        if context.params.get("name") not in self.commands:
+            return super().shell_complete(context, incomplete)
+        names = service_names(context, self.params[0], incomplete)
+        return [CompletionItem(name) for name in names]
+
+
+@click.group(cls=_PolicyGroup, invoke_without_command=True)
+@click.argument("name", shell_complete=service_names)
+@click.pass_context
+def policy(context: click.Context, name: str) -> None:
+    """Show or change how calls to a service are routed.
+
+    \b
+    Examples:
+      registry policy shop  # the same as: policy shop show
+      registry policy shop edit
+      registry policy shop undo
+    """
+    context.obj = name
+    if context.invoked_subcommand is None:
+        with show.make_context("show", [], parent=context) as showing:
+            show.invoke(showing)
+
+
+@policy.command()
+@click.option(
+    "--all", "every", is_flag=True, help="Show all fields, also the defaults."
+)
+@target_options
+def show(url: str, output: str, *, every: bool) -> None:
+    """Show what the policy sets.
+
+    A pipe gets all fields, with the defaults marked.
+
+    \b
+    Example:
+      registry policy shop show --all
+    """
+    urls = parse_urls(url)
+    answer = _ask(urls, "GET")
+    if output == "json":
+        print_json(answer.body)
+        return
+    is_default, at = answer.field("default") is True, answer.field("updated_at")
+    document = policy_of(answer)
+    own = None if every or not is_terminal() else _understood(document)
+    what = f"its own policy, set {f'at {at}' if own is None else ago(at)}"
+    say(f"{_name()}: {'all defaults' if is_default else what}")
+    if own is None:
+        print_table(COLUMNS, rows(document))
+    else:
+        preview = _preview_if_possible(urls, document)
+        say(*policy_lines(own, preview))
+        say(f"All fields, with their defaults: {_line('--all')}")
+        _warn(preview)
+    if is_default or own is not None:
+        _warn_if_unknown(urls)
+
+
+@policy.command(name="set")
+@click.argument("file", type=click.File("rb"))
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Change nothing. Show what would change, and each version's real share.",
+)
+@target_options
+def set_(file: IO[bytes], url: str, output: str, *, dry_run: bool) -> None:
+    """Replace the whole policy with a JSON file.
+
+    If FILE is -, the policy is read from standard input.
+
+    \b
+    Examples:
+      registry policy shop set policy.json --dry-run
+      registry policy shop set policy.json
+    """
+    try:
+        # Replaces any present policy; the file may come from another service.
+        document = parsed(decode(file.read(MAX_FILE_BYTES)))
+    except ValueError as error:
+        name = getattr(file, "name", "<stdin>")
+        raise WrongSetting(f"{name}: {error}") from None
+    urls = parse_urls(url)
+    if dry_run:
+        answer = _ask(urls, "POST", document, "preview")
+    else:
+        answer = _ask(urls, "PUT", document)
+    if answer.status == 400:
+        detail = "\n  ".join(["the policy is not valid", *mistakes_of(answer)])
+        raise CommandFailed(detail, answer.document())
+    if not dry_run:
+        _report_set(urls, answer, output)
+        return
+    preview = _typed(answer, PolicyPreview)
+    changes = preview.changes or ["No field differs from the present policy."]
+    shares = share_lines(preview, is_compared=True)
+    head = f"{_name()}: nothing was changed (dry run). With this policy:"
+    print_result(output, answer.body, head, *changes, *shares)
+    _warn(preview)
+    _warn_if_unknown(urls)
+
+
+@policy.command()
+@target_options
+def reset(url: str, output: str) -> None:
+    """Remove the service's own policy, so that the defaults apply.
+
+    \b
+    Example:
+      registry policy shop reset
+    """
+    urls = parse_urls(url)
+    changed = ""
+
+    def read(response: HTTPResponse) -> bytes:
+        nonlocal changed
+        changed = response.headers.get("X-Registry-Changed", "")
+        return plain_http.read_answer(response)
+
+    path = path_of("services", _name(), "policy")
+    answer = ask(urls, "DELETE", path, has="service_name", read=read)
+    # After a lost answer, the first try may have removed it.
+    is_in_vain = changed == "false" and not answer.repeated
+    in_vain = f"nothing changed: {_name()} has no policy of its own"
+    if is_in_vain and is_terminal() and output != "json":
+        say(in_vain)
+    else:
+        _done(answer, output, "all defaults")
+        if is_in_vain:
+            note(f"registry: {in_vain}")
+    _warn_if_unknown(urls)
+
+
+@policy.command()
+@target_options
+def history(url: str, output: str) -> None:
+    """Show the last ten changes: who made them, and what changed.
+
+    \b
+    Example:
+      registry policy shop history
+    """
+    urls = parse_urls(url)
+    answer = _ask(urls, "GET", None, "history")
+    known = _typed(answer, PolicyChanges)
+    changes = known.changes
+    numbers = {place: str(n) for n, place in enumerate(undoable(changes), 1)}
+    if output == "json":
+        print_json(answer.body)
+    elif not changes:
+        say(f"{_name()}: all defaults, and no change is known")
+    elif is_terminal():
+        for place, one in enumerate(changes):
+            say(f"{numbers.get(place, ''):>2}  {_origin(one)}")
+            say(*(f"      {sentence}" for sentence in one.summary))
+        if numbers:
+            say(f"To take back the changes 1 to N: {_line('undo', 'N')}")
+    else:
+        times = [one.get("at") for one in answer.items("changes")]
+        lines = [
+            (numbers.get(place), times[place], author(one), " ".join(one.summary))
+            for place, one in enumerate(changes)
+        ]
+        print_table(HISTORY_COLUMNS, lines)
+    if not known.is_recorded:
+        note(f"registry: {NOT_RECORDED}")
+    _warn_if_unknown(urls)
+
+
+@policy.command()
+@click.argument(
+    "count", metavar="[N]", type=click.IntRange(1, MAX_UNDONE), required=False
+)
+@target_options
+def undo(count: int | None, url: str, output: str) -> None:
+    """Undo the last change, or the last N that `history` shows.
+
+    \b
+    Examples:
+      registry policy shop undo
+      registry policy shop undo 3
+    """
+    urls = parse_urls(url)
+    answer = _ask(urls, "GET", None, "history", consistent="true")
+    known = _typed(answer, PolicyChanges)
+    if (wanted := _before(urls, known, count)).policy == known.changes[0].policy:
+        _done(answer, output, "nothing changed: that policy is in force already")
+        return
+    order: Document = {"to": wanted.position, "position": known.changes[0].position}
+    try:
+        answer = _ask(urls, "POST", order, "undo")
+    except CommandFailed as error:
+        hint = f"see what is in force now: {_line('history')}"
+        raise error.with_hint(hint) from None
+    changes = _typed(answer, PolicyChanges).changes
+    done = next((one for one in changes if one.restores == wanted.position), None)
+    what = f"the policy of {_origin(wanted)}" if wanted.at else "the defaults"
+    said = done.summary[1:] if done else []  # The first one only says "undo".
+    print_result(output, answer.body, f"{_name()}: back to {what}", *said)
+    _report_shares(urls, wanted.policy or {})
+    _warn_of_canary(urls)
+
+
+@policy.command()
+@target_options
+def edit(url: str, output: str) -> None:
+    """Edit the policy in $EDITOR, which reopens after a mistake.
+
+    \b
+    Example:
+      registry policy shop edit
+    """
+    urls = parse_urls(url)
+    answer = _ask(urls, "GET")
+    position, text = answer.field("position"), text_of(policy_of(answer))
+    comments = first = [HEAD, *_unknown(urls)]
+    while True:
+        offered = commented(comments) + text
+        edited = click.edit(offered, extension=".json", require_save=False) or ""
+        text = uncommented(edited)
+        # Editors, and click, add a newline to a last line without one.
+        if edited.rstrip() == offered.rstrip() or not text.strip():
+            break
+        try:
+            wanted = parsed(text)
+        except ValueError as error:
+            comments = [str(error)]
+            continue
+        try:
+            answer = _ask(urls, "PUT", wanted | {"position": position})
+        except CommandFailed as error:
+            if "(policy_changed)" not in error.message:
+                _keep(text)
+                raise
+            answer = _ask(urls, "GET")
+            position, theirs = answer.field("position"), policy_of(answer)
+            # If the policy is ours, an earlier try worked, and its answer was lost.
+            if differing(theirs) == differing(wanted):
+                return _report_set(urls, answer, output)
+            comments = [CHANGED, *text_of(differing(theirs)).splitlines()]
+            continue
+        if answer.status != 400:
+            return _report_set(urls, answer, output)
+        comments = mistakes_of(answer)
+    if comments != first:
+        _keep(text)
+        raise CommandFailed("\n  ".join(["nothing was changed", *comments]))
+    _done(answer, output, "unchanged")
+    _warn_if_unknown(urls)
+
+
+def rows(document: Document) -> list[tuple[object, ...]]:
+    """Return a row per field: its path, its value, and whether that is the default."""
+    return _rows(document, full(DEFAULT), "")
+
+
+def policy_of(answer: JsonAnswer) -> Document:
+    """Return the policy of an answer. Raises CommandFailed."""
+    return {key: v for key, v in answer.fields().items() if key not in ANSWER_FIELDS}
+
+
+def mistakes_of(answer: JsonAnswer) -> list[str]:
+    """Return the mistakes for which a policy was refused."""
+    detail = str(answer.field("detail") or "refused")
+    return answer.texts("mistakes") or detail.split("; ")
+
+
+def differing(document: Document) -> Document:
+    """Return the fields of a policy that differ from the defaults."""
+    return difference(document, full(DEFAULT))
+
+
+def parsed(text: str) -> Document:
+    """Parse a policy, without the fields that answers add. Raises ValueError."""
+    if len(text) > MAX_CHARS:
+        raise ValueError(f"it has more than {MAX_CHARS} characters")
+    document = parse_json(text)
+    if not isinstance(document, dict):
+        raise ValueError("the policy must be a JSON object")
+    return {key: v for key, v in document.items() if key not in ANSWER_FIELDS}
+
+
+def text_of(document: Document) -> str:
+    """Return a document as it stands in the editor."""
+    return json.dumps(document, indent=2, ensure_ascii=False) + "\n"
+
+
+def commented(lines: list[str]) -> str:
+    """Return lines as comments of the editor."""
+    return "".join(f"{COMMENT}{line}\n" for line in lines)
+
+
+def uncommented(text: str) -> str:
+    """Return the text without comments; no line of JSON begins with ``//``."""
+    lines = text.splitlines(keepends=True)
+    mark = COMMENT.strip()
+    return "".join(line for line in lines if not line.lstrip().startswith(mark))
+
+
+def _rows(document: Document, usual: Document, path: str) -> list[tuple[object, ...]]:
+    made: list[tuple[object, ...]] = []
+    for name, value in document.items():
+        other = usual.get(name)
+        if isinstance(value, dict):
+            made += _rows(
+                value, other if isinstance(other, dict) else {}, f"{path}{name}."
+            )
+            continue
+        shown: object = value
+        if value in (None, ""):
+            shown = SETTING
+        elif isinstance(value, list) and any(isinstance(v, dict) for v in value):
+            shown = json.dumps(value, ensure_ascii=False)
+        is_usual = name in usual and value == other
+        made.append((path + name, shown, "default" if is_usual else "set"))
+    return made
+
+
+def _keep(text: str) -> None:
+    """Keep what the user typed in a file, so that it need not be typed again."""
+    handle, path = mkstemp(prefix="policy-", suffix=".json")
+    with open(handle, "w", encoding="utf-8") as file:
+        file.write(text)
+    say(f"your text is kept in {path}", err=True)
+
+
+def _done(answer: JsonAnswer, output: str, what: str) -> None:
+    print_result(output, answer.body, f"{_name()}: {what}")
+
+
+def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:
+    """Say that the policy is set, and warn of a mistyped name or version."""
+    _done(answer, output, "policy set")
+    _warn_if_unknown(urls)
+    _report_shares(urls, policy_of(answer))
+    with suppress(CommandFailed):  # The token may lack the right to look up.
+        for found in ask(urls, "GET", path_of("why", q=_name())).items("findings"):
+            if found.get("code") == "unrouted":
+                say(f"registry: {plain(found.get('text'))}", err=True)
+
+
+def _report_shares(urls: list[str], document: Document) -> None:
+    """Say where the calls go now. Scripts read stdout, so this is a note."""
+    if (preview := _preview_if_possible(urls, document)) is not None:
+        note(*share_lines(preview, is_compared=False))
+        _warn(preview)
+
+
+def _warn_of_canary(urls: list[str]) -> None:
+    """An undo can bring back a canary, but not the command that has watched it."""
+    with suppress(CommandFailed):
+        canary = Service(urls, _name()).read().canary
+        if canary is not None and canary.phase == RUNNING:
+            note(
+                f"registry: {canary.version} is a canary with {canary.pct:g} % of the"
+                f" calls; to judge it: {command_line('canary', _name())}"
+            )
+
+
+def _preview_if_possible(urls: list[str], document: Document) -> PolicyPreview | None:
+    """Return None for a policy that leaves all calls to all instances."""
+    if document.get("routes") or document.get("failover"):
+        # The replica may be older, or the token may lack the right to look up.
+        with suppress(CommandFailed):
+            return _typed(_ask(urls, "POST", document, "preview"), PolicyPreview)
+    return None
+
+
+def _warn(preview: PolicyPreview | None) -> None:
+    note(*(f"registry: {text}" for text in (preview.warnings if preview else ())))
+
+
+def _warn_if_unknown(urls: list[str]) -> None:
+    note(*(f"registry: {text}" for text in _unknown(urls)))
+
+
+def _unknown(urls: list[str]) -> list[str]:
+    """Return a sentence if the name may be mistyped."""
+    if is_known(urls, _name()):
+        return []
+    similar = similar_names(urls, _name())
+    hint = f"; did you mean {similar}?" if similar else ""
+    return [f"so far, {NOTHING_REGISTERED}{hint}"]
+
+
+def _before(urls: list[str], known: PolicyChanges, count: int | None) -> ChangeOfPolicy:
+    """Return what was in force before the last changes. Raises CommandFailed."""
+    changes, name = known.changes, _name()
+    places = undoable(changes)
+    if not places:
+        why = f"no change of the policy of {name} is known"
+        why = why if known.is_recorded else NOT_RECORDED
+        raise CommandFailed("\n  ".join([f"nothing to undo: {why}", *_unknown(urls)]))
+    restored = changes[places[0]].restores
+    if count is None and restored is not None:
+        # A repeated command must not bring back the policy that it has just removed.
+        lines = ["nothing changed: the last change was an undo already"]
+        lines.append(f"to take that undo back: {_line('undo', '1')}")
+        for number, place in enumerate(places, 1):
+            if changes[place].position <= restored:
+                lines.append(f"to go further back: {_line('undo', str(number))}")
+                break
+        raise CommandFailed("\n  ".join(lines))
+    if (count or 1) > len(places):
+        raise CommandFailed(
+            f"nothing changed: N may be at most {len(places)} for {name}"
+        )
+    return changes[places[(count or 1) - 1] + 1]
+
+
+def _origin(change: ChangeOfPolicy) -> str:
+    by = author(change)
+    return f"{ago(change.at) or 'before'}{f', by {by}' if by else ''}"
+
+
+def _understood(document: Document) -> Policy | None:
+    """Return None if a newer version has set fields that sentences would leave out."""
+    with suppress(msgspec.ValidationError):
+        known = msgspec.convert(document, Policy)
+        return known if full(known) == document else None
+    return None
+
+
+def _typed(answer: JsonAnswer, wanted: type[T]) -> T:
+    try:
+        return msgspec.convert(answer.body, wanted)
+    except msgspec.ValidationError:
+        raise Unavailable(NOT_A_REGISTRY) from None
+
+
+def _line(*words: str) -> str:
+    return command_line("policy", _name(), *words)
+
+
+def _name() -> str:
+    return click.get_current_context().find_object(str) or ""
+
+
+def _ask(
+    urls: list[str],
+    method: str,
+    body: Document | None = None,
+    *below: str,
+    **query: str,
+) -> JsonAnswer:
+    """Ask about the policy. A policy with mistakes returns their answer, with 400."""
+    path = path_of("services", _name(), "policy", *below, **query)
+    absent = 400 if method == "PUT" or below == ("preview",) else 0
+    try:
+        return ask(urls, method, path, body, absent=absent, has="service_name")
+    except CommandFailed as error:
+        if below and error.problem.get("code") == NotFound.code:
+            detail = f"this replica is too old for a policy's {below[0]}; upgrade it"
+            raise CommandFailed(detail, error.problem) from None
+        raise

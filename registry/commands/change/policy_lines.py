@@ -1,0 +1,62 @@
+"""What `registry policy` says of a policy, its preview and its history. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from registry.catalog.policies.policy import Policy, Route
+from registry.catalog.policies.policy_texts import routes_of
+from registry.routing.policies import wording
+from registry.routing.policies.history import ChangeOfPolicy
+from registry.routing.policies.preview import PolicyPreview, RoutePreview, VersionShare
+from registry.wording.enumerations import listed
+
+NO_VERSION = "(no version)"
+
+
+def policy_lines(policy: Policy, preview: PolicyPreview | None) -> Iterator[str]:
+    """Say what is set. With a preview, each route also has its real shares."""
+    routes = routes_of(policy).values() if policy.routes else ()
+    for place, route in enumerate(routes):
+        yield wording.route_sentence(route, policy)
+        if preview and (shares := _shares(preview.routes[place], is_compared=False)):
+            yield f"  Real shares: {shares}"
+    yield from wording.settings(policy)
+
+
+def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
+    """Say where the calls of each route go. ``is_compared``: and where they go now."""
+    policy = Policy(routes=tuple(Route(one.match) for one in preview.routes))
+    for route, one in zip(policy.routes, preview.routes, strict=True):
+        if shares := _shares(one, is_compared=is_compared):
+            yield f"Real shares of the {wording.calls_of(route, policy)}: {shares}"
+
+
+def undoable(changes: Sequence[ChangeOfPolicy]) -> list[int]:
+    """Return the places of the changes that `undo` counts, newest first."""
+    return [place for place, one in enumerate(changes[:-1]) if not one.is_automatic]
+
+
+def author(change: ChangeOfPolicy) -> str:
+    """Return who has made a change; empty if that is not known."""
+    return "the registry" if change.is_automatic else change.by
+
+
+def _shares(route: RoutePreview, *, is_compared: bool) -> str:
+    shares = [_share(one, is_compared=is_compared) for one in route.versions]
+    if not shares:
+        return ""
+    text = listed(shares)
+    if route.failover:
+        return f"{text}; the calls go to the service {route.failover}"
+    return f"{text}; the calls fail" if route.fails else text
+
+
+def _share(one: VersionShare, *, is_compared: bool) -> str:
+    text = f"{one.version or NO_VERSION} {_pct(one.share_pct)}"
+    if is_compared and one.present_pct not in (None, one.share_pct):
+        return f"{text} (now {_pct(one.present_pct or 0)})"
+    return text
+
+
+def _pct(pct: float) -> str:
+    """Round, but never to none or all."""
+    return f"{round(pct, 1) if 1 <= pct <= 99 else pct:g} %"

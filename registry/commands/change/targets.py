@@ -1,0 +1,230 @@
+"""Acts on registrations that the user names by an id or by HOST:PORT.
+
+An id names one registration, and is tried first. At an address there can be instances
+of several services, and each instance can have several registrations. So an address is
+accepted only if it has one meaning, or if the user wants all of them.
+"""
+
+import ipaddress
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass
+from http import HTTPStatus
+
+import click
+
+from registry.client.asking.addresses import path_of
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask, ask_pages
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.printing.output import address_of, plain
+from registry.errors import NotDrained
+from registry.model import Status
+from registry.names.addresses import host_port, split_host_port
+
+SEE_IDS = "`registry why NAME` shows the ids"
+MAX_LISTED = 20
+# An answer of `GET /why` names no more services than this.
+MAX_SERVICES = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """One registration to act on."""
+
+    service_id: str
+    service: str = ""
+    address: str = ""
+    status: str = ""
+
+    def __str__(self) -> str:
+        """Name the registration for people."""
+        where = f" ({plain(self.service)} at {self.address})" if self.address else ""
+        return plain(self.service_id) + where
+
+
+every_option = click.option(
+    "--all", "every", is_flag=True, help="Act on all registrations at HOST:PORT."
+)
+
+
+def act(
+    wanted: str,
+    send: Callable[[str], JsonAnswer],
+    find: Callable[[str], list[Target]],
+    *,
+    every: bool,
+    hint: str = "",
+) -> list[tuple[Target, JsonAnswer]]:
+    """Act on one registration, or with ``every`` on all at an address.
+
+    ``send`` acts on an id; its answer is 404 if there is none. ``find`` returns what is
+    at an address; ``hint`` follows the message for an unknown id. Raises CommandFailed,
+    before it acts, if the address has several meanings.
+    """
+    unknown = f"no registration has the id {wanted}"
+    if every and not is_address(wanted):
+        raise WrongSetting(f"--all is for a HOST:PORT, not for {wanted!r}")
+    answer = None if every else send(wanted)
+    if answer is not None:
+        if answer.status != HTTPStatus.NOT_FOUND:
+            # The answer has the full id, if a short one was sent.
+            return [(Target(str(answer.field("service_id") or wanted)), answer)]
+        if not is_address(wanted):
+            see = (
+                "if a client of Consul or Eureka has sent it, `registry why"
+                f" {shlex.quote(wanted)}` shows our id; `registry why NAME` shows the"
+                " ids of a service"
+            )
+            raise CommandFailed(f"{unknown}; {see}{hint}", answer.document())
+    targets = find(wanted)
+    if not targets:
+        text = f"{unknown}, and nothing is registered at this address; {SEE_IDS}"
+        raise CommandFailed(text, answer.document() if answer else None)
+    if len(targets) > 1 and not every:
+        raise _several(wanted, targets)
+    done: list[tuple[Target, JsonAnswer]] = []
+    for target in targets:
+        try:
+            done.append((target, send(target.service_id)))
+        except CommandFailed as error:
+            if not done:
+                raise
+            before = ", ".join(target.service_id for target, _ in done)
+            raise error.with_hint(f"done before that: {before}") from None
+    return done
+
+
+def _several(address: str, targets: list[Target]) -> CommandFailed:
+    text = f"{len(targets)} registrations are at {address}, so nothing was done"
+    listed = [f"{target}: {plain(target.status)}" for target in targets[:MAX_LISTED]]
+    if len(targets) > MAX_LISTED:
+        listed.append(f"and {len(targets) - MAX_LISTED} more")
+    advice = "Name one by its id, or all with --all:"
+    fields = [
+        {"service_id": t.service_id, "service_name": t.service, "status": t.status}
+        for t in targets
+    ]
+    lines = "\n  ".join((f"{text}. {advice}", *listed))
+    return CommandFailed(lines, {"detail": f"{text}. {advice}", "found": fields})
+
+
+def is_address(text: str) -> bool:
+    """Tell if a text can be HOST:PORT. Raises CommandFailed if that is ambiguous."""
+    place = split_host_port(text)
+    if place is None or not place[0].strip("[]"):
+        return False
+    host, port = place
+    if ":" not in host or host.startswith("["):
+        return True
+    try:
+        ipaddress.IPv6Address(host)
+    except ValueError:
+        return False  # An id such as host:shop:80.
+    raise CommandFailed(
+        f"{text}: write an IPv6 address in brackets, such as {host_port(host, port)}"
+    )
+
+
+def registrations_at(urls: list[str], address: str) -> list[Target]:
+    """Return every registration at an address. Raises CommandFailed."""
+    found = []
+    for one in _look_up(urls, address)[1]:
+        ids = one.get("service_ids") or [one.get("service_id")]
+        count = one.get("registrations")
+        if not isinstance(ids, list) or (isinstance(count, int) and count > len(ids)):
+            raise CommandFailed(
+                f"{plain(one.get('service_name'))} has {plain(count)} registrations at"
+                f" {address}, and this replica is too old to list them: give an id"
+            )
+        found += [_target(one, service_id) for service_id in ids]
+    return found
+
+
+def instances_at(urls: list[str], address: str) -> list[Target]:
+    """Return one registration of each service at an address: a drain holds for all.
+
+    If no instance is left, use the instances that were there lately: drains remain.
+    Raises CommandFailed.
+    """
+    answer, instances = _look_up(urls, address)
+    present: dict[str, Target] = {}
+    for one in sorted(instances, key=lambda one: one.get("status") != Status.DRAINING):
+        target = _target(one, one.get("service_id"))
+        present.setdefault(target.service, target)
+    if present:
+        return list(present.values())
+    missing = set(answer.texts("names"))
+    former = []
+    for line in answer.items("gone"):
+        if not missing:
+            break
+        target = look_up_id(urls, str(line.get("service_id")))
+        if target.service in missing:
+            missing.remove(target.service)
+            former.append(target)
+    return former
+
+
+def drained_at(urls: list[str], address: str) -> list[Target]:
+    """Return one registration of each service at an address that may be drained."""
+    found = instances_at(urls, address)
+    # An instance that is gone may have left a drain behind.
+    drained = [one for one in found if one.status in (Status.DRAINING, "gone")]
+    if found and not drained:
+        detail = f"no instance at {address} is drained"
+        raise CommandFailed(detail, status=NotDrained.status, code=NotDrained.code)
+    return drained
+
+
+def look_up_id(urls: list[str], service_id: str, timeout_s: float = 8.0) -> Target:
+    """Return a registration, also after its end. Raises CommandFailed."""
+    path = path_of("instances", service_id, consistent="true")
+    answer = ask(urls, "GET", path, has="service_name", timeout_s=timeout_s)
+    return _target(answer.fields(), service_id)
+
+
+def _look_up(
+    urls: list[str], address: str
+) -> tuple[JsonAnswer, list[dict[str, object]]]:
+    """Return what `why` says of an address, and all instances there."""
+    path = path_of("why", q=address, consistent="true")
+    answer = ask(urls, "GET", path, absent=HTTPStatus.FORBIDDEN, has="matched")
+    if answer.status == HTTPStatus.FORBIDDEN:
+        text = f"nothing is registered at {address} that you may look up"
+        raise CommandFailed(f"{text}: {answer.problem()}", answer.document())
+    matched = answer.name("matched")
+    twins = (f for f in answer.items("findings") if f.get("code") == "remote_twin")
+    if not answer.texts("names") and (twin := next(twins, None)):
+        text = f"nothing of ours is at {address}, but {plain(twin.get('text'))}"
+        raise CommandFailed(f"{text}. Only its own datacenter can change it")
+    if matched in ("service", "registration"):
+        kind = "name of a service" if matched == "service" else "id of a registration"
+        raise CommandFailed(
+            f"{address} is also the {kind}, so give the id of each one that you mean"
+        )
+    listed = answer.items("instances")
+    counts = answer.field("counts")
+    total = counts.get("instances") if isinstance(counts, dict) else None
+    if not isinstance(total, int) or total <= len(listed):
+        return answer, listed
+    names = answer.texts("names")
+    if not 0 < len(names) < MAX_SERVICES:
+        raise CommandFailed(
+            f"{total} services use {address}: give the id of each one that you mean"
+        )
+    place = answer.name("query")
+    return answer, [
+        one | {"registrations": 1}  # This list has each registration by itself.
+        for name in names
+        for one in ask_pages(urls, "services", name, "registrations", address=place)
+    ]
+
+
+def _target(fields: dict[str, object], service_id: object) -> Target:
+    return Target(
+        str(service_id),
+        str(fields.get("service_name") or ""),
+        address_of(fields),
+        str(fields.get("status") or ""),
+    )

@@ -1,0 +1,1 @@
+"""The commands that connect programs to the registry."""

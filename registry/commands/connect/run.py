@@ -1,0 +1,331 @@
+"""`registry run`: any program as a registered service, without a change to it.
+
+    start it -> its port takes connections -> registered -> it ends -> deregistered
+
+On SIGTERM, ``registry.client`` first takes the instance off the list. Then the signal
+arrives here like any other, and is passed on to the program.
+
+With ``--elect`` the program is guarded, and stands for election while it is registered.
+"""
+
+import asyncio
+import logging
+import math
+import os
+import re
+import signal
+from collections.abc import Sequence
+from contextlib import AsyncExitStack, ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Unpack
+
+import click
+
+from registry.catalog.instances.elections import LEADER
+from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
+from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
+from registry.client.presence.switch import is_off, off_notice
+from registry.commands.arguments.options import (
+    LockTtl,
+    Seconds,
+    instance_fields,
+    instance_options,
+)
+from registry.commands.asking.own_replica import named_authorities
+from registry.commands.asking.replicas import (
+    authorization_for,
+    parse_urls,
+    target_options,
+    waiting_for_cluster,
+)
+from registry.commands.connect.supervising import election
+from registry.commands.connect.supervising.election import Election, Terms
+from registry.commands.connect.supervising.guarded import LOST, GuardedProgram
+from registry.commands.connect.supervising.program import (
+    STOP_SIGNALS,
+    TERMINAL_SIGNALS,
+    Program,
+    exit_code,
+    tell,
+)
+from registry.commands.connect.supervising.role_file import ROLE_FILE_SETTING, role_file
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.printing.output import say, show_warnings
+from registry.commands.printing.waiting import waiting_for
+from registry.locks.state.limits import DEFAULT_TTL_S, MAX_TTL_S
+from registry.names.addresses import is_wildcard
+
+if TYPE_CHECKING:
+    from registry.client.presence.claim import Details
+
+LOOK_EVERY_S = 0.1
+CONNECT_S = 1.0
+WARN_AFTER_S = 10.0
+ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
+
+
+@click.command()
+@click.option("--name", required=True, help="The service's name.")
+@click.option(
+    "--port", type=click.IntRange(1, 65535), required=True, help="The program's port."
+)
+@click.option(
+    "--host",
+    default="",
+    help="The program's host. Default: this machine, as the registry sees it.",
+)
+@instance_options
+@click.option(
+    "--weight", type=click.IntRange(min=0), default=1, help="Its share of the calls."
+)
+@click.option(
+    "--drain",
+    "drain_s",
+    type=Seconds(0, 600),
+    default=1.0,
+    show_default=True,
+    help="Seconds between taking the instance off the list and passing on SIGTERM.",
+)
+@click.option(
+    "--elect",
+    is_flag=True,
+    help="Stand for election: one instance gets the tag leader. The program reads its"
+    f" role from the file that {ROLE_FILE_SETTING} names: `leader FENCE EXPIRY`, with a"
+    " Unix time, or `follower 0 0`.",
+)
+@click.option(
+    "--elect-ttl",
+    type=LockTtl(election.MIN_TTL_S, MAX_TTL_S),
+    metavar="TIME",
+    help="If this machine fails, the lead expires after this time. Default:"
+    f" {DEFAULT_TTL_S:g} s.",
+)
+@click.option(
+    "--role-file",
+    type=click.Path(dir_okay=False, readable=False, path_type=Path),
+    help="Where to write the role. Default: a private temporary file.",
+)
+@click.option(
+    "--role-signal",
+    type=click.Choice(ROLE_SIGNALS),
+    help="Send the program this signal when its role changes. It must handle it.",
+)
+@click.option(
+    "--stop-at-loss",
+    is_flag=True,
+    help=f"Stop the program when it loses the lead, and exit with {LOST}.",
+)
+@click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...")
+@target_options
+def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
+    """Run a program, and keep it registered while it runs.
+
+    The program is listed as soon as its port takes connections, and is taken off the
+    list before it gets SIGTERM. Signals and its exit code are passed through. If it
+    crashes, the registry is told the cause. With SERVICE_REGISTRY_REGISTER=false, the
+    program runs without being registered.
+
+    The program inherits the environment, but not --url, --token-file or --ca-file.
+
+    \b
+    Examples:
+      registry run --name shop --port 9000 -- ./shop
+      registry run --name db --port 5432 --elect -- ./db
+    """
+    urls = parse_urls(url)
+    elects = given.pop("elect")
+    names = ("elect_ttl", "role_file", "role_signal", "stop_at_loss")
+    voting = {name: value for name in names if (value := given.pop(name))}
+    if voting and not elects:
+        raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
+    fields = instance_fields(given)
+    fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
+    # A bad TTL, token or authority must be noticed before the program is started.
+    if ttl_s and not MIN_TTL_SECONDS <= ttl_s <= MAX_TTL_SECONDS:
+        bounds = f"{MIN_TTL_SECONDS:.0f} to {MAX_TTL_SECONDS:.0f} seconds"
+        raise WrongSetting(f"--ttl must be {bounds}, or 0 for forever")
+    try:
+        is_registered = not is_off()
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
+    if is_registered:
+        authorization_for(urls)
+        named_authorities(urls)
+    else:
+        say(f"registry: {off_notice(fields['name'])}", err=True)
+    show_warnings()
+    if ttl_s is None:
+        logging.getLogger("registry.client").addFilter(_is_not_about_the_ttl)
+    if elects and LEADER in fields["tags"]:
+        say("registry: --tag leader has no effect: the election gives it", err=True)
+        fields["tags"] = tuple(tag for tag in fields["tags"] if tag != LEADER)
+    with ExitStack() as stack:
+        terms = _terms(voting, stack) if elects else None
+        code = asyncio.run(_supervise(command, urls, terms, fields))
+    raise SystemExit(exit_code(code))
+
+
+def _terms(given: dict[str, Any], stack: ExitStack) -> Terms:
+    """Read the options of ``--elect``, and make the role file. Raises WrongSetting."""
+    name = given.get("role_signal")
+    return Terms(
+        file=stack.enter_context(role_file(given.get("role_file"))),
+        ttl_s=given.get("elect_ttl", DEFAULT_TTL_S),
+        signal=signal.Signals[f"SIG{name}"] if name else None,
+        stops_at_loss="stop_at_loss" in given,
+    )
+
+
+def _is_not_about_the_ttl(record: logging.LogRecord) -> bool:
+    """Drop the warning that a check lengthens a TTL which the user has not chosen.
+
+    Sending no TTL would avoid it, too, but the registry's default is much longer.
+    """
+    return not re.search(r"ttl_seconds \S+ counts as", record.getMessage())
+
+
+async def _supervise(
+    command: Sequence[str], urls: list[str], terms: Terms | None, fields: dict[str, Any]
+) -> int:
+    """Run the program to its end; return its exit code. Raises CommandFailed."""
+    name = fields["name"]
+    environ = os.environ | {CALLER_SETTING: os.environ.get(CALLER_SETTING) or name}
+    if terms is None:
+        return await _serve(Program(command), environ, urls, None, **fields)
+    file = terms.file
+    folders = [str(file.path.parent)] if file.is_temporary else []
+    environ[ROLE_FILE_SETTING] = str(file.path)
+    # As without --elect: only a terminal sends signals to the program's children.
+    to_all = TERMINAL_SIGNALS if any(map(os.isatty, range(3))) else ()
+    program = GuardedProgram(command, to_all=to_all, folders=folders)
+    async with program:
+        candidacy = Election(name, program, terms)
+        code = await _serve(program, environ, urls, candidacy, **fields)
+        await candidacy.end_program()
+    if terms.signal and code == -terms.signal and terms.signal not in program.received:
+        tell(
+            f"{command[0]} must handle the signal of --role-signal, which has killed it"
+        )
+    is_lost = candidacy.has_stopped_it and program.received.isdisjoint(STOP_SIGNALS)
+    return LOST if is_lost else code
+
+
+async def _serve(
+    program: Program,
+    environ: dict[str, str],
+    urls: list[str],
+    candidacy: Election | None,
+    *,
+    name: str,
+    host: str,
+    port: int,
+    drain_s: float,
+    **details: "Unpack[Details]",
+) -> int:
+    """Start the program, and keep it registered until it ends."""
+    # Imported here, as it brings aiohttp, which other commands do not need.
+    from registry.client import AsyncRegistry, RegistryError
+
+    ended, received = program.ended, program.received
+    if not program.start(environ):
+        return await ended
+    if is_off():
+        return await ended
+    host = "" if is_wildcard(host) else host
+    hosts = await _possible_hosts(host, urls)
+    with waiting_for(f"{program.command[0]} to take connections at port {port}"):
+        is_open = await _opens_port(hosts, port, ended)
+    if not is_open:
+        if _is_crash(code := await ended, received):
+            say(
+                f"registry: {name} was never registered: it exited ({_cause(code)})"
+                f" before port {port} took connections",
+                err=True,
+            )
+        return code
+    try:
+        async with (
+            AsyncRegistry(urls, caller=NO_CALLER) as registry,
+            AsyncExitStack() as after_leaving,
+            AsyncExitStack() as registered,
+        ):
+            with waiting_for_cluster(urls):
+                registration = await registered.enter_async_context(
+                    registry.registered(
+                        name, port=port, host=host, drain_s=drain_s, **details
+                    )
+                )
+            if candidacy is not None:
+                standing = asyncio.create_task(
+                    candidacy.run(registry.locks, registration)
+                )
+                after_leaving.push_async_callback(asyncio.wait_for, standing, None)
+            code = await ended
+            was_stopped = candidacy is not None and candidacy.has_stopped_it
+            if _is_crash(code, received) and not was_stopped:
+                registry.registrations.crashed(_cause(code))
+            registration.drain_s = 0.0  # No process is left to answer late calls.
+    except RegistryError as error:
+        program.send(signal.SIGTERM)
+        await ended
+        raise CommandFailed(f"{name} cannot be registered: {error}") from None
+    return await ended
+
+
+def _is_crash(code: int, received: set[int]) -> bool:
+    # A shell exits with 128 + N if signal N has ended its command.
+    was_signalled = -code in received or code - 128 in received
+    return code != 0 and not was_signalled and received.isdisjoint(STOP_SIGNALS)
+
+
+def _cause(code: int) -> str:
+    if code > 0:
+        return f"exit code {code}"
+    try:
+        return f"signal {signal.Signals(-code).name}"
+    except ValueError:  # Most real-time signals have no name.
+        return f"signal {-code}"
+
+
+async def _opens_port(
+    hosts: Sequence[str], port: int, ended: asyncio.Future[int]
+) -> bool:
+    """Wait until the port takes connections; False if the program ends before."""
+    loop = asyncio.get_running_loop()
+    warn_at_s = loop.time() + WARN_AFTER_S
+    while not ended.done():
+        for host in hosts:
+            if await _is_open(host, port):
+                return True
+        if loop.time() > warn_at_s:
+            warn_at_s = math.inf
+            say(
+                f"registry: port {port} takes no connections at {' or '.join(hosts)};"
+                " registering when it does",
+                err=True,
+            )
+        await asyncio.wait([ended], timeout=LOOK_EVERY_S)
+    return False
+
+
+async def _is_open(host: str, port: int) -> bool:
+    try:
+        async with asyncio.timeout(CONNECT_S):
+            _, writer = await asyncio.open_connection(host, port)
+    except OSError:
+        return False
+    writer.close()
+    return True
+
+
+async def _possible_hosts(host: str, urls: list[str]) -> list[str]:
+    """Return the addresses where the program may listen; ``host`` may be empty.
+
+    Others may know this machine, or its container, by an address that it does not have
+    itself. Then the program is looked for at all addresses of this machine.
+    """
+    from registry.client.presence.hosts import is_here, own_addresses
+
+    if host and await is_here(host):
+        return [host]
+    return [*filter(None, [host]), "localhost", *await own_addresses(urls)]

@@ -1,0 +1,186 @@
+"""Stands for election on behalf of a program, and tells it its role.
+
+    follower --granted--> leader --lost--> follower --expiry passed: released--> ...
+
+The program may act as the leader until the expiry that it has read last. So the lead is
+released only after that time, or when all processes of the program are gone.
+"""
+
+import asyncio
+import signal
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from registry.client.errors import RegistryError
+from registry.client.locking.lock import Lock
+from registry.client.presence.signals import DEPARTURES
+from registry.commands.connect.supervising.guarded import GuardedProgram, why_lost
+from registry.commands.connect.supervising.program import tell
+from registry.commands.connect.supervising.role_file import RoleFile
+from registry.commands.connect.supervising.watchdog import now_s
+from registry.locks.state.limits import ELECTION_PREFIX
+
+if TYPE_CHECKING:
+    from registry.client import Registered
+    from registry.client.locking.contender import Contender
+    from registry.client.locking.locks import Locks
+
+# With less, an expiry in whole seconds could pass between two renewals.
+MIN_TTL_S = 5.0
+# The pause after a refusal, or after a write of the role file has failed.
+RETRY_S = 5.0
+# How long the processes that a program leaves behind have between SIGTERM and SIGKILL.
+LEFTOVERS_S = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """The options of ``--elect``."""
+
+    file: RoleFile
+    ttl_s: float
+    # Sent to the program at each change of its role.
+    signal: int | None
+    stops_at_loss: bool
+
+
+class Election:
+    """The candidacy of one program.
+
+    - ``has_stopped_it``: the program was ended, because it had lost the lead.
+    """
+
+    def __init__(self, name: str, program: GuardedProgram, terms: Terms) -> None:
+        self.has_stopped_it = False
+        self._name = name
+        self._program = program
+        self._terms = terms
+        self._contender: Contender | None = None
+        # The last grant of which the program was told.
+        self._lock: Lock | None = None
+        self._lost = asyncio.Event()
+        self._is_leader = False
+        # The last expiry that was written, by ``now_s``.
+        self._expires_s = 0.0
+        self._last_problem = ""
+
+    async def run(self, locks: "Locks", me: "Registered") -> None:
+        """Stand until the program ends; then hand over."""
+        standing = asyncio.create_task(self._stand(locks, me))
+        either: list[asyncio.Future[Any]] = [standing, self._program.ended]
+        try:
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            # The watchdog may have ended the program while this process was stopped.
+            if self._terms.stops_at_loss and self._lock and not self._lock.is_held:
+                self.has_stopped_it = True
+            standing.cancel()
+            await asyncio.wait([standing])
+            if self._contender is not None:
+                self._contender.lose("the program has ended")
+            self._step_down()
+            await self.end_program()
+            if self._contender is not None and not self._program.has_survivors:
+                await self._contender.release()
+        if not standing.cancelled():
+            standing.result()
+
+    async def end_program(self) -> None:
+        """End the processes that the program has left."""
+        self._program.terminate()
+        await self._program.end(within_s=LEFTOVERS_S)
+
+    async def _stand(self, locks: "Locks", me: "Registered") -> None:
+        while True:
+            self._lost.clear()
+            self._contender = contender = locks.contender(
+                ELECTION_PREFIX + self._name,
+                ttl_s=self._terms.ttl_s,
+                service_id=me.service_id,
+                on_change=self._on_change,
+            )
+            pause_s = RETRY_S
+            try:
+                # An instance that could not be told of a lead must not win one.
+                self._terms.file.write_follower()
+                lock = await contender.acquire()
+            except OSError as error:
+                self._report(self._unwritable(error))
+            except RegistryError as error:
+                self._report(str(error))
+            else:
+                self._on_change(lock)
+                if self._is_leader:
+                    pause_s = 0.0
+                    await self._lead(lock)
+            await asyncio.sleep(self._expires_s - now_s())
+            await contender.release()
+            await asyncio.sleep(pause_s)
+
+    async def _lead(self, lock: Lock) -> None:
+        self._lock, self._last_problem = lock, ""
+        tell(f"this instance leads {self._name}, with the fence {lock.fence}")
+        await self._lost.wait()
+        # An instance that stops in order leaves the list first, and gets SIGTERM later.
+        is_leaving = DEPARTURES.holds_signal or self._has_got_sigterm()
+        if not self._terms.stops_at_loss:
+            if not is_leaving:
+                tell(f"{why_lost(lock)}; this instance is a follower")
+            return
+        if is_leaving:  # A long drain must not take the time between the two signals.
+            await asyncio.sleep(self._expires_s - now_s())
+        if not (is_leaving and self._has_got_sigterm()):
+            self.has_stopped_it = True
+            self._program.terminate()
+            tell(f"{why_lost(lock)}; stopping {self._program.command[0]}")
+        await self._program.end()
+        await asyncio.Future()  # ``run`` hands over.
+
+    def _has_got_sigterm(self) -> bool:
+        return signal.SIGTERM in self._program.received
+
+    def _on_change(self, lock: Lock) -> None:
+        # In this order, so that a pause between the lines can only shorten the lead.
+        at_s = time.time()
+        valid_for_s = lock.valid_for_s
+        if not valid_for_s:
+            self._step_down()
+            self._lost.set()
+            return
+        try:
+            self._terms.file.write_leader(lock.fence, at_s + valid_for_s)
+        except OSError as error:
+            assert self._contender is not None
+            if not self._is_leader:
+                self._report(self._unwritable(error))
+            self._contender.lose(self._unwritable(error))
+            return
+        self._expires_s = now_s() + valid_for_s
+        if self._terms.stops_at_loss:
+            self._program.bind_to(lock)
+        if not self._is_leader:
+            self._become(is_leader=True)
+
+    def _step_down(self) -> None:
+        if self._is_leader:
+            with suppress(OSError):  # The expiry in the file ends the lead.
+                self._terms.file.write_follower()
+            self._become(is_leader=False)
+
+    def _become(self, *, is_leader: bool) -> None:
+        self._is_leader = is_leader
+        if self._terms.signal is not None:
+            self._program.send(self._terms.signal)
+
+    def _unwritable(self, error: OSError) -> str:
+        return f"{self._terms.file.path} cannot be written: {error.strerror}"
+
+    def _report(self, problem: str) -> None:
+        if problem != self._last_problem:
+            self._last_problem = problem
+            tell(
+                f"this instance cannot lead {self._name}: {problem}. It stays a"
+                " follower, and keeps trying"
+            )

@@ -1,0 +1,349 @@
+"""A program that must not outlive its lock, or this process.
+
+    last renewal            two thirds of the TTL    five sixths    the whole TTL
+    |-----------------------|-- SIGTERM -------------|-- SIGKILL ---|-- it passes on
+
+The program has a process group of its own, so that signals reach its children. Without
+a terminal it has a session of its own, too. A watchdog sends the SIGKILL if this
+process is killed, stopped or hung. If both are killed, ``tripwires`` send it.
+
+Ctrl-Z is refused, as a stopped supervisor renews nothing. The program gets the terminal
+when it asks for it, which stops it with SIGTTIN or SIGTTOU.
+"""
+
+import asyncio
+import logging
+import math
+import os
+import select
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from types import FrameType
+from typing import Self
+
+from registry.client.errors import LockLost
+from registry.client.locking.lock import Lock
+from registry.commands.connect.supervising import watchdog
+from registry.commands.connect.supervising.program import (
+    STOP_SIGNALS,
+    Program,
+    exit_code,
+    tell,
+)
+from registry.commands.connect.supervising.terminal import Terminal
+from registry.commands.connect.supervising.tripwires import Tripwire, follow_groups
+from registry.commands.connect.supervising.watchdog import (
+    groups_of,
+    names_of,
+    now_s,
+    signal_all,
+)
+from registry.commands.failures import CommandFailed
+from registry.wording.visible import visible
+
+# The exit code after a loss. It follows the code of a lock that is held.
+LOST = 76
+KILL_SHARE = 5 / 6
+# How long processes may take to end after SIGKILL: the rest of the longest TTL.
+KILLED_WITHIN_S = 10.0
+WATCHDOG_START_S = 30.0
+FIRST_LOOK_S, LOOK_S = 0.005, 0.25
+# How often it looks for groups that the program has made, to give them tripwires.
+NEW_GROUPS_S = 0.5
+ENDING_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
+_BY_CTRL_C = exit_code(-signal.SIGINT)
+_PR_SET_PDEATHSIG = 1
+
+
+def why_lost(lock: Lock) -> str:
+    """Return the sentence about a loss; empty while the lock is held."""
+    try:
+        lock.check()
+    except LockLost as error:
+        return str(error)
+    return ""
+
+
+def _is_not_about_a_loss(record: logging.LogRecord) -> bool:
+    """The commands report a loss themselves, with what they do about it."""
+    return not record.getMessage().startswith("The work must stop")
+
+
+class GuardedProgram(Program):
+    """No process of the program outlives the ``async with`` block.
+
+    - ``interrupted``: a signal has asked this process to end. See ``catch_signals``.
+    - ``has_kept_ctrl_c``: Ctrl-C has ended the program, and has not reached our group.
+    - ``has_survivors``: SIGKILL has not ended it, so its lock must not be released.
+    """
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        *,
+        to_all: Collection[int],
+        folders: Sequence[str] = (),
+    ) -> None:
+        """Make a program; ``start`` starts it.
+
+        - ``to_all``: the signals that are passed on to all of its processes.
+        - ``folders``: the watchdog removes them at the end.
+        """
+        super().__init__(command)
+        self.interrupted = asyncio.Event()
+        self.has_kept_ctrl_c = False
+        self.has_survivors = False
+        self._terminal = Terminal.find()
+        self._to_all = to_all
+        self._folders = folders
+        self._ending: list[int] = []
+        # The id of its process group; 0 before the start, and once the group is gone.
+        self._group = 0
+        self._is_terminated = False
+        self._kill_at_s = math.inf
+        self._watchdog: subprocess.Popen[bytes] | None = None
+        self._wires: dict[int, Tripwire] = {}
+
+    async def __aenter__(self) -> Self:
+        logging.getLogger("registry.client").addFilter(_is_not_about_a_loss)
+        try:
+            self._start_watchdog()
+        except OSError as error:
+            raise CommandFailed(f"the watchdog cannot be started: {error}") from None
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.end(within_s=0)
+        process, self._watchdog = self._watchdog, None
+        if process is not None:
+            with suppress(subprocess.TimeoutExpired):
+                process.communicate(timeout=KILLED_WITHIN_S)
+
+    def catch_signals(self) -> None:
+        """Set ``interrupted`` at each signal that would end this process."""
+        for number in ENDING_SIGNALS:
+            if signal.getsignal(number) != signal.SIG_IGN:
+                self._ending.append(number)
+                signal.signal(number, self._on_signal)
+
+    def start(self, environ: Mapping[str, str]) -> bool:
+        """See Program."""
+        if not super().start(environ):
+            self._forget_group()
+            return False
+        signal.signal(signal.SIGTTIN, signal.SIG_IGN)
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+        self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
+        if self._terminal is None:  # Only its own session shows its other groups.
+            self._wire_groups(FIRST_LOOK_S)
+        return True
+
+    def lend_terminal(self) -> bool:
+        """Put the program into the foreground; False if we are not there ourselves."""
+        if self._group and self._terminal and self._terminal.lend(self._group):
+            self._send_to_all(signal.SIGCONT)
+            return True
+        return False
+
+    def bind_to(self, lock: Lock) -> None:
+        """Have the program killed before the lock passes on; call at each renewal."""
+        self._kill_at_s = now_s() + lock.ttl_s * KILL_SHARE - lock.age_s
+        self._tell_watchdog(f"until {self._kill_at_s}")
+
+    async def gone(self) -> None:
+        """Wait until no process of the program is left."""
+        await asyncio.shield(self.ended)
+        pause_s = FIRST_LOOK_S
+        while self.has_processes():
+            await asyncio.sleep(pause_s)
+            pause_s = min(LOOK_S, pause_s * 2)
+
+    def has_processes(self) -> bool:
+        """Tell if any process of the program is left."""
+        if self._group and self.ended.done() and not groups_of(self._group):
+            # A process that was forked while we looked must not survive.
+            self._send_to_all(signal.SIGKILL)
+            self._forget_group()
+        return bool(self._group)
+
+    def processes(self) -> list[str]:
+        """Describe what is left of the program. Arguments could hold secrets."""
+        names = names_of(self._group) if self._group else {}
+        found = [f"{visible(name)} (pid {pid})" for pid, name in names.items()]
+        return found or [f"the process group {self._group}"]
+
+    def terminate(self) -> None:
+        """Send SIGTERM to all processes of the program, but only once."""
+        if not self._is_terminated:
+            self._is_terminated = True
+            self._send_to_all(signal.SIGTERM, signal.SIGCONT)
+
+    async def end(self, *, within_s: float = math.inf) -> None:
+        """Wait for the program's end, and kill it after this time or for its lock."""
+        if await self._is_gone_within(min(within_s, self._kill_at_s - now_s())):
+            return
+        self._send_to_all(signal.SIGKILL)
+        if not await self._is_gone_within(KILLED_WITHIN_S):
+            tell(
+                f"the process group {self._group} has survived SIGKILL: it belongs to"
+                " another user, or waits for a device"
+            )
+            self.has_survivors = True
+            self._forget_group()
+
+    async def _is_gone_within(self, wait_s: float) -> bool:
+        if self.has_processes():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await self.gone()
+        return not self._group
+
+    def _spawn(self, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
+        die_with_parent = _parent_death_signal()
+        # Its group has no id yet. If the start fails, ``_forget_group`` removes it.
+        wire = self._wires[0] = Tripwire()
+
+        def prepare() -> None:
+            # In the child, so that the watchdog knows it before it can do anything.
+            # Python has restored SIGPIPE here, and a watchdog may just have ended.
+            signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+            self._tell_watchdog(f"program {os.getpid()}")
+            signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+            wire.arm(os.getpid())
+            die_with_parent()
+
+        process = subprocess.Popen(
+            self.command,
+            env=environ,
+            close_fds=False,
+            start_new_session=self._terminal is None,
+            process_group=None if self._terminal is None else 0,
+            preexec_fn=prepare,
+        )
+        self._group = process.pid
+        self._wires = {self._group: wire}
+        return process
+
+    def _wire_groups(self, pause_s: float) -> None:
+        if self._group:
+            follow_groups(self._wires, {self._group, *groups_of(self._group)})
+            next_s = min(NEW_GROUPS_S, pause_s * 2)
+            self._loop.call_later(pause_s, self._wire_groups, next_s)
+
+    def _forget_group(self) -> None:
+        """The system may give the group's id to another process."""
+        self._group = 0
+        self._tell_watchdog("program 0")
+        follow_groups(self._wires, set())
+
+    # -- signals
+
+    def _on_signal(self, number: int, frame: FrameType | None) -> None:
+        if self._loop.is_closed():  # This process is about to exit.
+            return
+        self.received.add(number)
+        if number in self._ending:
+            self._loop.call_soon_threadsafe(self.interrupted.set)
+        if self._group:
+            self._forward(number)
+        elif not self.ended.done():  # The program may be starting right now.
+            self._loop.call_soon_threadsafe(self._forward, number)
+
+    def _forward(self, number: int) -> None:
+        if number not in self._to_all:
+            self.send(number)
+        elif number in ENDING_SIGNALS:  # A stopped process would not notice them.
+            self._send_to_all(number, signal.SIGCONT)
+        else:
+            self._send_to_all(number)
+
+    def _send_to_all(self, *numbers: int) -> None:
+        for number in numbers if self._group else ():
+            signal_all(self._group, number)
+
+    def _on_child(self, pid: int, status: int) -> None:
+        if os.WIFSTOPPED(status):
+            if pid == self._group:
+                self._loop.call_soon(self._on_stop, os.WSTOPSIG(status))
+        elif self._watchdog is not None and pid == self._watchdog.pid:
+            self._replace_watchdog(self._watchdog)
+        elif pid == self._group:
+            self._loop.call_soon(self._leave_foreground, pid, status)
+            super()._on_child(pid, status)
+
+    # -- the terminal
+
+    def _on_stop(self, number: int) -> None:
+        if number == signal.SIGTSTP:
+            self._refuse_suspension()
+        elif number != signal.SIGSTOP and self._terminal and not self.lend_terminal():
+            tell(f"{self.command[0]} waits for the terminal: type fg")
+            self._lend_terminal_later()
+
+    def _lend_terminal_later(self) -> None:
+        """A shell sends no signal when it puts a running job into the foreground."""
+        if not self.ended.done() and not self.lend_terminal():
+            self._loop.call_later(LOOK_S, self._lend_terminal_later)
+
+    def _leave_foreground(self, group: int, status: int) -> None:
+        if self._terminal is not None and self._terminal.was_lent:
+            self._terminal.take_back(group)
+            # Ctrl-C has reached only the program, which has not crashed.
+            by_ctrl_c = exit_code(os.waitstatus_to_exitcode(status)) == _BY_CTRL_C
+            if by_ctrl_c and signal.SIGINT not in self.received:
+                self.received.add(signal.SIGINT)
+                self.has_kept_ctrl_c = True
+
+    def _refuse_suspension(self) -> None:
+        self._send_to_all(signal.SIGCONT)
+        tell("not suspended, as its lock would be lost")
+
+    # -- the watchdog
+
+    def _start_watchdog(self) -> None:
+        """Raises OSError."""
+        arguments = (str(self._group), str(self._kill_at_s), *self._folders)
+        process = subprocess.Popen(
+            [sys.executable, "-I", "-S", watchdog.__file__, *arguments],
+            bufsize=0,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            start_new_session=True,
+        )
+        assert process.stdin is not None
+        assert process.stdout is not None
+        os.set_blocking(process.stdin.fileno(), False)
+        self._watchdog = process
+        has_answered = select.select([process.stdout], [], [], WATCHDOG_START_S)[0]
+        if not has_answered or not process.stdout.readline():
+            self._watchdog = None
+            process.kill()
+            raise OSError(f"it has exited with the code {process.wait()}")
+
+    def _replace_watchdog(self, ended: subprocess.Popen[bytes]) -> None:
+        self._watchdog = None
+        ended.communicate()
+        try:
+            self._start_watchdog()
+        except OSError as error:
+            self._send_to_all(signal.SIGKILL)
+            tell(f"{self.command[0]} is killed, as it has no watchdog: {error}")
+
+    def _tell_watchdog(self, line: str) -> None:
+        if self._watchdog is not None and self._watchdog.stdin is not None:
+            with suppress(OSError):
+                os.write(self._watchdog.stdin.fileno(), f"{line}\n".encode())
+
+
+def _parent_death_signal() -> Callable[[], object]:
+    """Return what makes Linux kill a child with us, even if it leaves its group."""
+    with suppress(ImportError, OSError, AttributeError):
+        import ctypes
+
+        prctl = ctypes.CDLL(None).prctl
+        return partial(prctl, _PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    return lambda: None

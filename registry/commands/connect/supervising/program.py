@@ -1,0 +1,98 @@
+"""Starts a program, passes signals on to it, and tells how it has ended."""
+
+import asyncio
+import os
+import signal
+import subprocess
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from types import FrameType
+
+from registry.commands.printing.output import say
+
+FORWARDED_SIGNALS = (
+    signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2,
+    signal.SIGINT, signal.SIGWINCH,
+)  # fmt: skip
+# A terminal sends these to all processes of its foreground group.
+TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
+# After one of these the program ends in order, whatever its exit code.
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
+# Exit codes, as shells have them.
+NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
+
+
+def exit_code(code: int) -> int:
+    """Return what a shell makes of a code that is negative for a signal."""
+    return code if code >= 0 else KILLED - code
+
+
+def tell(text: str) -> None:
+    """Write a line to stderr. A closed terminal must not end the supervision."""
+    with suppress(OSError):
+        say(f"registry: {text}", err=True)
+
+
+class Program:
+    """A child in our own process group. A process may have only one at a time.
+
+    - ``ended``: its exit code, or minus the signal that has ended it.
+    - ``received``: the signals that were passed on to it.
+    """
+
+    def __init__(self, command: Sequence[str]) -> None:
+        self.command = command
+        self._loop = asyncio.get_running_loop()
+        self.ended: asyncio.Future[int] = self._loop.create_future()
+        self.received: set[int] = set()
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self, environ: Mapping[str, str]) -> bool:
+        """If the program cannot be run, say why, and end like a shell."""
+        # Before the start: while SIGCHLD is ignored, the system discards exit codes.
+        self._loop.add_signal_handler(signal.SIGCHLD, self._collect)
+        try:
+            self._process = self._spawn(environ)
+        except OSError as error:
+            is_missing = isinstance(error, FileNotFoundError)
+            reason = "not found" if is_missing else f"cannot be run: {error.strerror}"
+            tell(f"{self.command[0]}: {reason}")
+            self.ended.set_result(NOT_FOUND if is_missing else NOT_EXECUTABLE)
+            return False
+        # After the start, so that the program inherits what `nohup` ignores.
+        for number in FORWARDED_SIGNALS:
+            signal.signal(number, self._on_signal)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
+        self._collect()
+        return True
+
+    def send(self, number: int) -> None:
+        """Send a signal to the program's first process, if that still runs."""
+        if self._process is not None and not self.ended.done():
+            with suppress(ProcessLookupError, PermissionError):
+                os.kill(self._process.pid, number)
+
+    def _spawn(self, environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(self.command, env=environ)
+
+    def _on_signal(self, number: int, frame: FrameType | None) -> None:
+        self.received.add(number)
+        self._forward(number)
+
+    def _forward(self, number: int) -> None:
+        has_got_it = number in TERMINAL_SIGNALS and os.isatty(0)
+        if not has_got_it:
+            self.send(number)
+
+    def _collect(self) -> None:
+        """Collect all children that have ended: process 1 also inherits orphans."""
+        with suppress(ChildProcessError):
+            while (found := os.waitpid(-1, os.WNOHANG | os.WUNTRACED))[0]:
+                self._on_child(*found)
+
+    def _on_child(self, pid: int, status: int) -> None:
+        process = self._process
+        if process is not None and pid == process.pid and not os.WIFSTOPPED(status):
+            process.returncode = code = os.waitstatus_to_exitcode(status)
+            self._process = None
+            self.ended.set_result(code)

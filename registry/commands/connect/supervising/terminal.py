@@ -1,0 +1,38 @@
+"""Lends our terminal to a program that has a process group of its own."""
+
+import os
+from contextlib import suppress
+
+from registry.commands.connect.supervising.watchdog import groups_of
+
+
+class Terminal:
+    """The controlling terminal. Its user must ignore SIGTTOU."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self.was_lent = False
+
+    @classmethod
+    def find(cls) -> "Terminal | None":
+        """Return None under cron or a service manager."""
+        try:
+            return cls(os.open("/dev/tty", os.O_RDWR | os.O_NONBLOCK))
+        except OSError:
+            return None
+
+    def lend(self, group: int) -> bool:
+        """Put a group into the foreground; False while we are in the background."""
+        with suppress(OSError):
+            if os.tcgetpgrp(self._descriptor) in (os.getpgrp(), group):
+                os.tcsetpgrp(self._descriptor, group)
+                self.was_lent = True
+                return True
+        return False
+
+    def take_back(self, group: int) -> None:
+        """Return to the foreground, unless a shell has taken it meanwhile."""
+        with suppress(OSError):
+            user = os.tcgetpgrp(self._descriptor)
+            if user == group or not groups_of(user):
+                os.tcsetpgrp(self._descriptor, os.getpgrp())

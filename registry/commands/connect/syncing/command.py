@@ -1,0 +1,157 @@
+"""The group `registry sync`, and its commands that look at syncs or change one."""
+
+import click
+
+from registry.client.asking.addresses import path_of
+from registry.commands.asking.answer import objects_in
+from registry.commands.asking.replicas import ask, ask_pages, parse_urls, target_options
+from registry.commands.connect.syncing.datacenter import checked_datacenter, datacenter
+from registry.commands.connect.syncing.docker import docker
+from registry.commands.connect.syncing.files import files
+from registry.commands.connect.syncing.kubernetes import checked_namespace, kubernetes
+from registry.commands.connect.syncing.starting import checked_name
+from registry.commands.failures import CommandFailed
+from registry.commands.printing.output import (
+    note,
+    plain,
+    print_json,
+    print_objects,
+    print_result,
+    say,
+)
+from registry.errors import NotFound
+from registry.model import MARK
+
+
+@click.group()
+def sync() -> None:
+    """List pods, containers, files or another datacenter.
+
+    \b
+    Examples:
+      registry sync kubernetes --cluster prod --all-namespaces
+      registry sync docker
+      registry sync list
+    """
+
+
+@sync.command("list")
+@target_options
+def list_(url: str, output: str) -> None:
+    """Show all syncs, and what is wrong with them.
+
+    \b
+    Example:
+      registry sync list
+    """
+    syncs = ask_pages(parse_urls(url), "syncs")
+    if output == "json":
+        print_json({"syncs": syncs})
+        return
+    if not syncs:
+        say("there is no sync; `registry sync --help` says how to start one")
+        return
+    columns: tuple[str, ...] = (
+        "name",
+        "kind",
+        "state",
+        "copies",
+        "holder",
+        "reported at",
+    )
+    if any("datacenter" in one for one in syncs):
+        columns += ("delay", "failover")
+    print_objects(columns, [one | _of_link(one) for one in syncs])
+    for one in syncs:
+        for finding in objects_in(one.get("findings")):
+            if finding.get("code") != "sync_problems":
+                note(f"- {plain(finding.get('text'))}")
+                note(f"    try: {plain(finding.get('advice'))}")
+        name, problems = plain(one.get("name")), one.get("problems")
+        if isinstance(problems, list) and problems:
+            note(*(f"- {name}: {plain(problem)}" for problem in problems))
+            if (count := one.get("problem_count")) != len(problems):
+                note(f"- {name} has {plain(count)} problems; its log names them all")
+
+
+def _of_link(one: dict[str, object]) -> dict[str, object]:
+    """Return the cells that only a link has."""
+    if "datacenter" not in one:
+        return {}
+    patterns, failover = one.get("failover"), "off"
+    if isinstance(patterns, list) and patterns:
+        failover = f"{','.join(map(plain, patterns))} (order {plain(one.get('order'))})"
+    return {"delay": f"{plain(one.get('age_seconds'))}s", "failover": failover}
+
+
+@sync.command()
+@click.argument("name")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="For administrators: remove the sync of another token even if it runs, and"
+    " keep that token from the name for 5 minutes.",
+)
+@target_options
+def remove(name: str, url: str, output: str, *, force: bool) -> None:
+    """Remove a stopped sync with all its copies.
+
+    The link to the datacenter west is the sync @west.
+
+    \b
+    Examples:
+      registry sync remove databases
+      registry sync remove @west
+    """
+    if name.startswith(MARK):
+        checked_datacenter(name)
+    else:
+        checked_name(name, "NAME")
+    path = path_of("syncs", name, force="true" if force else None)
+    answer = ask(parse_urls(url), "DELETE", path, has="removed")
+    ended = plain(answer.field("removed"))
+    print_result(output, answer.body, f"{name} removed; copies ended: {ended}")
+
+
+@sync.command()
+@click.argument("name")
+@click.argument("service")
+@click.option(
+    "--to",
+    metavar="NAMESPACE",
+    help="Give the name to this namespace. The former pods stay listed until it has a"
+    " ready one.",
+)
+@target_options
+def release(name: str, service: str, to: str | None, url: str, output: str) -> None:
+    """Release a service's name from its namespace.
+
+    The sync NAME reserves the name SERVICE for the Kubernetes namespace that had it
+    first. Without --to, that namespace keeps the name as long as it uses it.
+
+    \b
+    Example:
+      registry sync release prod shop --to team-b
+    """
+    if to is not None:
+        to = checked_namespace(to, "--to")
+    path = path_of("syncs", checked_name(name, "NAME"), "names", service, to=to)
+    answer = ask(parse_urls(url), "DELETE", path, absent=NotFound.status, has="owner")
+    if answer.field("code") == NotFound.code:
+        # An older replica would suggest the path that removes the whole sync.
+        raise CommandFailed("this command needs replicas of version 0.4.0 or newer")
+    if answer.status == NotFound.status:
+        raise CommandFailed(answer.problem(), answer.document())
+    result = "is released, unless its namespace still has a Service with that name"
+    if to:
+        result = (
+            f"moves to the namespace {to} as soon as the sync sees a ready pod there."
+            " `registry sync list` shows a problem until then"
+        )
+    print_result(output, answer.body, f"{plain(service)} {result}")
+
+
+sync.add_command(datacenter)
+sync.add_command(docker)
+sync.add_command(files)
+sync.add_command(kubernetes)

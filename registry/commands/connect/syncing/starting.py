@@ -1,0 +1,113 @@
+"""The options that all sources share, and the start of a sync."""
+
+import re
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from registry.catalog import limits
+from registry.commands.arguments.options import F, Seconds
+from registry.commands.asking.own_replica import named_authorities
+from registry.commands.asking.replicas import (
+    authorization_for,
+    parse_urls,
+    target_options,
+)
+from registry.commands.failures import WrongSetting
+from registry.copying.errors import UnusableSetting
+
+if TYPE_CHECKING:
+    from registry.copying.sync.source import Source
+
+# Four heartbeats fit into the shortest TTL, and a standby has time to take over.
+MIN_TTL_S = 20.0
+_TTL_HELP = "How long the copies stay after this command has exited."
+
+
+def sync_options(default_ttl: str, ttl_help: str = _TTL_HELP) -> Callable[[F], F]:
+    """Add the options that ``start`` takes, except ``once``."""
+    options = (
+        click.option("--dry-run", is_flag=True, help="Only show what would change."),
+        click.option(
+            "--ttl",
+            "ttl_s",
+            type=Seconds(MIN_TTL_S, limits.MAX_TTL_SECONDS),
+            metavar="TIME",
+            default=default_ttl,
+            show_default=True,
+            help=ttl_help,
+        ),
+        click.option(
+            "--listen",
+            default="",
+            metavar="[HOST]:PORT",
+            help="Serve /health, /ready and /metrics of this process there.",
+        ),
+        target_options,
+    )
+
+    def add(command: F) -> F:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return add
+
+
+def checked_name(name: str, option: str) -> str:
+    """Return the name of a sync that an option gives. Raises WrongSetting."""
+    if not re.fullmatch(limits.SERVICE_ID_PATTERN, name):
+        raise WrongSetting(f"{option} {name!r} {limits.SERVICE_ID_RULE}")
+    return name
+
+
+def start(
+    source: "Source",
+    *,
+    url: str,
+    output: str,
+    ttl_s: float,
+    listen: str,
+    dry_run: bool,
+    once: bool = False,
+) -> None:
+    """Run the sync of a source. Raises CommandFailed."""
+    # Imported here, as they bring aiohttp, which other commands do not need.
+    import uvloop
+
+    from registry.commands.connect.syncing.once import apply_once
+    from registry.copying.sync.following import follow
+    from registry.copying.sync.target_registry import TargetRegistry
+    from registry.node.event_loop import RepairedUvloop
+    from registry.telemetry import logs
+
+    given = click.get_current_context().get_parameter_source("ttl_s")
+    if once and (listen or given is ParameterSource.COMMANDLINE):
+        raise WrongSetting(
+            "--once exits at once, and its copies never expire: leave out --ttl and"
+            " --listen"
+        )
+    urls, address = parse_urls(url), _address(listen) if listen else None
+    target = TargetRegistry(urls, authorization_for(urls), named_authorities(urls))
+    if once or dry_run:
+        applying = apply_once(source, target, is_dry_run=dry_run, output=output)
+        uvloop.run(applying, loop_factory=RepairedUvloop)
+        return
+    logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stdout)
+    try:
+        uvloop.run(follow(source, target, ttl_s, address), loop_factory=RepairedUvloop)
+    except UnusableSetting as error:
+        raise WrongSetting(str(error)) from None
+    finally:
+        logs.flush(timeout_s=2.0)
+
+
+def _address(listen: str) -> tuple[str, int]:
+    """An empty host stands for all addresses."""
+    host, _, port = listen.rpartition(":")
+    if not (port.isdecimal() and limits.MIN_PORT <= int(port) <= limits.MAX_PORT):
+        raise WrongSetting(f"--listen {listen!r} must be HOST:PORT or :PORT")
+    return host.strip("[]"), int(port)

@@ -1,5 +1,0 @@
-"""`registry dev`: a local cluster, with tokens and TLS or with a demo on request."""
-
-from registry.commands.dev.command import dev
-
-__all__ = ["dev"]

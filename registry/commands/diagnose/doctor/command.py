@@ -1,0 +1,229 @@
+"""`registry doctor`: looks at all replicas, says what is wrong and what to do.
+
+To add a finding, write a check for it in a module of this folder, and add that to
+CHECKS. A rule about a single replica belongs in `registry.diagnosis.replica_rules`, so
+that `GET /cluster` shares it. If replicas report the problem themselves, by a code in
+``degraded``, add a row to COMPLAINTS in `registry.diagnosis.advice` instead. All advice
+is in that module, too.
+
+Services are judged separately, in `findings.outages` and `findings.services`.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+
+import click
+from msgspec.structs import asdict
+
+from registry.commands import failures
+from registry.commands.asking.all_replicas import ClusterState, cluster_state
+from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.diagnose.doctor import (
+    clients,
+    clusters,
+    condition,
+    keys,
+    locks,
+    reachability,
+    security,
+    syncs,
+)
+from registry.commands.diagnose.doctor.outages import OutageReport, outage_report
+from registry.commands.diagnose.doctor.services import (
+    ServiceNote,
+    Services,
+    services_of,
+)
+from registry.commands.printing.output import is_terminal, plain, print_json, say
+from registry.diagnosis.advice import Finding
+from registry.diagnosis.client_troubles import CODES
+from registry.wording.enumerations import in_words
+
+WELL = "all is well"
+# The verdict instead of WELL if there are notes about services, clients or syncs.
+CLUSTER_WELL = "the cluster is well"
+FOUND = failures.CommandFailed.exit_code
+ALL_SILENT = (
+    "start the replicas that are down. If one exits again, its log says why:"
+    " `journalctl --unit service-registry` on its machine, or the log of its"
+    " container. If these are not your addresses:"
+    " docs/operations/on-call.md#prepare-your-terminal."
+    " If all disks are lost: docs/operations/recovery.md#restore-a-snapshot"
+)
+# These findings are worth knowing, but the cluster is still well.
+NOTES = frozenset(
+    {
+        *CODES,
+        *keys.CODES,
+        *locks.CODES,
+        *syncs.CODES,
+        syncs.LINK,
+        "even_voters",
+        "open_http",
+        "outdated_name",
+        "raft_key_left",
+        "raft_switch_pending",
+        "secrets_in_snapshots",
+        "secrets_without_tokens",
+        "upgrade_pending",
+    }
+)
+# These findings mean that a check was not possible: the cluster may or may not be well.
+UNCHECKED = frozenset(
+    {
+        "not_asked",
+        "not_reported",
+        "raft_files_unchecked",
+        "slow_answer",
+        "stray_address",
+    }
+)
+
+
+@click.command()
+@target_options
+@click.pass_context
+def doctor(context: click.Context, url: str, output: str) -> None:
+    """Say what is wrong with the cluster, and what to do.
+
+    The doctor asks every replica for its own state, and how it sees the others. It does
+    not look at your backups; `registry snapshot inspect` does. It also shows:
+
+    \b
+    - services that are down, degraded or without a healthy instance
+    - unknown names that callers ask for
+    - a host or zone that has most of the failures
+    - Consul clients that keep making a mistake
+    - sessions that can never expire
+    - syncs that are stale or gone, and each link to another datacenter
+
+    The exit code is 0 if the cluster is well, 1 if something is wrong or could not be
+    checked, and 3 if no replica answers. Services and syncs do not change it.
+
+    \b
+    Examples:
+      registry doctor
+      registry doctor --url https://a:8100 --token-file token --ca-file ca.pem
+    """
+    urls = parse_urls(url)
+    try:
+        state = cluster_state(urls)
+    except failures.Unavailable as error:
+        if not error.message.startswith(failures.Silence.OTHER):
+            raise
+        raise error.with_hint(ALL_SILENT) from None
+    findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
+    findings += keys.endless_sessions(state, urls)
+    findings += clients.client_troubles(state, urls)
+    findings += syncs.sync_problems(state, urls)
+    report = outage_report(state, urls)
+    is_well = _verdict(state, findings) == WELL
+    if output == "json":
+        print_json(
+            {
+                "well": is_well,
+                "leader": state.leader,
+                "replicas": {r.node_id: r.reason or "ok" for r in state.replicas},
+                "unchecked": unchecked(state),
+                "findings": [_fields(finding) for finding in findings],
+                "services": services_of(state, urls, excused=report.excused).fields(),
+                **report.fields(),
+            }
+        )
+    else:
+        services = services_of(
+            state, urls, report.troubled, report.excused, for_people=is_terminal()
+        )
+        say(*_lines(state, findings, services, report))
+    if not is_well:
+        context.exit(FOUND)
+
+
+def _lines(
+    state: ClusterState,
+    findings: Sequence[Finding],
+    services: Services,
+    report: OutageReport,
+) -> list[str]:
+    answered, total = len(state.statuses), len(state.replicas)
+    is_unknown = reachability.may_have_leader(state)
+    no_leader = "no leader is known" if is_unknown else "there is no leader"
+    leader = f"{state.leader} leads" if state.leader else no_leader
+    verdict = plain(_verdict(state, findings))
+    beyond = (*CODES, *syncs.CODES, *locks.CODES, keys.ENDLESS, "keys_nearly_full")
+    first, last = list(report.notes()), list(services.notes)
+    # Without a count, a note says already that the services' state is unknown.
+    if report.unknown and services.count is not None:
+        last.append(ServiceNote("outages_unknown", report.unknown))
+    if verdict == WELL and (first or last or any(f.code in beyond for f in findings)):
+        verdict = CLUSTER_WELL
+    if count := report.count_text:
+        is_well = verdict == CLUSTER_WELL
+        verdict = f"{verdict}, but {count}" if is_well else f"{verdict}, and {count}"
+    lines = [f"{verdict}: {answered} of {total} replicas answer, {leader}"]
+    for finding in (*first, *findings, *last):
+        lines.append(f"- {plain(finding.text)}")
+        if isinstance(finding, ServiceNote):
+            lines += [f"    {line}" for line in finding.services]
+        if finding.advice:
+            lines.append(f"    try: {plain(finding.advice)}")
+    return lines
+
+
+def _verdict(state: ClusterState, findings: Sequence[Finding]) -> str:
+    codes = {finding.code for finding in findings} - NOTES
+    if codes - UNCHECKED:
+        return "not all is well"
+    if missing := unchecked(state):
+        were = "was" if len(missing) == 1 else "were"
+        return f"nothing wrong found, but {in_words(missing)} {were} not asked"
+    return "nothing wrong found, but not everything was checked" if codes else WELL
+
+
+def _fields(finding: Finding) -> dict[str, object]:
+    severity = "problem"
+    if finding.code in NOTES:
+        severity = "note"
+    elif finding.code in UNCHECKED:
+        severity = "unchecked"
+    return asdict(finding) | {"severity": severity}
+
+
+def unchecked(state: ClusterState) -> list[str]:
+    """Return the replicas that seem to run, but did not tell us their state."""
+    down = reachability.not_running(state)
+    unanswered = (one.node_id for one in state.replicas if one.status is None)
+    return [node_id for node_id in unanswered if node_id not in down]
+
+
+def findings_of(state: ClusterState) -> list[Finding]:
+    """Return all that is wrong, the worst first."""
+    return [finding for check in CHECKS for finding in check(state)]
+
+
+CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
+    reachability.no_leader,
+    clusters.clusters,
+    clusters.histories,
+    reachability.silent,
+    security.certificates,
+    reachability.links,
+    condition.complaints,
+    security.tokens,
+    reachability.duplicates,
+    condition.behind,
+    condition.disks,
+    keys.full_store,
+    locks.refused_locks,
+    condition.clocks,
+    condition.versions,
+    condition.consul_agents,
+    security.raft_security,
+    condition.partly_reachable,
+    security.open_http,
+    keys.open_keys,
+    reachability.not_asked,
+    condition.unreported,
+    reachability.outdated_names,
+    reachability.strays,
+    condition.even_voters,
+)

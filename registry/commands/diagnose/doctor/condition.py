@@ -1,0 +1,176 @@
+"""The condition of the replicas that answer: lag, complaints, disks, clocks, versions.
+
+`replica_rules` has the rules about a single replica, which `GET /cluster` shares.
+"""
+
+from collections.abc import Iterator
+from itertools import combinations
+
+from registry.commands.asking.all_replicas import ClusterState
+from registry.commands.asking.answer import LEADER_SILENT
+from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
+from registry.commands.diagnose.doctor.reachability import is_locked_out, not_running
+from registry.diagnosis import replica_rules as rules
+from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER, Finding, finding
+from registry.names.addresses import host_port
+from registry.wording.enumerations import in_words, listed
+
+SKEW_S = 1.0
+
+# How ``waiting_for`` begins while too few replicas run; ``cluster.describe`` writes it.
+AWAITED = ("a leader", "more members of its cluster", "all members")
+# The schema that a new cluster writes until its members have agreed on one.
+NONE_YET = 1
+
+
+def behind(state: ClusterState) -> Iterator[Finding]:
+    """Replicas whose catalog is old."""
+    lags = {
+        m.node_id: m.lag
+        for m in state.seen_by_leader
+        if m.connected and m.lag is not None
+    }
+    # Members report their index only once a second, so the leader overestimates the lag
+    # of a replica that has just started. The replica's own index corrects that.
+    newest = max((status.index for status in state.statuses), default=0)
+    conflicts = conflicts_of(state)
+    is_explained = state.leader is None and bool(not_running(state))
+    for status in state.statuses:
+        node_id = status.node_id
+        if node_id in conflicts or not rules.EXPLAINED.isdisjoint(status.degraded):
+            continue  # `complaints` says why.
+        awaits_others = not status.caught_up and status.waiting_for.startswith(AWAITED)
+        if awaits_others and is_explained:
+            continue  # See `no_leader` and `silent`.
+        lag = min(lags.get(node_id, 0), newest - status.index)
+        if is_locked_out(status, state.leader):
+            effect = "it answers no reads"
+            if status.caught_up:
+                effect = "its answers may be old"
+            text = f"{node_id} cannot connect to a leader, as a key or certificate is"
+            yield finding("locked_out", f"{text} refused. So {effect}")
+        elif not status.caught_up:
+            yield rules.not_caught_up(node_id, status.waiting_for)
+        elif rules.LAGGING in status.degraded:
+            continue  # `complaints` says it, as a time.
+        elif far_behind := rules.behind(node_id, lag):
+            yield far_behind
+        elif LEADER_SILENT in status.degraded and state.leader is not None:
+            text = f"{node_id} hears no leader, but others do: its answers may be old"
+            yield finding(LEADER_SILENT, text)
+
+
+def complaints(state: ClusterState) -> Iterator[Finding]:
+    """What the replicas report themselves, the most important first."""
+    conflicts, users = conflicts_of(state), in_use(state)
+    found = [
+        one
+        for status in state.statuses
+        for one in rules.complaints(status.node_id, status.degraded, status.reasons)
+        # `clusters` reports these cases, as it knows which side is wrong.
+        if not (one.code == OTHER_CLUSTER and (conflicts or status.node_id in users))
+    ]
+    yield from sorted(found, key=lambda one: list(COMPLAINTS).index(one.code))
+
+
+def unreported(state: ClusterState) -> Iterator[Finding]:
+    """Values that a replica does not report: it is too old, or cannot read its disk.
+
+    While versions differ, `versions` says what to do. Missing inodes are no finding:
+    0.1.0 never reports them, and upgrade scripts first ask for a cluster that is well.
+    """
+    is_mixed = len({status.version for status in state.statuses}) > 1
+    silent: dict[str, list[str]] = {}
+    for status in state.statuses:
+        if is_mixed and not status.version:
+            continue
+        missing = ["free disk space"] if status.disk_free_bytes is None else []
+        missing += ["clock"] if status.time_ms is None else []
+        if missing:
+            silent.setdefault(in_words(missing), []).append(status.node_id)
+    for what, ids in silent.items():
+        text = f"not known, and so not checked: {what} of {listed(ids)}"
+        yield finding("not_reported", text)
+
+
+def disks(state: ClusterState) -> Iterator[Finding]:
+    """Disks that are nearly full, by bytes or by inodes, or slow."""
+    for status in state.statuses:
+        free = status.disk_free_bytes, status.disk_free_inodes
+        yield from rules.scarce_room(status.node_id, status.degraded, *free)
+        yield from rules.slow_disk(status.node_id, status.sync_p99_ms)
+
+
+def clocks(state: ClusterState) -> Iterator[Finding]:
+    """Only the two clocks that are furthest apart: one wrong clock is one finding."""
+    timed = [r for r in state.replicas if r.status and r.status.time_ms is not None]
+    for replica in timed:
+        if replica.clock_error_s > SKEW_S:
+            text = f"{replica.node_id} took {2 * replica.clock_error_s:.1f} s to answer"
+            yield finding("slow_answer", f"{text}, so its clock was not compared")
+    apart = [
+        (
+            abs(a.clock_ahead_s - b.clock_ahead_s) - a.clock_error_s - b.clock_error_s,
+            a.node_id,
+            b.node_id,
+        )
+        for a, b in combinations(timed, 2)
+    ]
+    skew_s, one, other = max(apart, default=(0.0, "", ""))
+    if skew_s > SKEW_S:
+        text = f"the clocks of {one} and {other} are {skew_s:.1f} s apart"
+        yield finding("clock_skew", text)
+
+
+def partly_reachable(state: ClusterState) -> Iterator[Finding]:
+    """Instances that not all replicas can reach."""
+    for status in state.statuses:
+        for one in status.partly_reachable:
+            text = f"{one.name} at {host_port(one.host, one.port)} is {one.cause}"
+            yield finding("partly_reachable", text)
+
+
+def consul_agents(state: ClusterState) -> Iterator[Finding]:
+    """Replicas that share one Consul agent, while others have one for each machine."""
+    shared = [s.node_id for s in state.statuses if not s.consul_agent_per_machine]
+    if 0 < len(shared) < len(state.statuses):
+        yield finding(
+            "mixed_consul_agents",
+            f"only some replicas give each machine a Consul agent of its own: through"
+            f" {listed(shared)}, machines can still deregister each other's services",
+        )
+
+
+def versions(state: ClusterState) -> Iterator[Finding]:
+    """Versions that differ, and upgrades that wait to be finalized."""
+    ids: dict[str, list[str]] = {}
+    for status in state.statuses:
+        version = status.version or "an older version"
+        ids.setdefault(f"{version} (schema {status.schema})", []).append(status.node_id)
+    understood = max((status.schema for status in state.statuses), default=0)
+    # A replica that lags may not have read in its log yet that the upgrade is final.
+    written = max((s.written_schema for s in state.statuses if s.caught_up), default=0)
+    if len(ids) > 1:
+        named = "; ".join(f"{listed(those)}: {name}" for name, those in ids.items())
+        yield finding("mixed_versions", f"versions differ: {named}")
+    if state.leader and NONE_YET == written < understood:
+        text = "this new cluster has not reached all of its members at once yet"
+        if missing := [m.node_id for m in state.seen_by_leader if not m.connected]:
+            text = f"{text}: {listed(missing)} cannot be reached"
+        text = f"{text}. Until then some requests are refused, such as new policies"
+        yield finding("members_unknown", text)
+    elif len(ids) > 1 or not state.is_complete:
+        return  # The others may have another version.
+    elif state.leader and 0 < written < understood:
+        text = "all replicas are upgraded, but new features wait until you finalize"
+        yield finding("upgrade_pending", text)
+
+
+def even_voters(state: ClusterState) -> Iterator[Finding]:
+    """An even number of voters, which is normal only while members change."""
+    for status in state.statuses:
+        voters = sum(member.votes for member in status.members)
+        if status.node_id == state.leader and voters and voters % 2 == 0:
+            spare = voters // 2 - 1
+            text = f"{voters} replicas vote: {spare or 'none'} may fail, no more than"
+            yield finding("even_voters", f"{text} with {voters - 1} replicas")

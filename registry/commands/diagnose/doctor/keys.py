@@ -1,0 +1,138 @@
+"""Keys that are open to all, a store that fills up, and sessions that never end."""
+
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+import msgspec
+
+from registry.client import file_options
+from registry.client.asking.addresses import path_of
+from registry.client.authorities import CA_SETTING
+from registry.client.credentials import FILE_SETTING, TOKEN_SETTING, file_name
+from registry.commands.asking.all_replicas import ClusterState
+from registry.commands.asking.replicas import ask
+from registry.commands.diagnose.doctor.services import current_urls
+from registry.commands.failures import CommandFailed
+from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.keys.state.limits import MIB
+from registry.keys.usage import KeyUsage
+from registry.wording.enumerations import listed
+from registry.wording.phrases import ago
+
+ENDLESS = "endless_session"
+# These findings are notes. Only a store that refuses writes is a problem.
+CODES = (ENDLESS, "keys_nearly_full", "keys_without_tokens")
+# The shares of a limit at which the store is nearly full, as in the alert, and full.
+# Large values are refused before the limit is reached, so full is below 100 %.
+NEARLY_FULL, FULL = 0.8, 0.99
+MAX_SHOWN = 5
+
+
+class _Session(msgspec.Struct):
+    """One session of ``GET /sessions``."""
+
+    id: str
+    name: str
+    node: str
+    owner: str
+    deletes_keys: bool
+    created: str
+    keys: list[str]
+    key_count: int
+
+
+def open_keys(state: ClusterState) -> Iterator[Finding]:
+    """Replicas without tokens, once there are keys."""
+    usage = _usage(state)
+    without = [status.node_id for status in state.statuses if status.tokens is False]
+    if without and usage is not None and usage.keys:
+        yield finding(
+            "keys_without_tokens",
+            f"{listed(without)}: without tokens, every client that reaches the HTTP"
+            " port may read and change all keys, and take their locks away",
+        )
+
+
+def full_store(state: ClusterState) -> Iterator[Finding]:
+    """Limits of the store that are near."""
+    if (usage := _usage(state)) is None:
+        return
+    for used, limit, unit, words in (
+        (usage.keys, usage.max_keys, 1, "keys"),
+        (usage.size_bytes, usage.max_size_bytes, MIB, "MiB"),
+        (usage.sessions, usage.max_sessions, 1, "sessions"),
+    ):
+        amount = f"it has {used // unit:,} of {limit // unit:,} {words}"
+        if used >= FULL * limit:
+            text = f"the key-value store is full, so writes may be refused: {amount}"
+            yield finding("keys_full", text)
+        elif used >= NEARLY_FULL * limit:
+            text = f"the key-value store is nearly full: {amount}"
+            yield finding("keys_nearly_full", text)
+
+
+def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
+    """Name the oldest ones if the token may see them. ``named``: the user's URLs."""
+    usage, urls = _usage(state), current_urls(state, named)
+    if usage is None or not usage.endless_sessions:
+        return
+    sessions: list[_Session] = []
+    # If the replicas are in trouble, other findings say so. The count is still known.
+    with suppress(CommandFailed, msgspec.ValidationError):
+        if urls:
+            path = path_of("sessions", endless="true", limit=MAX_SHOWN)
+            answer = ask(urls, "GET", path, has="sessions")
+            sessions = msgspec.convert(answer.field("sessions"), list[_Session])
+    has_tokens = any(status.tokens for status in state.statuses)
+    for session in sessions:
+        yield _of_session(session, urls[0], has_tokens=has_tokens)
+    if (count := usage.endless_sessions - len(sessions)) > 0:
+        more = "more " if sessions else ""
+        text = f"{count:,} {more}session{'s' if count > 1 else ''} can never expire"
+        advice = ADVICE["endless_sessions" if sessions else "endless_sessions_hidden"]
+        yield Finding(ENDLESS, f"{text}, for lack of a TTL or a check", advice)
+
+
+def _of_session(session: _Session, url: str, *, has_tokens: bool) -> Finding:
+    held = [repr(key) for key in session.keys]
+    if more := session.key_count - len(held):
+        held.append(f"and {more:,} more" if held else "only keys that you may not read")
+    effect = "deletes" if session.deletes_keys else "releases"
+    name = repr(session.name) if session.name else session.id
+    owner = f" by the token {session.owner!r}" if session.owner else ""
+    options = _curl_options(url, has_tokens=has_tokens)
+    return finding(
+        ENDLESS,
+        f"the session {name} of the node {session.node!r} can never expire, for lack of"
+        f" a TTL or a check. It was created {ago(session.created)}{owner}, and holds"
+        f" {', '.join(held) or 'no key'}",
+        effect=f", which {effect} its keys" if held else "",
+        command=f"curl -X PUT{options} {url}/v1/session/destroy/{session.id}",
+    )
+
+
+def _curl_options(url: str, *, has_tokens: bool) -> str:
+    """Let curl use the files or variables that this command has used."""
+    options = ""
+    ca_file, token_file = (
+        file_name(file_options.given(one)) for one in (CA_SETTING, FILE_SETTING)
+    )
+    if url.startswith("https:") and ca_file:
+        options += f" --cacert {shlex.quote(ca_file)}"
+    elif url.startswith("https:") and os.environ.get(CA_SETTING):
+        options += f' --cacert "${CA_SETTING}"'
+    if has_tokens:
+        from_file = f'$(cat "${FILE_SETTING}")'
+        token = f"${TOKEN_SETTING}" if os.environ.get(TOKEN_SETTING) else from_file
+        if token_file:
+            token = f"$(cat {shlex.quote(token_file)})"
+        options += f' --header "X-Consul-Token: {token}"'
+    return options
+
+
+def _usage(state: ClusterState) -> KeyUsage | None:
+    """Return the totals at the replica that has applied the most."""
+    knowing = [status for status in state.statuses if status.key_store is not None]
+    return max(knowing, key=lambda status: status.index).key_store if knowing else None

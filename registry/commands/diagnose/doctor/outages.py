@@ -1,0 +1,187 @@
+"""Services with problems, unknown names that are asked for, and where failures gather.
+
+The doctor shows these first. They do not change its exit code.
+"""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
+from registry.commands.asking.all_replicas import ClusterState
+from registry.commands.asking.replicas import ask
+from registry.commands.diagnose.doctor.services import (
+    MAX_DESCRIBED,
+    MAX_LISTED,
+    MAX_NAMED,
+    ServiceNote,
+    current_urls,
+)
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.look.outages import (
+    READ_TIMEOUT_S,
+    Outage,
+    Outages,
+    UnknownName,
+    outages_of,
+    services_are,
+    some_of,
+    unknown_text,
+)
+from registry.commands.look.states import (
+    DEGRADED,
+    DOWN,
+    MAX_STATES,
+    State,
+    States,
+    ask_states,
+    descriptions,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class OutageReport:
+    """The outages at one moment."""
+
+    # None: unknown.
+    outages: Outages | None = None
+    # Why a replica has not told them.
+    unknown: str = ""
+    # The ``summary`` of `GET /failures`.
+    summary: dict[str, object] | None = None
+    # None: unknown, as from an older replica.
+    states: States | None = None
+
+    @property
+    def troubled(self) -> set[str]:
+        """The services that the notes report."""
+        if self.states is None:
+            return set(self.outages.names if self.outages else ())
+        return {one.service_name for one in self.states.services if one.problems}
+
+    @property
+    def excused(self) -> set[str]:
+        """The services that are dismissed, or may be empty."""
+        found = self.states.services if self.states else ()
+        return {one.service_name for one in found if one.is_excused}
+
+    @property
+    def count_text(self) -> str:
+        """Such as "2 services are down, and 1 is degraded"; empty if none is."""
+        down, degraded = self._count(DOWN), self._count(DEGRADED)
+        if down and degraded:
+            return f"{services_are(down, DOWN)} and {degraded} degraded"
+        if degraded:
+            return services_are(degraded, DEGRADED)
+        return services_are(down, DOWN) if down else ""
+
+    def fields(self) -> dict[str, object]:
+        """Return the fields for the JSON output."""
+        if states := self.states:
+            first = states.services[:MAX_LISTED]
+            left_out = states.left_out + len(states.services) - len(first)
+            states = replace(states, services=first, left_out=left_out)
+        return {
+            "outages": msgspec.to_builtins(self.outages),
+            "failure_summary": self.summary,
+            "states": msgspec.to_builtins(states),
+        }
+
+    def notes(self) -> Iterator[ServiceNote]:
+        """Yield what is known, the worst first."""
+        found = self.outages or Outages()
+        place = _place_note(self.summary) if self.summary else None
+        if down := self._note(DOWN):
+            above = [found.together.line] if found.together else []
+            above += [f"{place.text}; try {place.advice}"] if place else []
+            yield replace(down, services=(*above, *down.services))
+        elif place:
+            yield place
+        if degraded := self._note(DEGRADED):
+            yield degraded
+        if count := found.unknown_count:
+            text = f"callers ask for {count} unknown name{'s' * (count != 1)}"
+            advice = "correct the name in the callers, or `registry dismiss NAME`"
+            lines = _described(found.unknown_names, count)
+            yield ServiceNote("asked_for", text, advice, lines)
+
+    def _count(self, health: str) -> int:
+        if self.states is not None:
+            return self.states.counts.get(health, 0)
+        return self.outages.down_count if self.outages and health == DOWN else 0
+
+    def _note(self, health: str) -> ServiceNote | None:
+        if not (count := self._count(health)):
+            return None
+        advice = "`registry services --troubled`"
+        if self.states is None:
+            assert self.outages is not None
+            lines = _described(self.outages.down, count)
+            advice = _advice(self.outages.names[0], is_gone=True)
+        else:
+            found = self.states.having(health)
+            lines = _of_states(found, count)
+            if found:
+                is_gone = health == DOWN and not found[0].listed
+                advice = _advice(found[0].service_name, is_gone=is_gone)
+        return ServiceNote(health, services_are(count, health), advice, lines)
+
+
+def _advice(service: str, *, is_gone: bool) -> str:
+    name = shlex.quote(service)
+    dismiss = f". If it is gone on purpose: `registry dismiss {name}`"
+    return f"`registry why {name}` says what to do{dismiss * is_gone}"
+
+
+def _place_note(summary: dict[str, object]) -> ServiceNote:
+    host = shlex.quote(str(summary.get("name")))
+    command = f"why {host}" if summary.get("by") == "host" else "services --troubled"
+    return ServiceNote("failures", str(summary.get("text")), f"`registry {command}`")
+
+
+def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:
+    """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
+    urls = current_urls(state, named)
+    if not urls:
+        return OutageReport()  # The note on services says why.
+    try:
+        outages = outages_of(urls)
+    except CommandFailed as error:
+        return OutageReport(unknown=unknown_text(error), summary=_summary(urls))
+    states, unknown = None, ""
+    try:
+        states = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S)
+    except Unavailable as error:
+        reason = error.message.partition("\n")[0]
+        unknown = f"it is unknown whether a service is degraded: {reason}"
+    except CommandFailed:
+        pass  # An older replica knows no states.
+    return OutageReport(outages, unknown, _summary(urls), states)
+
+
+def _summary(urls: list[str]) -> dict[str, object] | None:
+    with suppress(CommandFailed):
+        answer = ask(urls, "GET", "/failures", has="total", timeout_s=READ_TIMEOUT_S)
+        if isinstance(summary := answer.field("summary"), dict):
+            return summary
+    return None
+
+
+def _of_states(found: Sequence[State], count: int) -> tuple[str, ...]:
+    first = descriptions(found, MAX_DESCRIBED)
+    lines = [line for one in first for line in one.lines()]
+    named = {name for one in first for name in (one.state.service_name, *one.alike)}
+    if others := [one.service_name for one in found if one.service_name not in named]:
+        lines.append(f"also {some_of(others, count - len(named), MAX_NAMED)}")
+    return tuple(lines)
+
+
+def _described(found: Sequence[Outage | UnknownName], count: int) -> tuple[str, ...]:
+    lines = [line for one in found[:MAX_DESCRIBED] for line in one.lines()]
+    if others := [one.service_name for one in found[MAX_DESCRIBED:]]:
+        lines.append(f"also {some_of(others, count - MAX_DESCRIBED, MAX_NAMED)}")
+    return tuple(lines)

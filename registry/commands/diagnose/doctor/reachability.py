@@ -1,0 +1,309 @@
+"""Which replicas run, answer us, and reach each other; and if there is a leader."""
+
+from collections.abc import Iterator
+from urllib.parse import urlsplit
+
+from registry.client.asking import reasons
+from registry.client.asking.addresses import URL_SETTING
+from registry.client.asking.reasons import NOT_LISTENING, UNKNOWN_HOST
+from registry.client.authorities import CA_SETTING
+from registry.client.credentials import FILE_SETTING
+from registry.commands.asking.all_replicas import (
+    CERTIFICATE_SETTING,
+    ClusterState,
+    MemberStatus,
+    Replica,
+    ReplicaStatus,
+)
+from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
+from registry.commands.diagnose.doctor.security import certificate_refusal
+from registry.diagnosis import replica_rules as rules
+from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.names.addresses import is_loopback, split_host_port
+from registry.wording.enumerations import listed
+
+REFUSED = "hello_refused"
+DUPLICATE = "duplicate_id"
+NO_ANSWER = reasons.reason(TimeoutError())
+# While a replica reports one of these, any disk may have the only copy of some writes.
+HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
+# Part of ``waiting_for``; ``cluster.describe`` writes it.
+DISK_WAS_EMPTY = "this disk was empty"
+# By the setting that would let us in: what we lack, and what to do.
+LACKING = {
+    FILE_SETTING: (
+        "no token that they know",
+        f"set {FILE_SETTING} to a token file, or use --token-file; the file may be"
+        " /dev/stdin",
+    ),
+    CA_SETTING: (
+        "no certificate authority that we could verify them with",
+        f"set {CA_SETTING} to the file of their certificate authority, or use"
+        " --ca-file",
+    ),
+    URL_SETTING: (
+        "no https address for our token",
+        f"put their https addresses into --url or {URL_SETTING}",
+    ),
+    CERTIFICATE_SETTING: (
+        "no certificate that they accept from clients",
+        "run `registry doctor` on each one's machine, where it needs no certificate",
+    ),
+}
+
+
+def no_leader(state: ClusterState) -> Iterator[Finding]:
+    """Why there is no leader."""
+    if state.leader is not None:
+        return
+    total, down = len(state.replicas), not_running(state)
+    running, needed = total - len(down), total // 2 + 1
+    empty = [s.node_id for s in state.statuses if DISK_WAS_EMPTY in s.waiting_for]
+    if is_new(state):
+        yield rules.not_founded(running, total)
+    elif running < needed:
+        text = f"no quorum: {running} of {total} replicas run, and {needed} are needed"
+        can_read = any(status.caught_up for status in state.statuses)
+        text = f"{text}. {rules.without_majority(can_read=can_read)}"
+        yield finding("no_quorum", text, replicas=listed(down))
+    elif empty and running - len(empty) < needed:
+        text = f"{listed(empty)} came back with empty disks: the replicas that have"
+        yield finding("majority_lost", f"{text} all writes are no longer a majority")
+    elif not conflicts_of(state) and not may_have_leader(state):
+        yield rules.NO_LEADER
+
+
+def may_have_leader(state: ClusterState) -> bool:
+    """True if the replicas that run and did not tell us their state are a majority."""
+    silent = sum(replica.status is None for replica in state.replicas)
+    return silent - len(not_running(state)) > len(state.replicas) // 2
+
+
+def is_new(state: ClusterState) -> bool:
+    """True if the replicas that answer wait for others, to found the cluster."""
+    waiting = [status.waiting_for for status in state.statuses]
+    return bool(waiting) and all(rules.TO_FOUND in one for one in waiting)
+
+
+def not_running(state: ClusterState) -> list[str]:
+    """Return the replicas that show no sign of life, neither to us nor to a peer."""
+    unauthenticated = _unauthenticated(state)
+    return [
+        r.node_id
+        for r in state.replicas
+        if not (r.status or r.missing_setting or "certificate" in r.reason)
+        and not _peers_in_contact(state, r.node_id)
+        and r.node_id not in unauthenticated
+    ]
+
+
+def silent(state: ClusterState) -> Iterator[Finding]:
+    """Replicas that do not answer us."""
+    unauthenticated = _unauthenticated(state)
+    for replica in state.replicas:
+        if replica.status or replica.missing_setting:
+            continue
+        at = f" at {replica.url}" if replica.url else ""
+        reason = replica.reason if at else _trouble(state, replica) or replica.reason
+        text = f"{replica.node_id} does not answer{at}: {reason}"
+        if "certificate" in replica.reason:
+            text = f"{replica.node_id} cannot be asked{at}: {replica.reason}"
+            yield finding("bad_certificate", text)
+        elif replica.node_id in unauthenticated:
+            continue
+        elif by := _peers_in_contact(state, replica.node_id):
+            if replica.url:  # Otherwise see `not_asked`.
+                yield _silent_here(state, replica, f"{listed(by)} can reach it")
+        else:
+            yield from _down(state, replica, text)
+
+
+def _trouble(state: ClusterState, replica: Replica) -> str:
+    """Return why a peer cannot connect to this replica; empty if no peer says why."""
+    return next((m.trouble for _, m in state.views if m.node_id == replica.node_id), "")
+
+
+def _down(state: ClusterState, replica: Replica, text: str) -> Iterator[Finding]:
+    node_id = replica.node_id
+    if _may_have_newer_writes(state, node_id):
+        text = f"{text}. It is unknown whether its disk has writes that the others lack"
+        text = f"{text}, as it has not greeted them since they started"
+    if is_new(state):
+        yield finding("not_yet_started", text)
+    elif not replica.url and state.leader is not None:
+        yield finding("not_started", text, node_id=node_id)
+    else:
+        is_safe = _can_be_replaced(state, node_id)
+        or_empty = ", or on an empty one if its data is lost" if is_safe else ""
+        yield finding("replica_down", text, or_empty=or_empty)
+
+
+def _greeted(state: ClusterState, node_id: str) -> set[bool | None]:
+    """Return the peers' answers to "has this replica greeted you since your start?".
+
+    Older versions do not say, which gives None.
+    """
+    return {m.greeted for by, m in state.views if m.node_id == node_id != by.node_id}
+
+
+def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
+    """True if no peer has met this replica since starting, perhaps on an old disk."""
+    has_begun = any(status.cluster_id and status.term for status in state.statuses)
+    return has_begun and _greeted(state, node_id) == {False}
+
+
+def _can_be_replaced(state: ClusterState, node_id: str) -> bool:
+    """True if this replica's disk certainly has no writes that the others lack."""
+    reported = {code for status in state.statuses for code in status.degraded}
+    return (
+        state.leader is not None
+        and True in _greeted(state, node_id)
+        and reported.isdisjoint(HOLDS_ONLY_COPY)
+    )
+
+
+def _silent_here(state: ClusterState, replica: Replica, others: str) -> Finding:
+    """Judge a replica that only its peers reach: is it at fault, or is our address?"""
+    node_id, url = replica.node_id, replica.url
+    if replica.reason.startswith(UNKNOWN_HOST):
+        text = f"{node_id}: not asked at {url}, as {replica.reason}; {others}"
+        return Finding("not_asked", text, ADVICE["out_of_reach"])
+    if _is_local_elsewhere(state, replica):
+        text = f"{node_id}: not asked at {url}, as this address leads elsewhere from"
+        return Finding("not_asked", f"{text} here; {others}", ADVICE["no_address"])
+    text = f"{node_id} does not answer at {url}: {replica.reason}; {others}"
+    if replica.reason == NO_ANSWER:
+        return Finding("out_of_reach", text, ADVICE["no_answer"])
+    return finding("out_of_reach", text)
+
+
+def outdated_names(state: ClusterState) -> Iterator[Finding]:
+    """Names that still lead to a former address."""
+    for replica in state.replicas:
+        if replica.ip_address:
+            text = f"{replica.node_id} answers at {replica.ip_address}, but not at"
+            yield finding("outdated_name", f"{text} {replica.url}")
+
+
+def _peers_in_contact(state: ClusterState, node_id: str) -> list[str]:
+    """Return the peers that hear this replica, or that it has refused."""
+    return [
+        status.node_id
+        for status, member in state.views
+        if member.node_id == node_id != status.node_id
+        if rules.is_heard(member.connected, member.contact_age_ms)
+        or REFUSED in member.trouble
+    ]
+
+
+def _unauthenticated(state: ClusterState) -> set[str]:
+    """Return the replicas that run, but that a peer refuses for their key."""
+    return {member.node_id for _, member in state.views if _is_unauthenticated(member)}
+
+
+def is_locked_out(status: ReplicaStatus, leader: str | None) -> bool:
+    """True if a refused key or certificate keeps this replica from the leader.
+
+    If no leader is known, the replica must be locked out by all other members.
+    """
+    others = [one for one in status.members if one.node_id != status.node_id]
+    needed = [one for one in others if leader in (None, one.node_id)]
+    return bool(needed) and all(
+        not one.connected and _is_unauthenticated(one) for one in needed
+    )
+
+
+def _is_unauthenticated(member: MemberStatus) -> bool:
+    if certificate_refusal(member) is not None:
+        return True
+    reason = member.trouble.partition(": ")[2]  # The address may be hockey:8101.
+    return "key" in reason or "certificate" in reason
+
+
+def _is_local_elsewhere(state: ClusterState, replica: Replica) -> bool:
+    """True if the replica has a loopback address, and we are on another machine.
+
+    This happens in a container, if the replica's port is published to the host.
+    """
+    host = urlsplit(replica.url).hostname or ""
+    raft = next((m.raft for _, m in state.views if m.node_id == replica.node_id), "")
+    is_here = is_loopback((split_host_port(raft) or ("", 0))[0])
+    return replica.reason == NOT_LISTENING and is_loopback(host) and not is_here
+
+
+def not_asked(state: ClusterState) -> Iterator[Finding]:
+    """Replicas that run, but that we could not ask."""
+    missing = (r.missing_setting for r in state.replicas if r.missing_setting)
+    for setting in dict.fromkeys(missing):
+        closed = [r.node_id for r in state.replicas if r.missing_setting == setting]
+        what, advice = LACKING[setting]
+        text = f"{listed(closed)}: not asked, as we have {what}"
+        yield Finding("not_asked", text, advice)
+    refused = {n for n, by in conflicts_of(state).items() if by <= in_use(state)}
+    homeless = [
+        r.node_id
+        for r in state.replicas
+        if not r.status and not r.url and r.node_id not in refused
+    ]
+    unauthenticated = _unauthenticated(state)
+    if unknown := [
+        node_id
+        for node_id in homeless
+        if node_id in unauthenticated or _peers_in_contact(state, node_id)
+    ]:
+        text = f"{listed(unknown)}: not asked, as no address is known"
+        yield Finding("not_asked", text, ADVICE["no_address"])
+
+
+def duplicates(state: ClusterState) -> Iterator[Finding]:
+    """Second processes with the id of a member that runs, which the others refuse.
+
+    Such a process takes the member's place when the member restarts. We may not know
+    its address.
+    """
+    refusing: dict[str, list[str]] = {}
+    for status, member in state.views:
+        # Without a connection, the replica that we asked is itself the second process.
+        # It then complains: see `complaints`.
+        if member.connected and f"{REFUSED}: {DUPLICATE}" in member.trouble:
+            refusing.setdefault(member.node_id, []).append(status.node_id)
+    for node_id, by in refusing.items():
+        text = f"a second process runs as {node_id}, and is refused by {listed(by)}"
+        yield finding(DUPLICATE, text)
+
+
+def links(state: ClusterState) -> Iterator[Finding]:
+    """Connections that fail although both replicas run."""
+    conflicts = conflicts_of(state)
+    running = {status.node_id for status in state.statuses}
+    # The other side may still report an older error: see `certificates`.
+    refused = {
+        frozenset((status.node_id, member.node_id))
+        for status, member in state.views
+        if certificate_refusal(member) is not None
+    }
+    for status, member in state.views:
+        if member.node_id in conflicts.get(status.node_id, ()):
+            continue
+        # A refused replica complains itself: see `complaints`.
+        if not member.trouble or REFUSED in member.trouble:
+            continue
+        if frozenset((status.node_id, member.node_id)) in refused:
+            continue
+        text = f"{status.node_id} cannot reach {member.node_id} ({member.trouble})"
+        if _is_unauthenticated(member):
+            yield finding("not_authenticated", text)
+        elif member.node_id in running:
+            yield finding("no_link", text)
+
+
+def strays(state: ClusterState) -> Iterator[Finding]:
+    """Addresses of --url at which nothing answers, and which belong to no member.
+
+    They are not reported while a member is silent: it may have a second address.
+    """
+    if not state.is_complete:
+        return
+    for one in state.strays:
+        text = f"{one.url} is no member's address, and was not checked: {one.reason}"
+        yield finding("stray_address", text)

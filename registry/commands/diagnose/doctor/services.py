@@ -1,0 +1,221 @@
+"""What can be said about the services: which of them have no instance to call.
+
+These notes do not count for the cluster's verdict: a service may be down, or drained on
+purpose, while the registry is well.
+"""
+
+from collections import Counter
+from collections.abc import Container, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from msgspec.structs import asdict
+
+from registry.catalog.causes.cause_wording import cause_after_status
+from registry.commands.asking.all_replicas import ClusterState
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask, ask_pages
+from registry.commands.diagnose.why import machine_line
+from registry.commands.failures import CommandFailed
+from registry.commands.look.outages import READ_TIMEOUT_S
+from registry.commands.look.service_state import ServiceState, service_state
+from registry.commands.look.states import status_word
+from registry.commands.printing.output import address_of, plain
+from registry.diagnosis.advice import ADVICE, Finding
+from registry.model import CUT_OFF, Status
+from registry.wording.enumerations import listed
+
+# How many services are looked at one by one, and how many of those are described.
+MAX_EXAMINED = 20
+MAX_DESCRIBED = 5
+# How many more services are named without details.
+MAX_NAMED = 10
+# How many services the JSON output lists.
+MAX_LISTED = 100
+MAX_BREAKERS = 1_000
+OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
+# Statuses that are probably not intended come first.
+URGENCY: tuple[object, ...] = (Status.UNHEALTHY, Status.STARTING, Status.DRAINING)
+
+
+class ServiceNote(Finding, frozen=True, gc=False):
+    """A finding about services, with a line for each of some of them."""
+
+    services: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Services:
+    """The services at one moment."""
+
+    # None: unknown.
+    count: int | None = None
+    none_healthy: tuple[str, ...] = ()
+    notes: tuple[ServiceNote, ...] = ()
+
+    def fields(self) -> dict[str, object]:
+        """Return the object ``services`` of the JSON output."""
+        is_known = self.count is not None
+        return {
+            "count": self.count,
+            "none_healthy": list(self.none_healthy[:MAX_LISTED]) if is_known else None,
+            "none_healthy_count": len(self.none_healthy) if is_known else None,
+            "notes": [asdict(note) for note in self.notes],
+        }
+
+
+def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
+    """Return the replicas whose lists are up to date, first those ``named``."""
+    current = [
+        replica.url
+        for replica in state.replicas
+        if replica.url and replica.status is not None
+        if replica.status.hears_leader and replica.status.caught_up
+    ]
+    # Our own replica may know us by its socket, and need no token.
+    return sorted(current, key=lambda url: url not in named)
+
+
+def services_of(
+    state: ClusterState,
+    named: Sequence[str],
+    reported: Container[str] = (),
+    excused: Container[str] = (),
+    *,
+    for_people: bool = False,
+) -> Services:
+    """Ask a replica whose list is up to date; ``named`` are the user's addresses.
+
+    The notes leave out the services that are ``reported`` with their states already.
+    The ``excused`` ones need no healthy instance.
+    """
+    urls = current_urls(state, named)
+    if not urls:
+        return _unknown(OLD_LISTS)
+    try:
+        found = ask_pages(urls, "services")
+        path = f"/breakers?limit={MAX_BREAKERS}"
+        breakers = ask(urls, "GET", path, has="breakers", timeout_s=READ_TIMEOUT_S)
+    except CommandFailed as error:
+        return _unknown(error.message.partition("\n")[0])
+    healthy = {str(one.get("service_name")): one.get("healthy") for one in found}
+    needed = {name: count for name, count in healthy.items() if name not in excused}
+    none_healthy = tuple(name for name, count in needed.items() if count == 0)
+    others = {name: count for name, count in needed.items() if name not in reported}
+    total = f"{len(others)}{' other' * (len(others) < len(healthy))}"
+    notes = (
+        *_without_healthy(
+            urls, [n for n in none_healthy if n in others], total, for_people=for_people
+        ),
+        *_all_cut_off(urls, others, breakers),
+        *_barred([str(one.get("service_name")) for one in found if one.get("barred")]),
+        *_machines(urls),
+    )
+    return Services(len(healthy), none_healthy, notes)
+
+
+def _unknown(reason: str) -> Services:
+    text = f"it is unknown if each service has a healthy instance: {reason}"
+    return Services(notes=(ServiceNote("services_unknown", text),))
+
+
+def _without_healthy(
+    urls: list[str], names: Sequence[str], total: str, *, for_people: bool
+) -> Iterator[ServiceNote]:
+    if not names:
+        return
+    states = [one for one in _examined(urls, names) if one.latest]
+    states.sort(key=_since, reverse=True)
+    states.sort(key=_urgency)
+    described = states[:MAX_DESCRIBED]
+    lines = [_describe(state, for_people=for_people) for state in described]
+    known = {state.name for state in described}
+    others = [plain(name) for name in names if name not in known]
+    if others:
+        also = "also " if lines else ""
+        lines.append(f"{also}{listed(others, MAX_NAMED)}")
+    have = "has" if len(names) == 1 else "have"
+    text = f"{len(names)} of {total} services {have} no healthy instance"
+    first = described[0].name if described else names[0]
+    advice = ADVICE["none_healthy"].format(service=first)
+    yield ServiceNote("none_healthy", text, advice, tuple(lines))
+
+
+def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
+    """Services that look healthy, although callers may not find them."""
+    if names:
+        shown = listed([plain(name) for name in names], MAX_NAMED)
+        text = f"{shown}: another token's service had the name or a tag's name first"
+        text += ", so DNS or other protocols leave instances out"
+        yield ServiceNote(
+            "name_barred", text, ADVICE["barred"].format(service=names[0])
+        )
+
+
+def _all_cut_off(
+    urls: list[str], healthy: dict[str, object], breakers: JsonAnswer
+) -> Iterator[ServiceNote]:
+    """Services whose healthy instances are all cut off by their breakers."""
+    cut_off = Counter(
+        str(one.get("service"))
+        for one in breakers.items("breakers")
+        if one.get("state") in CUT_OFF
+    )
+    # Breakers of unhealthy instances count here, too, so look closer.
+    suspects = []
+    for name, cut in cut_off.items():
+        count = healthy.get(name)
+        if isinstance(count, int) and 0 < count <= cut:
+            suspects.append(name)
+    found = [s.name for s in _examined(urls, suspects) if 0 < s.healthy <= s.cut_off]
+    if found:
+        text = "breakers cut off all healthy instances of"
+        names = listed([plain(name) for name in found], MAX_NAMED)
+        yield ServiceNote("panic", f"{text} {names}", ADVICE["panic"])
+    if len(suspects) > MAX_EXAMINED or breakers.field("next"):
+        text = "so many breakers are open that not all of their services were checked"
+        yield ServiceNote("services_unknown", text, "`registry breakers`")
+
+
+def _machines(urls: list[str]) -> Iterator[ServiceNote]:
+    """Machines that take instances off the list. Older replicas know no machines."""
+    with suppress(CommandFailed):
+        path = "/machines?troubled=true"
+        answer = ask(urls, "GET", path, has="machines", timeout_s=READ_TIMEOUT_S)
+        if found := [one for one in answer.items("machines") if one.get("taken_off")]:
+            count = f"{len(found)}{' or more' if answer.field('next') else ''}"
+            text = f"machines that take instances off the list: {count}"
+            lines = tuple(map(machine_line, found[:MAX_DESCRIBED]))
+            yield ServiceNote(
+                "machines", text, "`registry machine list --with-record`", lines
+            )
+
+
+def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:
+    """Look at the first few of these services; stop when a request fails.
+
+    The others are named without details.
+    """
+    with suppress(CommandFailed):
+        for name in names[:MAX_EXAMINED]:
+            yield service_state(urls, name, consistent=False)
+
+
+def _since(state: ServiceState) -> str:
+    return str((state.latest or {}).get("since") or "")
+
+
+def _urgency(state: ServiceState) -> int:
+    status = (state.latest or {}).get("status")
+    return URGENCY.index(status) if status in URGENCY else len(URGENCY)
+
+
+def _describe(state: ServiceState, *, for_people: bool) -> str:
+    latest = state.latest or {}
+    others = f", the last of {state.instances}," if state.instances > 1 else ""
+    since = f" since {plain(latest['since'])}" if latest.get("since") else ""
+    status, cause = latest.get("status"), latest.get("cause")
+    if for_people:
+        status, cause = status_word(latest), cause_after_status(cause)
+    what = f"{address_of(latest)}{others} is {plain(status)}{since}"
+    return f"{plain(state.name)}: {what}: {plain(cause)}"

@@ -1,0 +1,55 @@
+"""Syncs that are stale or gone, or that cannot list a part of their source; links."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from registry.commands.asking.all_replicas import ClusterState
+from registry.commands.asking.answer import objects_in
+from registry.commands.asking.replicas import ask, ask_pages
+from registry.commands.diagnose.doctor.services import current_urls
+from registry.commands.diagnose.why import link_line
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.config.settings import ConsulConfig
+from registry.diagnosis.advice import Finding, finding
+from registry.names.remote_names import is_remote
+
+UNKNOWN = "syncs_unknown"
+CODES = ("sync_gone", "sync_stale", "sync_problems", "default_datacenter", UNKNOWN)
+# The state of a link, which is shown even if all is well.
+LINK = "link"
+# How many findings of one kind are shown.
+MAX_SHOWN = 5
+
+
+def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
+    """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
+    urls = current_urls(state, named)
+    try:
+        syncs = ask_pages(urls, "syncs") if urls else []
+    except Unavailable as error:
+        reason = error.message.partition("\n")[0]
+        yield Finding(UNKNOWN, f"it is unknown how the syncs are: {reason}")
+        return
+    except CommandFailed:
+        # Older replicas have no syncs. The note on services names a missing right.
+        return
+    if links := [one for one in syncs if is_remote(str(one.get("name")))]:
+        for one in links:
+            yield Finding(LINK, f"{link_line(one)}; copies: {one.get('copies')}")
+        yield from _default_name(urls)
+    by_code: dict[str, list[Finding]] = {}
+    for one in (each for sync in syncs for each in objects_in(sync.get("findings"))):
+        code, text, advice = (str(one.get(name)) for name in Finding.__struct_fields__)
+        by_code.setdefault(code, []).append(Finding(code, text, advice))
+    for code, found in by_code.items():
+        yield from found[:MAX_SHOWN]
+        if (more := len(found) - MAX_SHOWN) > 0:
+            yield Finding(code, f"and {more} more such syncs", "`registry sync list`")
+
+
+def _default_name(urls: list[str]) -> Iterator[Finding]:
+    default = ConsulConfig().datacenter
+    with suppress(CommandFailed):
+        if ask(urls, "GET", "/cluster", has="node_id").field("datacenter") == default:
+            text = f"this datacenter has links, but still the default name {default}"
+            yield finding("default_datacenter", f"{text}, which others may have, too")

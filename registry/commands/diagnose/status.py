@@ -1,0 +1,261 @@
+"""`registry status`: the leader, and how far each member is; once, or live."""
+
+import json
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+import click
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from registry.client.asking.reasons import NOT_A_REGISTRY
+from registry.commands.arguments.login_files import to_copy
+from registry.commands.asking.all_replicas import (
+    ClusterState,
+    cluster_state,
+    connection_to,
+    metrics_of,
+)
+from registry.commands.asking.answer import LEADER_SILENT, objects_in
+from registry.commands.asking.replicas import (
+    ask,
+    authorization_for,
+    parse_urls,
+    target_options,
+)
+from registry.commands.diagnose.doctor.command import NOTES, findings_of
+from registry.commands.diagnose.doctor.services import current_urls
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.look.states import NO_HEADLINE, Headline, Headlines
+from registry.commands.printing.live_view import Frame, show, whole_table
+from registry.commands.printing.output import (
+    is_terminal,
+    plain,
+    print_json,
+    print_table,
+    say,
+)
+from registry.commands.printing.waiting import end_notices
+from registry.wording.phrases import age
+
+COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
+WATCH_COLUMNS = (
+    "member", "role", "index", "lag", "sync p99", "requests/s", "writes/s", "disk free",
+)  # fmt: skip
+REQUESTS = "registry_requests_total"
+WRITES = "registry_raft_commands_total"
+REFRESH_S = 1.0
+GIB = 2**30
+
+
+@click.command()
+@click.option("--watch", is_flag=True, help="Show all replicas live, until ctrl-C.")
+@target_options
+def status(url: str, output: str, *, watch: bool) -> None:
+    """Show the cluster as one replica sees it.
+
+    The exit code is 1 if this replica hears no leader, or has not caught up.
+
+    \b
+    Examples:
+      registry status
+      registry status --watch
+    """
+    if watch:
+        as_json = output == "json"
+        try:
+            show(_moments(parse_urls(url), as_json=as_json), as_lines=as_json)
+        except KeyboardInterrupt:
+            return
+    answer = ask(parse_urls(url), "GET", "/cluster", has="node_id")
+    answer.name("node_id")
+    if output == "json":
+        print_json(answer.body)
+    else:
+        say(*summary_lines(answer.body))
+        print_table(COLUMNS, member_rows(answer.body))
+    if not answer.field("leader"):
+        raise _without_leader("there is no leader now", "no_leader")
+    if answer.is_leader_silent:
+        heard = age(answer.field("contact_age_ms")) or "long ago"
+        detail = f"this replica last heard the leader {heard}, so there may be none"
+        raise _without_leader(detail, LEADER_SILENT)
+    if answer.field("caught_up") is False:
+        raise CommandFailed("this replica has not caught up yet", code="not_caught_up")
+    if output != "json" and (line := Headlines(REFRESH_S).ask(parse_urls(url))).text:
+        say(f"{line.text}; see `registry services`", err=True, colour=line.colour)
+
+
+def _without_leader(detail: str, code: str) -> CommandFailed:
+    message = f"{detail}; {to_copy('doctor')} says why"
+    return CommandFailed(message, {"detail": detail, "code": code})
+
+
+# -- once
+
+
+def summary_lines(body: object) -> list[str]:
+    """Summarize the answer to ``GET /cluster`` in a line or two."""
+    if not isinstance(body, dict):
+        raise CommandFailed(NOT_A_REGISTRY)
+    lines = [
+        f"cluster {plain(body.get('cluster_id'))}, epoch {plain(body.get('epoch'))},"
+        f" term {plain(body.get('term'))}, leader {plain(body.get('leader'))},"
+        f" index {plain(body.get('index'))}; as seen by {plain(body.get('node_id'))}"
+    ]
+    if body.get("degraded"):
+        lines.append(f"degraded: {plain(body['degraded'])}")
+    if body.get("waiting_for"):
+        lines.append(f"waiting for {plain(body['waiting_for'])}")
+    return lines
+
+
+def member_rows(body: object) -> list[tuple[object, ...]]:
+    """Make one row per member, without values that are out of date."""
+    if not isinstance(body, dict):
+        return []
+    return [_member_row(member, body) for member in objects_in(body.get("members"))]
+
+
+def _member_row(
+    member: dict[str, object], body: dict[str, object]
+) -> tuple[object, ...]:
+    node_id, connected = member.get("node_id"), connection_to(member)
+    role: object = None
+    if node_id == body.get("node_id"):
+        role = body.get("role")
+    elif connected is True:
+        role = "leader" if node_id == body.get("leader") else "follower"
+    # The index of a member that is not heard is old, and so is its lag.
+    lag = member.get("lag") if connected is True else None
+    heard = age(member.get("contact_age_ms"))
+    return node_id, role, member.get("http"), connected, member.get("index"), lag, heard
+
+
+# -- live
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """All replicas at one moment. Rates are computed against the moment ``before``."""
+
+    at_s: float
+    state: ClusterState
+    # The metrics of the replicas that answered, by node id.
+    metrics: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
+    before: "Moment | None" = None
+    as_json: bool = False
+    services: Headline = NO_HEADLINE
+
+    def screen(self, width: int, height: int) -> RenderableType:
+        """Draw the table, and below it what the doctor finds."""
+        rows = [tuple(row.values()) for row in self.rows()]
+        # Without an answer, nothing is known: the trouble may be on our side.
+        found = findings_of(self.state) if self.state.statuses else []
+        problems = [f for f in found if f.code not in NOTES]
+        style = "green" if self.state.leader and not problems else "yellow"
+        return Group(
+            Text(self.headline(), style=style),
+            *([Text(*self.services)] if self.services.text else []),
+            whole_table(WATCH_COLUMNS, rows, width),
+            *(Text(f"- {plain(one.text)}", style="yellow") for one in problems),
+            Text("ctrl-C ends this", style="dim"),
+        )
+
+    def lines(self) -> Iterable[str]:
+        """Return a line per replica, or one JSON document."""
+        clock = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        if self.as_json:
+            return [json.dumps({"at": clock, "replicas": self.rows()})]
+        return [" ".join((clock, *_words(row))) for row in self.rows()]
+
+    def headline(self) -> str:
+        """Name the leader, and count the replicas that answer."""
+        state = self.state
+        if not state.statuses:
+            none = f"none of {len(state.replicas)} replicas answers here"
+            return f"{none}, so the leader is unknown"
+        leader = "there is no leader"
+        if state.leader:
+            term = max(status.term for status in state.statuses)
+            leader = f"{plain(state.leader)} leads in term {term}"
+        answered = f"{len(state.statuses)} of {len(state.replicas)}"
+        return f"{leader}, {answered} replicas answer"
+
+    def rows(self) -> list[dict[str, object]]:
+        """Return a row per replica, by column; None is unknown."""
+        lags = {member.node_id: member.lag for member in self.state.seen_by_leader}
+        found = []
+        for replica in self.state.replicas:
+            status = replica.status
+            silent = "not asked" if replica.missing_setting else "no answer"
+            values: tuple[object, ...] = (replica.node_id, silent, *[None] * 6)
+            if status is not None:
+                free_bytes, sync_ms = status.disk_free_bytes, status.sync_p99_ms
+                values = (
+                    replica.node_id,
+                    status.role if status.caught_up else "catching up",
+                    status.index,
+                    lags.get(replica.node_id),
+                    None if sync_ms is None else f"{sync_ms:.1f} ms",
+                    self._per_second(replica.node_id, REQUESTS),
+                    self._per_second(replica.node_id, WRITES),
+                    None if free_bytes is None else f"{free_bytes / GIB:.1f} GiB",
+                )
+            found.append(dict(zip(WATCH_COLUMNS, values, strict=True)))
+        return found
+
+    def _per_second(self, node_id: str, name: str) -> int | None:
+        """Return the rate of a counter; None if it is unknown.
+
+        A counter that went back belongs to a replica that was restarted.
+        """
+        if self.before is None or self.at_s <= self.before.at_s:
+            return None
+        new = self.metrics.get(node_id, {}).get(name)
+        old = self.before.metrics.get(node_id, {}).get(name)
+        if new is None or old is None or new < old:
+            return None
+        return round((new - old) / (self.at_s - self.before.at_s))
+
+
+def _words(row: dict[str, object]) -> list[str]:
+    (_, member), (_, role), *others = row.items()
+    pairs = (
+        f"{name.replace(' ', '_')}={plain(value).replace(' ', '')}"
+        for name, value in others
+        if value is not None
+    )
+    return [plain(member), plain(role).replace(" ", "_"), *pairs]
+
+
+def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
+    """Look at the cluster every second. Raises Unavailable if the first look fails."""
+    now = _moment(urls)
+    end_notices()
+    # From now on ask all members, as the replica that --url names may stop.
+    urls = [replica.url for replica in now.state.replicas if replica.url]
+    headlines, is_shown = Headlines(REFRESH_S), is_terminal() and not as_json
+    while True:
+        current = current_urls(now.state, urls)[:1] if is_shown else []
+        yield replace(now, as_json=as_json, services=headlines.ask(current))
+        time.sleep(max(0.0, now.at_s + REFRESH_S - time.monotonic()))
+        before = replace(now, before=None)  # Else all moments would stay in memory.
+        try:
+            now = replace(_moment(urls), before=before)
+        except Unavailable as error:
+            silent = (
+                replace(one, status=None, reason=str(error))
+                for one in before.state.replicas
+            )
+            now = Moment(time.monotonic(), ClusterState(tuple(silent)))
+
+
+def _moment(urls: list[str]) -> Moment:
+    # A replica that hangs must not hold up the view of the others.
+    state = cluster_state(urls, timeout_s=REFRESH_S)
+    metrics, _ = metrics_of(
+        state.answering, (REQUESTS, WRITES), authorization_for(urls)
+    )
+    return Moment(time.monotonic(), state, metrics)

@@ -1,0 +1,92 @@
+"""What a client of the local cluster needs, as settings and as lines for a shell."""
+
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from registry.client.asking.addresses import URL_SETTING
+from registry.client.authorities import CA_SETTING
+from registry.client.credentials import FILE_SETTING, TOKEN_SETTING
+from registry.commands.get_started.dev.cluster import DevReplica
+from registry.commands.get_started.dev.credentials import Credentials
+
+LOGIN = f'accept its certificate; to log in, paste: cat "${FILE_SETTING}"'
+CLIENT_SETTINGS = (URL_SETTING, CA_SETTING, FILE_SETTING, TOKEN_SETTING)
+# A shell ignores a backslash and a line break between these pieces of a command.
+_PIECE = re.compile(
+    r"""(?:--?[a-z][\w-]*[ ])?          # An option stays with its value:
+    (?: '[^']*' | "\$\(.*\)" | "[^"]*"  # a quoted text,
+      | (?:://|~/|[^'" ,/])+            # or a part of a path or of a list.
+    )[ ,/]? | .""",
+    re.VERBOSE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ClientSetup:
+    """The settings of a client. The token itself is never among them."""
+
+    settings: Mapping[str, str]
+    # The user's settings that would lead a client astray.
+    unwanted: tuple[str, ...] = ()
+
+    @classmethod
+    def of(
+        cls, members: Sequence[DevReplica], credentials: Credentials | None
+    ) -> "ClientSetup":
+        settings = {URL_SETTING: ",".join(member.url for member in members)}
+        if credentials is not None:
+            settings[CA_SETTING] = str(credentials.ca_file)
+            settings[FILE_SETTING] = str(credentials.token_file)
+        others = (name for name in CLIENT_SETTINGS if name not in settings)
+        return cls(settings, tuple(name for name in others if name in os.environ))
+
+    @property
+    def is_secure(self) -> bool:
+        return CA_SETTING in self.settings
+
+    def exports(self) -> list[str]:
+        """Return the commands that give a shell these settings."""
+        lines = [f"export {n}={shell_word(v)}" for n, v in self.settings.items()]
+        return [*lines, *(f"unset {name}" for name in self.unwanted)]
+
+    def curl(self, url: str) -> str:
+        """Return a request for a shell that has run the ``exports``."""
+        token = f'--oauth2-bearer "$(cat "${FILE_SETTING}")"'
+        return f'curl {url} --cacert "${CA_SETTING}" {token}'
+
+    @contextmanager
+    def in_this_process(self) -> Iterator[None]:
+        """Let our own requests use these settings, in place of the user's."""
+        former = {n: os.environ.pop(n) for n in CLIENT_SETTINGS if n in os.environ}
+        os.environ.update(self.settings)
+        try:
+            yield
+        finally:
+            for name in self.settings:
+                del os.environ[name]
+            os.environ.update(former)
+
+
+def shell_word(text: str | Path) -> str:
+    """Quote a text for a shell. A path in the home folder begins with ``~``."""
+    with suppress(ValueError, RuntimeError):  # It is elsewhere, or there is no home.
+        return f"~/{shlex.quote(str(Path(text).relative_to(Path.home())))}"
+    return shlex.quote(str(text))
+
+
+def shell_lines(line: str, width: int) -> list[str]:
+    """Break a command that is too wide, so that it can still be copied."""
+    if len(line) <= width:
+        return [line]
+    lines = [""]
+    for piece in _PIECE.findall(line):
+        if lines[-1] and len(lines[-1] + piece) >= width:
+            lines[-1] += "\\"
+            lines.append("")
+        lines[-1] += piece
+    return lines

@@ -1,0 +1,107 @@
+"""The process that forks the programs of the shop; ``processes`` starts and asks it.
+
+It imports the libraries once. So the programs start at once, and share most of their
+memory. It has no thread and no event loop, which makes a fork safe.
+
+It reads an order from each line of stdin, and answers with a line on stdout. When stdin
+ends, it kills the programs. If the launcher is killed, the programs see the end of a
+pipe, and exit.
+"""
+
+import asyncio
+import gc
+import logging
+import mmap
+import os
+import signal
+import sys
+import traceback
+from functools import partial
+from typing import NoReturn
+
+import msgspec
+
+from registry.commands.get_started.dev.demo import programs
+from registry.commands.get_started.dev.demo.layout import Customers, Instance, Program
+from registry.commands.get_started.dev.demo.processes import Order, Running
+from registry.commands.operate.serve import watch_parent
+from registry.commands.root import root
+from registry.outbound import client_tls
+
+_STDIN, _STDOUT, _STDERR = range(3)
+_COUNTER_BYTES = 8
+
+
+class Launcher:
+    def __init__(self) -> None:
+        self._pids: dict[str, int] = {}
+        self._watched, self._lifeline = os.pipe()
+        # The customers' failed and successful requests, in memory that forks share.
+        self._counts = memoryview(mmap.mmap(-1, 2 * _COUNTER_BYTES)).cast("Q")
+
+    def obey(self, order: Order) -> Running:
+        """A pid is ours until we have waited for it, so no signal hits a stranger."""
+        for name in order.stop:
+            if name in self._pids:
+                os.kill(self._pids[name], signal.SIGTERM)
+        self.kill(*order.kill)
+        for name, pid in list(self._pids.items()):
+            if os.waitpid(pid, os.WNOHANG)[0]:
+                del self._pids[name]
+        for program in order.start:
+            if program.name not in self._pids:
+                self._pids[program.name] = os.fork() or self._become(program)
+        return Running(self._pids, self._counts[True], self._counts[False])
+
+    def kill(self, *names: str) -> None:
+        pids = [self._pids.pop(name) for name in names if name in self._pids]
+        for pid in pids:
+            os.kill(pid, signal.SIGKILL)
+        for pid in pids:
+            os.waitpid(pid, 0)
+
+    def kill_all(self) -> None:
+        self.kill(*self._pids)
+
+    def _become(self, program: Program) -> NoReturn:
+        try:
+            os.close(self._lifeline)
+            os.dup2(os.open(os.devnull, os.O_RDONLY), _STDIN)
+            os.dup2(_STDERR, _STDOUT)
+            watch_parent(self._watched, partial(os._exit, 1))
+            logging.basicConfig(format=f"%(asctime)s {program.name}: %(message)s")
+            self._run(program)
+        except Exception:
+            traceback.print_exc()
+        finally:
+            os._exit(0)  # A fork must never return into the launcher's loop.
+
+    def _run(self, program: Program) -> None:
+        if isinstance(program, Instance):
+            asyncio.run(programs.serve(program))
+        elif isinstance(program, Customers):
+            asyncio.run(programs.shop(self._count))
+        else:
+            with open(program.output, "wb") as output:
+                os.dup2(output.fileno(), _STDOUT)
+                os.dup2(output.fileno(), _STDERR)
+            root(program.arguments, prog_name="registry")
+
+    def _count(self, has_succeeded: bool) -> None:
+        self._counts[has_succeeded] += 1
+
+
+def main() -> None:
+    launcher = Launcher()
+    client_tls.system_https()  # Read once, instead of in each fork.
+    gc.freeze()  # Otherwise the collector of each fork would copy the shared pages.
+    try:
+        for line in sys.stdin.buffer:
+            running = launcher.obey(msgspec.json.decode(line, type=Order))
+            os.write(_STDOUT, msgspec.json.encode(running) + b"\n")
+    finally:
+        launcher.kill_all()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,90 @@
+"""Asks the registry about the shop. The demo shows only what the registry answers."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from registry.client.asking.addresses import path_of
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask
+from registry.commands.change.canary import words
+from registry.commands.change.canary.traffic import ServiceTraffic
+from registry.commands.failures import CommandFailed
+from registry.commands.get_started.dev.demo.layout import (
+    ELECTING,
+    SERVICES,
+    WITH_BAD_VERSION,
+    WITH_CANARY,
+)
+from registry.commands.look.outages import parsed
+from registry.commands.look.states import HEALTHY, MAX_STATES, ask_states
+
+TIMEOUT_S = 1.0
+UNKNOWN = "unknown"
+
+
+class Row(NamedTuple):
+    """One service."""
+
+    state: str = UNKNOWN
+    listed: int | None = None
+    # Its problem, its release or its leader.
+    note: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The shop at one moment. It is empty if the registry has not answered."""
+
+    rows: Mapping[str, Row] = field(default_factory=dict)
+    # The host of the instance that leads ``ELECTING``; empty if none does.
+    leading_host: str = ""
+    # The listed versions of ``WITH_BAD_VERSION``.
+    versions: frozenset[str] = frozenset()
+
+    def row(self, service: str) -> Row:
+        return self.rows.get(service, Row())
+
+
+def survey(leader_url: str) -> Survey:
+    """Ask the registry's leader; the URL is empty if there is none."""
+    try:
+        return _survey(leader_url) if leader_url else Survey()
+    except CommandFailed:
+        return Survey()
+
+
+def _survey(url: str) -> Survey:
+    def get(*segments: str, **query: object) -> JsonAnswer:
+        return ask([url], "GET", path_of(*segments, **query), timeout_s=TIMEOUT_S)
+
+    states = ask_states([url], MAX_STATES, TIMEOUT_S)
+    troubled = {one.service_name: one for one in states.services}
+    listed = {
+        one.get("service_name"): one.get("healthy")
+        for one in get("services").items("services")
+    }
+    leaders = get("services", ELECTING, tag="leader").items("instances")
+    leading_host = str(leaders[0].get("host")) if leaders else ""
+    releases = {
+        name: parsed(get("services", name, "traffic", instances=0), ServiceTraffic)
+        for name in (WITH_CANARY, WITH_BAD_VERSION)
+    }
+    notes = {
+        name: words.release_line(traffic).removeprefix(f"{name} ")
+        for name, traffic in releases.items()
+        if traffic.canary
+    }
+    notes[ELECTING] = leading_host and f"its leader is on {leading_host}"
+    rows = {}
+    for name in SERVICES:
+        note, count = notes.get(name, ""), listed.get(name)
+        if state := troubled.get(name):
+            problem = state.problems[0].text if state.problems else note
+            rows[name] = Row(state.health, state.listed, problem)
+        elif isinstance(count, int):
+            rows[name] = Row(HEALTHY, count, note)
+    versions = (
+        one.version for one in releases[WITH_BAD_VERSION].versions if one.listed
+    )
+    return Survey(rows, leading_host, frozenset(versions))

@@ -1,0 +1,273 @@
+"""`registry services` without a name: all services, those with problems first.
+
+A terminal gets their states. A pipe keeps the columns that were released, and the
+problems go to stderr; so does a terminal if the replicas know no states.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import msgspec
+
+from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
+from registry.commands.asking.replicas import ask_pages
+from registry.commands.failures import CommandFailed
+from registry.commands.look.outages import (
+    MAX_OUTAGES,
+    Outages,
+    outages_of,
+    say_problem,
+    unknown_text,
+)
+from registry.commands.look.states import (
+    COLOURS,
+    DEGRADED,
+    HEALTHY,
+    MAX_STATES,
+    State,
+    States,
+    ask_states,
+    descriptions,
+)
+from registry.commands.printing.output import (
+    is_terminal,
+    note,
+    print_json,
+    print_objects,
+    print_rows,
+    say,
+)
+from registry.model import CUT_OFF
+from registry.names.remote_names import is_remote
+
+SERVICE_COLUMNS = ("service", "instances", "healthy")
+# How many problems, and how many unknown names, are described above the table.
+MAX_DESCRIBED = 10
+# Below a table of so many rows its top may be off the screen, so a line sums it up.
+LONG_TABLE = 20
+# More healthy services would push the problems out of sight, so they are only counted.
+MAX_HEALTHY_ROWS = 100
+
+_Object = Mapping[str, object]
+
+
+@dataclass(slots=True)
+class _Problems:
+    """What is known about the problems of the wanted services."""
+
+    outages: Outages = field(default_factory=Outages)
+    # None: the replica has not told them.
+    states: States | None = None
+    # Why it has not told the outages.
+    unknown: str = ""
+
+
+def list_services(
+    urls: list[str], is_wanted: Callable[[str], bool], output: str,
+    *, is_filtered: bool, troubled: bool, every: bool, wide: bool,
+) -> None:  # fmt: skip
+    """Show the wanted services. Raises CommandFailed."""
+    limit = MAX_OUTAGES if is_filtered or troubled else MAX_DESCRIBED
+    try:
+        listed = [s for s in ask_pages(urls, "services") if is_wanted(_name(s))]
+    except CommandFailed as error:
+        # A token for some services may not list all, but it may ask for its problems.
+        if error.problem.get("code") == "not_permitted" and output != "json":
+            found = _problems(urls, is_wanted)
+            if found.states and is_terminal():
+                _show_states(None, found.states, found.outages, limit, wide=wide)
+                told = _what_is_told(found, found.states, is_filtered=is_filtered)
+                text = f"{told}. Only the full list is refused:\n  {error.message}"
+                raise CommandFailed(text, error.problem) from None
+            _say_outages(found, limit)
+        raise
+    shown = _troubled(urls, listed) if troubled else listed
+    found = _problems(urls, is_wanted)
+    if output == "json":
+        fields = {"outages": None if found.unknown else found.outages}
+        more = {"states": found.states}
+        print_json(msgspec.to_builtins({"services": shown, **fields, **more}))
+        return
+    if found.unknown:
+        note(f"registry: {found.unknown}")
+    if found.states and is_terminal():
+        unwell = {one.service_name for one in found.states.services}
+        unwell.update(map(_name, shown))
+        shown = [one for one in listed if _name(one) in unwell]
+        _show_states(
+            shown,
+            found.states,
+            found.outages,
+            limit,
+            every=every or troubled,
+            wide=wide,
+        )
+    else:
+        _show_counts(shown, found, limit)
+    has_problems = found.outages.down_count or found.outages.unknown_count
+    if not (shown or has_problems or (found.states and found.states.services)):
+        nothing = (
+            "no registered service is troubled" if troubled else "nothing is registered"
+        )
+        note("no service matches" if is_filtered else nothing)
+
+
+def list_remote(
+    urls: list[str], datacenter: str, is_wanted: Callable[[str], bool], output: str,
+    *, troubled: bool,
+) -> None:  # fmt: skip
+    """Show the services of linked datacenters. They have no state here."""
+    shown = [
+        one
+        for one in ask_pages(urls, "services", datacenter=datacenter)
+        if is_remote(_name(one)) and is_wanted(_name(one))
+        if not troubled or one.get("healthy") != one.get("instances")
+    ]
+    if output == "json":
+        print_json({"services": shown})
+        return
+    if shown or not is_terminal():
+        print_objects(SERVICE_COLUMNS, shown, service="service_name")
+    if not shown:
+        note("no link has such a service; `registry sync list` shows the links")
+
+
+def _what_is_told(found: _Problems, states: States, *, is_filtered: bool) -> str:
+    """Say what a token for only some services has learnt."""
+    services = f"the {'matching ' * is_filtered}services that your token may discover"
+    if states.left_out:
+        return f"the lines above are the first problems of {services}"
+    if found.outages.unknown_count or any(one.problems for one in states.services):
+        return f"the lines above show all problems of {services}"
+    return f"{services} have no problem"
+
+
+def _name(service: _Object) -> str:
+    return str(service.get("service_name"))
+
+
+def _troubled(urls: list[str], listed: Sequence[_Object]) -> list[_Object]:
+    """Return the services that have an instance that gets no calls."""
+    breakers = ask_pages(urls, "breakers")
+    cut_off = {str(b.get("service")) for b in breakers if b.get("state") in CUT_OFF}
+    return [
+        one
+        for one in listed
+        if one.get("healthy") != one.get("instances") or _name(one) in cut_off
+    ]
+
+
+def _problems(urls: list[str], is_wanted: Callable[[str], bool]) -> _Problems:
+    try:
+        found = _Problems(outages_of(urls).only(is_wanted))
+    except CommandFailed as error:
+        return _Problems(unknown=unknown_text(error))
+    with suppress(CommandFailed):
+        found.states = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S).only(is_wanted)
+    return found
+
+
+# -- for a terminal
+
+
+def _show_states(
+    listed: Sequence[_Object] | None, states: States, outages: Outages, limit: int,
+    *, every: bool = False, wide: bool,
+) -> None:  # fmt: skip
+    """Describe the first problems, and give each other service a row.
+
+    ``listed`` is None if the token may not list all services.
+    """
+    if states.together:
+        say(states.together.line, colour="red")
+    first = descriptions(
+        [one for one in states.services if one.problems], MAX_DESCRIBED
+    )
+    for one in first:
+        say_problem(one.lines(), one.state.colour, err=False)
+    _say_unknown_names(outages, limit)
+    described = {one.state.service_name for one in first}
+    counted = {_name(one): one for one in listed or ()}
+    empty = {} if listed is None else {"instances": 0, "healthy": 0}
+    rows = [
+        _row(one.service_name, one.health, counted.pop(one.service_name, empty), one)
+        for one in states.services
+    ]
+    # The answer does not tell healthy services from those that it has left out.
+    rest = None if states.left_out else HEALTHY
+    rows += (_row(name, rest, one, None) for name, one in counted.items())
+    table = [row for row in rows if row["service"] not in described]
+    healthy = sum(row["state"] == HEALTHY for row in rows)
+    is_short = bool(first) and healthy > MAX_HEALTHY_ROWS and not every
+    if is_short:
+        table = [row for row in table if row["state"] != HEALTHY]
+    if table and (first or outages.unknown_count):
+        say("")
+    print_rows(table, optional=(), wide=wide)
+    if states.left_out:
+        note(f"{states.left_out} more services are not healthy, and have no state here")
+    if len(rows) >= LONG_TABLE:
+        _sum_up(states, healthy, is_short=is_short)
+
+
+def _row(
+    name: str, health: str | None, counts: _Object, state: State | None
+) -> _Object:
+    there = counts.get("failed_over_to")
+    return {
+        "service": name,
+        "state": health,
+        "instances": counts.get("instances"),
+        "healthy": counts.get("healthy"),
+        "details": state.details if state else there and f"failed over to {there}",
+    }
+
+
+def _sum_up(states: States, healthy: int, *, is_short: bool) -> None:
+    counts = states.counts | {HEALTHY: healthy}
+    text = ", ".join(f"{count} {word}" for word, count in counts.items() if count)
+    worst = next((word for word in COLOURS if counts.get(word)), "")
+    if is_short:
+        text += "; --all also lists the healthy ones"
+    say("", text, colour=COLOURS.get(worst, ""))
+
+
+# -- for a pipe, and for older replicas
+
+
+def _show_counts(listed: Sequence[_Object], found: _Problems, limit: int) -> None:
+    outages = found.outages
+    _say_outages(found, limit)
+    if is_terminal():
+        described = set(outages.names[:limit])
+        listed = [one for one in listed if _name(one) not in described]
+        if listed and (outages.down_count or outages.unknown_count):
+            say("")
+    if listed or not is_terminal():
+        print_objects(SERVICE_COLUMNS, listed, service="service_name")
+
+
+def _say_outages(found: _Problems, limit: int) -> None:
+    outages = found.outages
+    if outages.together:
+        say_problem([outages.together.line])
+    for one in outages.down[:limit]:
+        say_problem(one.lines())
+    _say_more(outages.down_count - len(outages.down[:limit]), "down", limit, "red")
+    if found.states and (degraded := found.states.headline(DEGRADED)):
+        say_problem([degraded], "yellow")
+    _say_unknown_names(outages, limit)
+
+
+def _say_unknown_names(outages: Outages, limit: int) -> None:
+    shown = outages.unknown_names[:limit]
+    for one in shown:
+        say_problem(one.lines(), "yellow")
+    _say_more(outages.unknown_count - len(shown), "unknown", limit, "yellow")
+
+
+def _say_more(count: int, what: str, limit: int, colour: str) -> None:
+    if count > 0:
+        hint = "; --troubled shows more" if limit < MAX_OUTAGES else ""
+        say_problem([f"and {count} more {what}{hint}"], colour)

@@ -1,0 +1,169 @@
+"""Whether a service has an instance that can be called, for the command line.
+
+The doctor asks this, and so do the commands that take instances off the list. Those ask
+after they have taken effect. If that question gets no answer, the command has still
+succeeded, so the user is only told that the state is unknown.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from registry.client.asking.addresses import path_of
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask
+from registry.commands.change.targets import Target, look_up_id
+from registry.commands.failures import CommandFailed
+from registry.commands.look.outages import (
+    READ_TIMEOUT_S,
+    ServiceCallers,
+    caller_names,
+    callers_of,
+)
+from registry.commands.printing.output import plain, say
+from registry.model import CUT_OFF, BreakerState
+from registry.wording.enumerations import in_words
+
+MAX_NAMED = 5
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceState:
+    """The instances of a service at one moment."""
+
+    name: str
+    instances: int = 0
+    healthy: int = 0
+    # How many healthy instances are cut off by their breakers.
+    cut_off: int = 0
+    # How many of those an operator has cut off. The others are listed in a panic.
+    forced_open: int = 0
+    # The instance whose status changed last, if none is healthy.
+    latest: dict[str, object] | None = None
+    # The datacenter whose instances it lists; ``healthy`` counts them.
+    failed_over_to: str = ""
+
+    @property
+    def can_be_called(self) -> bool:
+        """True if calls find an instance."""
+        return self.healthy > self.forced_open
+
+
+def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceState:
+    """Ask for a service. Raises CommandFailed if the answer cannot be had."""
+    path = path_of("why", q=name, consistent="true" if consistent else None)
+    answer = ask(urls, "GET", path, has="matched", timeout_s=READ_TIMEOUT_S)
+    counts = answer.field("counts")
+    if answer.name("matched") != "service" or not isinstance(counts, dict):
+        return ServiceState(name)
+    # The answer lists at most 50 instances, but those with problems come first.
+    listed = answer.items("instances")
+    breakers = [i.get("breaker") for i in listed if i.get("status") == "healthy"]
+    healthy = int(counts.get("healthy", 0))
+    latest = max(listed, key=lambda i: str(i.get("since") or ""), default=None)
+    there = (str(s.get("failed_over_to") or "") for s in answer.items("states"))
+    return ServiceState(
+        name,
+        int(counts.get("instances", 0)),
+        healthy,
+        cut_off=sum(state in CUT_OFF for state in breakers),
+        forced_open=breakers.count(BreakerState.FORCED_OPEN),
+        latest=None if healthy else latest,
+        failed_over_to=next(filter(None, there), ""),
+    )
+
+
+# -- the warning after a command that leaves a service without a healthy instance
+
+
+@dataclass(frozen=True, slots=True)
+class Left:
+    """What is left of the services that a command has changed."""
+
+    # One registration of each service that cannot be called now.
+    lost: tuple[Target, ...] = ()
+    # How many such services there are, if they are not all in ``lost``.
+    count: int = 0
+    # What is not known, and why.
+    unknown: str = ""
+    # The services that can still be called.
+    kept: tuple[str, ...] = ()
+    # By service; only services with known callers.
+    callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
+    # The datacenter of each service in ``kept`` that is failed over.
+    failed_over: Mapping[str, str] = field(default_factory=dict)
+
+    def with_callers(self, urls: list[str]) -> "Left":
+        """Add the callers of the first few services; stop when a request fails."""
+        callers = {}
+        for name in [*(target.service for target in self.lost), *self.kept][:MAX_NAMED]:
+            found = callers_of(urls, name)
+            if not found.state:
+                break
+            if found.count:
+                callers[name] = found
+        return replace(self, callers=callers)
+
+    def fields(self) -> dict[str, object]:
+        """Return the fields for the JSON output."""
+        lost = None if self.unknown else [target.service for target in self.lost]
+        callers = {
+            name: [one.name for one in found.callers]
+            for name, found in self.callers.items()
+        }
+        return {"none_healthy": lost, **({"callers": callers} if callers else {})}
+
+    def warn(self, remedy: str) -> None:
+        """Tell the user on stderr; ``remedy`` says what to do about a lost service."""
+        count = max(self.count, len(self.lost))
+        if count:
+            names = [plain(target.service) for target in self.lost[:MAX_NAMED]]
+            if count > len(names):
+                names.append(f"{count - len(names)} more")
+            have, them = ("has", "it") if count == 1 else ("have", "them")
+            text = f"{have} no healthy instance now: calls to {them} fail"
+            say(f"registry: {in_words(names)} {text}. {remedy}", err=True)
+        for name, there in self.failed_over.items():
+            text = f"{name} lists no instance here now, and is failed over to {there}"
+            say(f"registry: {plain(text)}", err=True)
+        for name, found in self.callers.items():
+            fate = "use its other instances" if name in self.kept else "get no instance"
+            if name in self.failed_over:
+                fate = "use the instances there"
+            who = caller_names(found.callers, found.count)
+            say(f"registry: callers of {name} now {fate}: {who}", err=True)
+        if self.unknown:
+            say(f"registry: {self.unknown}", err=True)
+
+
+def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
+    """Look at the services of these registrations, which may have ended."""
+    lost: list[Target] = []
+    seen, failed_over = set(), {}
+    for target in targets:
+        service = plain(target.service or f"the service of {target.service_id}")
+        try:
+            if not target.service:
+                target = look_up_id(urls, target.service_id, READ_TIMEOUT_S)
+            if target.service in seen:
+                continue
+            seen.add(target.service)
+            state = service_state(urls, target.service, consistent=True)
+            if not state.can_be_called:
+                lost.append(target)
+            elif state.failed_over_to:
+                failed_over[state.name] = state.failed_over_to
+        except CommandFailed as error:
+            reason = error.message.partition("\n")[0]
+            text = f"it is unknown if {service} has a healthy instance now: {reason}"
+            return Left(tuple(lost), unknown=text)
+    kept = seen - {target.service for target in lost}
+    return Left(tuple(lost), kept=tuple(sorted(kept)), failed_over=failed_over)
+
+
+def left_on_host(host: str, answer: JsonAnswer) -> Left:
+    """Read what the answer for a host says of its services."""
+    names, count = answer.field("none_healthy"), answer.field("none_healthy_count")
+    if not isinstance(names, list) or not isinstance(count, int):
+        text = f"it is unknown if the services on {host} have healthy instances now"
+        return Left(unknown=f"{text}: the replica did not say")
+    return Left(tuple(Target("", str(name)) for name in names), count)

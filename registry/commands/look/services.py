@@ -1,0 +1,293 @@
+"""`registry services` and `history`: what is registered, what is down, what changed.
+
+Scripts read the columns of a pipe by position. So a pipe keeps the columns that were
+released, and outages go to stderr; only a terminal gets the tables made for people.
+"""
+
+from collections.abc import Mapping
+from fnmatch import fnmatchcase
+from functools import partial
+
+import click
+import msgspec
+
+from registry.catalog.causes.cause_wording import cause_text
+from registry.client.asking.addresses import path_of
+from registry.commands.arguments.known_names import service_names
+from registry.commands.asking.replicas import ask, parse_urls, target_options
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.look.outages import (
+    ServiceCallers,
+    caller_names,
+    callers_of,
+    say_problem,
+)
+from registry.commands.look.service_list import list_remote, list_services
+from registry.commands.look.states import (
+    DEGRADED,
+    DOWN,
+    say_state,
+    state_of,
+    status_word,
+)
+from registry.commands.printing.output import (
+    address_of,
+    is_terminal,
+    note,
+    plain,
+    print_json,
+    print_objects,
+    print_rows,
+    say,
+    wide_option,
+)
+from registry.model import CUT_OFF, Status
+from registry.names.labels import LABEL_NAMES, PLAIN_NAMES
+from registry.wording.phrases import ago, state_text
+
+INSTANCE_COLUMNS = (
+    "service_id", "address", "status", "zone", "weight", *PLAIN_NAMES, "tags",
+    "last heartbeat",
+)  # fmt: skip
+OPTIONAL_COLUMNS = (*LABEL_NAMES, "tags", "heartbeat", "weight", "service_id")
+HISTORY_COLUMNS = ("at", "service_id", "address", "from", "to", "cause")
+NOTHING_REGISTERED = "nothing is registered under this name"
+
+_Object = Mapping[str, object]
+
+
+@click.command()
+@click.argument("name", required=False, shell_complete=service_names)
+@click.option(
+    "--all",
+    "every",
+    is_flag=True,
+    help="Include instances that get no calls. Without NAME: list all healthy"
+    " services, even if they push the problems off the screen.",
+)
+@click.option(
+    "--filter",
+    "pattern",
+    default="",
+    metavar="TEXT",
+    help="Only names that contain TEXT, or match a pattern such as 'shop-*'. With NAME:"
+    " only instances with it in their address, id, zone, version, tags or metadata.",
+)
+@click.option(
+    "--troubled",
+    is_flag=True,
+    help="Only services that are down or degraded, or have instances that get no calls."
+    " With NAME: only those instances.",
+)
+@click.option(
+    "--datacenter",
+    default="",
+    metavar="NAME",
+    help="List the services of this linked datacenter instead; '*': of all.",
+)
+@wide_option
+@target_options
+def services(
+    name: str | None, pattern: str, datacenter: str, url: str, output: str,
+    *, every: bool, troubled: bool, wide: bool,
+) -> None:  # fmt: skip
+    """List the services, or the instances of one.
+
+    A terminal shows the state of each service: down, degraded, healthy, idle or
+    dismissed. Problems come first, with the unknown names that callers ask for.
+
+    \b
+    Examples:
+      registry services
+      registry services --troubled  # only services with a problem
+      registry services shop --all  # also instances that get no calls
+      registry services shop --output json
+    """
+    urls = parse_urls(url)
+    if datacenter and name is not None:
+        raise WrongSetting("--datacenter takes no NAME: write NAME@DATACENTER")
+    if datacenter:
+        is_wanted = partial(_matches, pattern)
+        list_remote(urls, datacenter, is_wanted, output, troubled=troubled)
+        return
+    if name is None:
+        list_services(
+            urls, partial(_matches, pattern), output,
+            is_filtered=bool(pattern), troubled=troubled, every=every, wide=wide,
+        )  # fmt: skip
+        return
+    every = every or troubled
+    path = path_of("services", name, status="all" if every else None)
+    answer = ask(urls, "GET", path, has="instances")
+    found = answer.items("instances")
+    instances = [
+        one
+        for one in found
+        if _matches(pattern, *_texts(one)) and not (troubled and _gets_calls(one))
+    ]
+    state = state_of(urls, name)
+    health = state.health if state else None
+    is_up = health != DOWN and any(map(_gets_calls, found))
+    known = ServiceCallers() if is_up else callers_of(urls, name)
+    if output == "json":
+        fields = answer.fields() | {"instances": instances}
+        if health:
+            fields["health"] = health
+        if known.outage:
+            fields |= {"state": known.state, "outage": known.outage}
+        print_json(msgspec.to_builtins(fields))
+        return
+    is_told = is_terminal() and health not in (None, "unknown")
+    if state and (is_told or health == DEGRADED or state.failed_over_to):
+        say_state(state)
+    else:
+        say_problem(known.outage_lines())
+    if instances and is_terminal():
+        rows = [_instance_row(one, wide=wide) for one in instances]
+        print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
+    elif instances:
+        print_objects(INSTANCE_COLUMNS, instances)
+    elif found:
+        say(f"no instance {'matches' if pattern else 'is troubled'}", err=True)
+    if any(one.get("separate") for one in instances):
+        _explain_shared(urls, name)
+    if is_told:  # Its first line has counted the instances.
+        if state and (state.problems or state.others):
+            more = "--all shows all instances, and " * bool(state.others and not every)
+            note(f"{more}`registry why {name}` says what to do")
+    elif not found or not every:
+        _explain_missing(urls, name, known, listed=len(found), every=every)
+
+
+def _matches(pattern: str, *texts: object) -> bool:
+    wanted = pattern.casefold()
+    folded = (str(text).casefold() for text in texts if text)
+    # A bracket belongs to an IPv6 address.
+    glob = wanted.replace("[", "[[]")
+    return not wanted or any(wanted in one or fnmatchcase(one, glob) for one in folded)
+
+
+# -- one service
+
+
+def _gets_calls(instance: _Object) -> bool:
+    is_healthy = instance.get("status") == Status.HEALTHY
+    return is_healthy and instance.get("breaker") not in CUT_OFF
+
+
+def _texts(instance: _Object) -> list[object]:
+    """Return what --filter looks at."""
+    texts = [address_of(instance), *map(instance.get, ("service_id", *LABEL_NAMES))]
+    if isinstance(tags := instance.get("tags"), list):
+        texts += tags
+    if isinstance(metadata := instance.get("metadata"), dict):
+        texts += (f"{key}={value}" for key, value in metadata.items())
+    return texts
+
+
+def _instance_row(one: _Object, *, wide: bool) -> _Object:
+    status, heartbeat = one.get("status"), one.get("last_heartbeat")
+    is_healthy = status == Status.HEALTHY
+    return {
+        "address": address_of(one),
+        "status": status_word(one),
+        "datacenter": one.get("datacenter"),
+        **{name: one.get(name) for name in (*LABEL_NAMES, "weight", "tags")},
+        "heartbeat": heartbeat if wide else ago(heartbeat),
+        "service_id": one.get("service_id"),
+        "cause": None if is_healthy else cause_text(one.get("cause")),
+    }
+
+
+def _explain_shared(urls: list[str], name: str) -> None:
+    """Say if the table, which has each address once, leaves out registrations."""
+    path = path_of("services", name, "registrations", shared="true", limit=1)
+    if total := ask(urls, "GET", path).field("total"):
+        note(
+            f"{plain(total)} registrations share addresses, and each address is shown"
+            f" once. `registry why {plain(name)}` shows them."
+        )
+
+
+def _explain_missing(
+    urls: list[str], name: str, known: ServiceCallers, *, listed: int, every: bool
+) -> None:
+    """Say if the service has no instances, or some that get no calls.
+
+    Such instances are unhealthy, drained, or cut off by their breakers.
+    """
+    path = path_of("services", name, status="all")
+    found = [] if every else ask(urls, "GET", path).items("instances")
+    if len(found) > listed:
+        (note if listed else say)(
+            f"{name}: {listed} of {len(found)} get calls. --all shows the others, and"
+            f" `registry why {name}` gives the reason."
+        )
+    elif listed:
+        return
+    elif known.outage or known.state == "idle":
+        say(f"{name}: no instance is left; see `registry history {name}`")
+    else:
+        meant = similar_names(urls, name) or known.nearest
+        nothing = f"{NOTHING_REGISTERED}; `registry services` lists all"
+        say(f"{name}: unknown; {f'did you mean {meant}?' if meant else nothing}")
+        if known.count:
+            say(f"  callers: {caller_names(known.callers, known.count)}", err=True)
+
+
+def is_known(urls: list[str], service: str) -> bool:
+    """True if the service has instances, or if we may not ask for them."""
+    path = path_of("services", service, status="all")
+    try:
+        return bool(ask(urls, "GET", path, has="instances").items("instances"))
+    except CommandFailed:
+        return True
+
+
+def similar_names(urls: list[str], name: str) -> str:
+    """Return known names like this one; empty if there are none that we may know of."""
+    try:
+        answer = ask(urls, "GET", path_of("why", q=name, stale=1))
+    except CommandFailed:
+        return ""
+    return ", ".join(map(plain, answer.texts("nearest")))
+
+
+# -- its history
+
+
+@click.command()
+@click.argument("name", shell_complete=service_names)
+@wide_option
+@target_options
+def history(name: str, url: str, output: str, *, wide: bool) -> None:
+    """Show the last 50 changes of a service's instances.
+
+    \b
+    Example:
+      registry history shop
+    """
+    path = path_of("services", name, "history")
+    answer = ask(parse_urls(url), "GET", path, has="history")
+    if output == "json":
+        print_json(answer.body)
+    elif not (changes := answer.items("history")):
+        say(f"{name!r} has no history; see `registry why`")
+    elif is_terminal():
+        rows = [_change_row(one, wide=wide) for one in changes]
+        print_rows(rows, optional=("was", "service_id"), wide=wide)
+    else:
+        print_objects(HISTORY_COLUMNS, changes)
+
+
+def _change_row(change: _Object, *, wide: bool) -> _Object:
+    # A change of the policy has no address, and its cause says all.
+    has_address = bool(change.get("host"))
+    return {
+        "address": address_of(change) if has_address else "(service)",
+        "was": state_text(change.get("from")) if has_address else None,
+        "became": state_text(change.get("to") or "gone") if has_address else None,
+        "when": change.get("at") if wide else ago(change.get("at")),
+        "service_id": change.get("service_id"),
+        "cause": cause_text(change.get("cause")),
+    }

@@ -1,0 +1,172 @@
+"""`registry member`: list the cluster's replicas, add one, remove one."""
+
+import time
+
+import click
+
+from registry.client.asking.addresses import path_of
+from registry.commands.arguments.known_names import member_names
+from registry.commands.arguments.login_files import to_copy
+from registry.commands.arguments.options import Seconds
+from registry.commands.asking.all_replicas import connection_to
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask, parse_urls, target_options
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.printing.output import (
+    note,
+    plain,
+    print_json,
+    print_objects,
+    print_result,
+    say,
+)
+from registry.commands.printing.waiting import waiting_for
+from registry.diagnosis.advice import OTHER_CLUSTER
+
+COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
+LOOK_EVERY_S = 0.5
+# Waiting ends early if the replica has had another cluster's data for this long. Until
+# then, the operator may just have restarted it with an empty directory.
+IN_VAIN_S = 3.0
+
+
+@click.group()
+def member() -> None:
+    """Add, remove and list the cluster's replicas.
+
+    A cluster should have 1, 3 or 5 voters; use 2 or 4 only while you change members.
+    Changes need an administrator's token. Without tokens, make them on the machine of a
+    member.
+
+    \b
+    Examples:
+      registry member list
+      registry member add d --wait 5m
+    """
+
+
+@member.command("list")
+@target_options
+def list_members(url: str, output: str) -> None:
+    """Show the members, and the peer list for their settings.
+
+    \b
+    Example:
+      registry member list
+    """
+    answer = ask(parse_urls(url), "GET", "/cluster", has="members")
+    if output == "json":
+        print_json(answer.body)
+        return
+    known = answer.items("members")
+    for one in known:
+        one["connected"] = connection_to(one)
+        if one["connected"] is not True:
+            one["lag"] = None  # The last known lag is out of date.
+    print_objects(COLUMNS, known, member="node_id")
+    if answer.is_leader_silent:
+        heard = "this replica hears no leader, so the list may be old"
+        say(f"registry: {heard}", err=True)
+    # No replica starts with an even number of peers.
+    if len(known) % 2 and all(one.get("raft") for one in known):
+        peers = ",".join(f"{one['node_id']}={one['raft']}" for one in known)
+        say(f"SERVICE_REGISTRY_PEERS={plain(peers)}")
+    voters = sum(one.get("votes") is not False for one in known)
+    if voters % 2 == 0:
+        note(
+            f"{voters} replicas vote: they survive no more failures than {voters - 1}"
+            " would. Add or remove one."
+        )
+
+
+@member.command()
+@click.argument("node_id")
+@click.option(
+    "--wait",
+    "wait_s",
+    type=Seconds(min=0),
+    default=0.0,
+    help="Seconds to wait until the replica votes. Default: do not wait.",
+)
+@target_options
+def add(node_id: str, wait_s: float, url: str, output: str) -> None:
+    """Let the replica NODE_ID join the cluster.
+
+    Start the replica with the present members in its peer list. It receives the
+    catalog, and votes once it has caught up. Until then, no write waits for it.
+
+    \b
+    Example:
+      registry member add d --wait 5m
+    """
+    urls = parse_urls(url)
+    answer = ask(urls, "PUT", _path(node_id), has="members")
+    if wait_s:
+        with waiting_for(f"{node_id} to catch up, for up to {wait_s:g} s"):
+            answer = _wait_until_it_votes(urls, node_id, answer, wait_s)
+    trouble = str(answer.field("trouble") or "")
+    is_joining = node_id in answer.texts("joining")
+    if wait_s and is_joining:
+        late = f"{node_id} has not caught up within {wait_s:g} s"
+        detail = f"{late}; it still may"
+        if trouble:
+            later = (
+                "It joins once that is solved. `registry doctor` on its machine says"
+                f" more; {to_copy('member', 'remove', node_id)} cancels the join"
+            )
+            detail = trouble if _is_in_vain(answer) else f"{late}: {trouble}. {later}"
+        raise Unavailable(detail, code="still_joining")
+    _print(answer, output, f"{node_id} {'is joining' if is_joining else 'votes'}")
+    if trouble and output != "json":
+        say(plain(trouble))
+
+
+def _wait_until_it_votes(
+    urls: list[str], node_id: str, answer: JsonAnswer, wait_s: float
+) -> JsonAnswer:
+    """Ask again until the member votes, time is up, or waiting is in vain."""
+    now_s = time.monotonic()
+    ends_s, in_vain_s = now_s + wait_s, now_s + IN_VAIN_S
+    while node_id in answer.texts("joining") and now_s < min(ends_s, in_vain_s):
+        time.sleep(LOOK_EVERY_S)
+        answer = ask(urls, "PUT", _path(node_id), has="members")
+        now_s = time.monotonic()
+        if not _is_in_vain(answer):
+            in_vain_s = now_s + IN_VAIN_S
+    return answer
+
+
+def _is_in_vain(answer: JsonAnswer) -> bool:
+    return answer.field("trouble_code") == OTHER_CLUSTER
+
+
+@member.command()
+@click.argument("node_id", shell_complete=member_names)
+@target_options
+def remove(node_id: str, url: str, output: str) -> None:
+    """Remove the replica NODE_ID, whether it runs or is lost.
+
+    Stop the replica first, so that no client talks to a removed replica. If it still
+    runs, it refuses writes at once, answers reads for 10 s, and exits. Then you may
+    delete its data directory.
+
+    \b
+    Example:
+      registry member remove c
+    """
+    answer = ask(parse_urls(url), "DELETE", _path(node_id), absent=404, has="members")
+    if answer.status == 404 and not answer.repeated:
+        raise CommandFailed(str(answer.field("detail")), answer.document())
+    if answer.status == 404 and output != "json":
+        say(f"{plain(answer.field('detail'))}. An earlier try may have removed it")
+        return
+    _print(answer, output, f"{node_id} is removed")
+
+
+def _path(node_id: str) -> str:
+    return path_of("cluster", "members", node_id)
+
+
+def _print(answer: JsonAnswer, output: str, what: str) -> None:
+    members = plain(answer.field("members"))
+    print_result(output, answer.body, f"{what}; members: {members}")

@@ -1,0 +1,78 @@
+"""Installs the hourly backup, once a first snapshot has proved its settings."""
+
+import os
+from pathlib import Path
+
+from registry.client.asking.addresses import URL_SETTING
+from registry.client.authorities import CA_SETTING
+from registry.client.credentials import FILE_SETTING
+from registry.commands.asking.replicas import parse_urls
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
+from registry.commands.operate.systemd import environment_file
+from registry.commands.operate.systemd.host import (
+    Account,
+    Call,
+    Credential,
+    Host,
+    make_folder,
+    read_settings,
+    sources_of,
+    targets_of,
+    write_settings,
+)
+from registry.commands.printing.output import say
+
+SERVICE, TIMER = "service-registry-backup.service", "service-registry-backup.timer"
+BACKUPS = "var/backups/service-registry"
+SAVE_S = 30 * 60.0  # As TimeoutStartSec= of the service.
+_FAILURES = {one.exit_code: one for one in (CommandFailed, WrongSetting, Unavailable)}
+
+
+def install(
+    host: Host, url: str | None, token_file: Path | None, ca_file: Path | None
+) -> None:
+    """Settings that cannot save a snapshot never replace the former ones."""
+    host.require_systemd(SERVICE, TIMER)
+    # The service runs as root, but without the capability to read every file.
+    host.require_usable_program(Account(os.geteuid(), os.getegid()))
+    # Not ca.pem: a replica on this machine trusts that file for its peers.
+    given = (
+        (FILE_SETTING, token_file, "backup.token"),
+        (CA_SETTING, ca_file, "backup-ca.pem"),
+    )
+    credentials = [
+        Credential(setting, source, host.etc / name)
+        for setting, source, name in given
+        if source is not None
+    ]
+    changes = {} if url is None else {URL_SETTING: ",".join(parse_urls(url))}
+    changes |= targets_of(credentials)
+    file, folder = host.etc / "backup", host.root / BACKUPS
+    text = environment_file.updated(read_settings(file), changes)
+    _save(host, folder, environment_file.parse(text) | sources_of(credentials))
+
+    for credential in credentials:
+        credential.install()
+    write_settings(file, text)
+    host.install_units(SERVICE, TIMER)
+    # The service has fewer rights than this command, so try it, too.
+    if host.runner(Call(("systemctl", "start", SERVICE), deadline_s=SAVE_S))[0] != 0:
+        raise host.failure_of(SERVICE, f"{SERVICE} fails, so no timer was enabled")
+    host.run("systemctl", "enable", "--now", TIMER)
+    say(f"{TIMER} saves a snapshot in {folder} every hour")
+
+
+def _save(host: Host, folder: Path, settings: dict[str, str]) -> None:
+    if not settings.get(URL_SETTING):
+        raise WrongSetting("this machine has no backup yet, so --url is needed")
+    make_folder(folder, 0o700)
+    words = (str(host.program), "snapshot", "save", str(folder))
+    code, output = host.runner(Call(words, settings, deadline_s=SAVE_S))
+    if code != 0:
+        # Notes about the empty folder come before the error.
+        reason = output.partition("Error: ")[2] or output
+        raise _FAILURES.get(code, CommandFailed)(reason).with_hint(
+            "Nothing was installed. Check --url, --token-file and --ca-file; the"
+            " variables of your shell do not count here"
+        )
+    say(*output.splitlines())

@@ -1,0 +1,364 @@
+"""`registry token`: makes, lists and removes tokens with their rights."""
+
+import os
+import re
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.printing.output import print_table, say
+from registry.config.parsers import items
+from registry.http.access import token_file
+from registry.http.access.grants import (
+    EVERY,
+    PER_KEY,
+    PER_NAME,
+    PER_SERVICE,
+    Grant,
+    Right,
+)
+from registry.http.access.token_file import Tokens, read_tokens
+from registry.parsing.text_files import toml_texts
+from registry.wording.enumerations import listed
+
+TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path))
+MAX_NAMED = 10
+# The file of a folder to which `create` adds.
+FILE_IN_FOLDER = "tokens.toml"
+FIRST_BACKUP = (
+    "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
+    " it: upgrade all of them first. See"
+    " docs/operations/backups.md#the-token-for-backups"
+)
+FIRST_USE = (
+    "Replicas before version 0.4.0 refuse a file with {}, and do not start with it:"
+    " upgrade all of them first"
+)
+NO_BACKUP = (
+    "No key can be written while no entry has `backup`; `admin` does not count. See"
+    " docs/operations/backups.md#the-token-for-backups"
+)
+# How the reader of the file begins a mistake of a new entry.
+_IN_ENTRY = re.compile(
+    r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
+)
+# Replicas of 0.3.0 know neither these nor the rights for keys.
+_NEWER_RIGHTS = (Right.LOCK, Right.LINK)
+
+
+@click.group()
+def token() -> None:
+    """Create, list and remove tokens with their rights.
+
+    \b
+    Examples:
+      registry token create tokens.toml --name ops --admin
+      registry token list tokens.toml
+    """
+
+
+@token.command(context_settings={"allow_extra_args": True})
+@TOKENS
+@click.option("--name", required=True, help="The token's name, as logs show it.")
+@click.option(
+    "--register", multiple=True, help="Services it may register: NAME, PREFIX* or '*'."
+)
+@click.option("--discover", multiple=True, help="Services it may look up.")
+@click.option(
+    "--report",
+    multiple=True,
+    help="Services for which it may report calls; default: those of --discover.",
+)
+@click.option("--policy", multiple=True, help="Services for which it may set policies.")
+@click.option(
+    "--lock",
+    multiple=True,
+    help="Locks it may hold: NAME, PREFIX* or '*'. An election needs only --register.",
+)
+@click.option(
+    "--link",
+    multiple=True,
+    help="Datacenters whose copies it may write, with `registry sync datacenter`.",
+)
+@click.option(
+    "--read-keys",
+    multiple=True,
+    help="A key it may read: KEY, 'PREFIX*' or '*'. Repeat the option for more.",
+)
+@click.option(
+    "--write-keys", multiple=True, help="A key it may write, lock and read; likewise."
+)
+@click.option(
+    "--backup",
+    is_flag=True,
+    help="May save snapshots. Tokens with only --discover '*' then lose that right.",
+)
+@click.option("--admin", is_flag=True, help="All rights, also over the cluster.")
+@click.option(
+    "--per-second",
+    type=float,
+    help="Rate limit, in requests per second at each replica; default: no limit.",
+)
+def create(
+    tokens_file: Path,
+    name: str,
+    *,
+    backup: bool,
+    admin: bool,
+    per_second: float | None,
+    **rights: tuple[str, ...],
+) -> None:
+    """Create a token, and add it with its rights to TOKENS_FILE.
+
+    The token is printed on stdout, and is not stored. The file holds only its digest.
+    Give the same file to every replica; they read it again when it changes. If
+    TOKENS_FILE is a folder, the entry goes into its tokens.toml.
+
+    \b
+    Examples:
+      registry token create tokens.toml --name ops --admin > ops.token
+      registry token create tokens.toml --name shop --register shop --discover db
+    """
+    # A shell replaces an unquoted * by the names of the files in the current folder.
+    given = {word for words in rights.values() for word in words}
+    if strange := click.get_current_context().args or given & {tokens_file.name}:
+        raise WrongSetting(
+            f"{next(iter(strange))!r} is no service: write '*' with its quotes, commas"
+            " between services, and an option of its own for each key"
+        )
+    if not (admin or backup or any(rights.values())):
+        raise WrongSetting(
+            "the token needs a right: --register, --discover, … or --admin"
+        )
+    if sys.stdout is None:
+        raise WrongSetting("stdout is closed, and the token would be lost")
+    patterns = {right: items(",".join(rights[right])) for right in PER_NAME}
+    # A comma may be part of a key, as in Spring's config/shop,prod/.
+    of_keys = {right: rights[right] for right in PER_KEY}
+    made, digest = token_file.mint(for_keys=any(of_keys.values()))
+    try:
+        entry = token_file.entry(
+            name,
+            {**patterns, **of_keys},
+            admin=admin,
+            backup=backup,
+            per_second=per_second,
+        )
+    except ValueError as error:
+        mistakes = (_of_option(str(mistake), name) for mistake in error.args)
+        raise CommandFailed("; ".join(mistakes)) from None
+    try:
+        former = _add(tokens_file, name, entry % digest)
+    except ValueError as error:
+        raise CommandFailed("; ".join(map(str, error.args))) from None
+    except OSError as error:
+        raise CommandFailed(f"{tokens_file}: {error.strerror}") from None
+    try:
+        click.echo(made)
+    except OSError as error:
+        raise CommandFailed(
+            f"the token is lost, as stdout takes nothing: {error.strerror}. Its entry"
+            f" is in {tokens_file}; remove it, and make another one"
+        ) from None
+    if backup and not former.has_backup_entry:
+        if readers := _snapshot_readers(former):
+            say(
+                f"With this file, these get no snapshots any more: {readers}. If a"
+                " backup job uses one of them, it fails until it has the new token",
+                err=True,
+            )
+        say(FIRST_BACKUP, err=True)
+    if any(of_keys.values()) and not _is_given(former, Right.READ_KEYS):
+        say(FIRST_USE.format("`read_keys` or `write_keys`"), err=True)
+    for right in _NEWER_RIGHTS:
+        if patterns[right] and not _is_given(former, right):
+            say(FIRST_USE.format(f"`{right}`"), err=True)
+    if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
+        say(NO_BACKUP, err=True)
+    _note_single_keys([key for keys in of_keys.values() for key in keys])
+
+
+def _of_option(mistake: str, name: str) -> str:
+    """Word a mistake of the new entry with its option: the user has written no file."""
+    if '"' in name or "\\" in name:
+        return "--name may have no double quote and no backslash"
+    if found := _IN_ENTRY.match(mistake):
+        option = f"--{(found[1] or found[2]).replace('_', '-')}"
+        return (
+            f"{option} {'' if found[1] else 'needs a value '}{mistake[found.end() :]}"
+        )
+    return mistake
+
+
+def _note_single_keys(patterns: Sequence[str]) -> None:
+    """A pattern without a star is often meant as a folder."""
+    for key in dict.fromkeys(patterns):
+        if not key.endswith(EVERY) and (folder := f"{key}/{EVERY}") not in patterns:
+            say(
+                f"{key!r} matches only this one key. The keys below it need {folder!r}",
+                err=True,
+            )
+
+
+def _is_given(tokens: Tokens, right: Right) -> bool:
+    """True if an entry lists something for a right."""
+    return any(grant.services[right] for grant in tokens.grants)
+
+
+def _snapshot_readers(tokens: Tokens) -> str:
+    """Name the clients that get snapshots and are no administrators."""
+    grants = (g for g in tokens.grants if g.backs_up_by_discover)
+    return listed(list(dict.fromkeys(grant.name for grant in grants)), MAX_NAMED)
+
+
+def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
+    """Add an entry to the file, and return what it held before.
+
+    Raises ValueError if its present content is wrong.
+    """
+    if tokens_file.is_dir():
+        file, is_new = (
+            tokens_file / FILE_IN_FOLDER,
+            not token_file.files_in(tokens_file),
+        )
+    else:
+        file = tokens_file
+        is_new = not file.exists() or not file.stat().st_size
+    if is_new:
+        _append(file, entry)
+        return token_file.read("")
+    texts, known = token_file.read_files(tokens_file)
+    if name in {grant.name for grant in known.grants}:
+        say(
+            f"{name} has several tokens now; `remove` removes all of them, and"
+            " `remove --keep-newest` the others",
+            err=True,
+        )
+    if file in texts and b"\0" in file.read_bytes():  # UTF-16, from shells of Windows.
+        _replace(file, texts[file] + entry)
+    else:
+        _append(file, entry)
+    return known
+
+
+@token.command("list")
+@TOKENS
+def list_tokens(tokens_file: Path) -> None:
+    """Show the tokens in TOKENS_FILE, and their rights.
+
+    \b
+    Example:
+      registry token list tokens.toml
+    """
+    try:
+        found = read_tokens(tokens_file)
+    except ValueError as error:
+        raise CommandFailed(str(error)) from None
+    known = [(g, "token") for g in found.by_digest.values()]
+    known += [(g, name) for name, g in found.by_certificate.items()]
+    known += [
+        (e.grant, f"{e.issuer}: {' '.join(e.patterns)}") for e in found.by_account
+    ]
+    columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
+    # Scripts read the columns above, so these appear only in a file that uses them.
+    further = [*PER_KEY] if _is_given(found, Right.READ_KEYS) else []
+    further += [right for right in _NEWER_RIGHTS if _is_given(found, right)]
+    columns += [right.replace("_", " ") for right in further]
+    print_table(columns, [_row(grant, by, further) for grant, by in known])
+
+
+def _row(grant: Grant, known_by: str, further: Sequence[Right]) -> tuple[object, ...]:
+    services = (" ".join(grant.services[right]) for right in PER_SERVICE)
+    per_second = grant.rate_limit and grant.rate_limit.per_second
+    backup: object = grant.allows(Right.BACKUP, EVERY)
+    if grant.backs_up_by_discover:
+        backup = "by discover"
+    rest = (" ".join(map(_word, grant.services[right])) for right in further)
+    return grant.name, known_by, *services, grant.is_admin, per_second, backup, *rest
+
+
+def _word(pattern: str) -> str:
+    """Return a pattern, in quotes if it would not read as one word."""
+    quoted = toml_texts([pattern])
+    return pattern if quoted[1:-1] == pattern and " " not in pattern else quoted
+
+
+@token.command()
+@TOKENS
+@click.option("--name", required=True, help="As `registry token list` shows it.")
+@click.option(
+    "--keep-newest",
+    is_flag=True,
+    help="Keep the token of this name that was created last. It replaces the others,"
+    " and keeps their locks and sessions.",
+)
+def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
+    """Remove a token from TOKENS_FILE.
+
+    The token is refused as soon as every replica has the new file.
+
+    \b
+    Example:
+      registry token remove tokens.toml --name shop
+    """
+    try:
+        texts, former = token_file.read_files(tokens_file)
+        files = [file for file in texts if name in token_file.names_in(texts[file])]
+        if not files:
+            raise ValueError(f"there is no token with the name {name!r}")
+        if keep_newest and len(files) > 1:
+            raise ValueError(
+                f"{name} has tokens in {listed([f.name for f in files], MAX_NAMED)}, so"
+                " the newest is not known: remove the old one from its own file"
+            )
+        for file in files:
+            rest = token_file.without(texts[file], name, keeps_last=keep_newest)
+            if rest == texts[file]:
+                raise ValueError(f"{name} has no older token, so nothing was removed")
+            _replace(file, rest)
+        left = read_tokens(tokens_file)
+    except ValueError as error:
+        raise CommandFailed(str(error)) from None
+    except OSError as error:
+        raise CommandFailed(f"{tokens_file}: {error.strerror}") from None
+    is_opened = former.has_backup_entry and not left.has_backup_entry
+    if is_opened and (readers := _snapshot_readers(left)):
+        say(
+            "No entry has `backup` now, so these get snapshots again, with the secrets"
+            f" of all checks: {readers}",
+            err=True,
+        )
+    if is_opened and _is_given(left, Right.WRITE_KEYS):
+        say(NO_BACKUP, err=True)
+
+
+def _replace(file: Path, text: str) -> None:
+    """Replace the file in one step, as a full disk must not damage the other entries.
+
+    Owner and mode stay: a replica that cannot read the file keeps using the former one.
+    """
+    made, former = file.with_name(f"{file.name}.new"), file.stat()
+    made.unlink(missing_ok=True)
+    _append(made, text)
+    os.chown(made, former.st_uid, former.st_gid)
+    made.chmod(former.st_mode & 0o777)
+    made.replace(file)
+
+
+def _append(file: Path, text: str) -> None:
+    """Append to the file, which only its owner may read.
+
+    All or nothing: with half an entry at its end no replica could read the file.
+    """
+    flags, left = os.O_WRONLY | os.O_APPEND | os.O_CREAT, text.encode()
+    with open(os.open(file, flags, 0o600), "ab", buffering=0) as out:
+        former_bytes = os.fstat(out.fileno()).st_size
+        try:
+            while left:
+                left = left[out.write(left) :]
+        except OSError:
+            out.truncate(former_bytes)
+            raise

@@ -1,0 +1,1 @@
+"""Prints the output of all commands."""

@@ -1,0 +1,204 @@
+"""Writes answers to the terminal: tables for people, JSON for programs.
+
+Names, hosts and notes come from clients. So they are never read as markup, and what
+cannot be seen is written as escapes. Every command prints through this module.
+
+Scripts cut stdout into rows, so it gets only a command's result. A sentence about the
+rows is a ``note``. If there are no rows, one sentence may take the header's line.
+"""
+
+import json
+import logging
+import os
+import re
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TextIO
+
+import click
+
+from registry.names.addresses import host_port
+from registry.wording.visible import visible
+
+INDENT = 2
+# Without backticks, a command is taken to go on to the end of the line.
+_COMMAND = r"(?:(?:^|(?<=: ))(?:registry|pip)|make run) .*"
+_PIECE = re.compile(rf"( *)({_COMMAND}|(?:`[^`]*`|[^ ])+)")
+
+output_option = click.option(
+    "--output",
+    type=click.Choice(["table", "json"]),
+    default="table",
+    show_default=True,
+    help="A table for people, or JSON for programs.",
+)
+wide_option = click.option(
+    "--wide",
+    is_flag=True,
+    help="Show all columns, exact times and whole texts, even if rows take more lines.",
+)
+
+
+def is_terminal() -> bool:
+    """True if a person reads stdout."""
+    return sys.stdout is not None and sys.stdout.isatty()
+
+
+def say(*lines: str, err: bool = False, wrap: bool = True, colour: str = "") -> None:
+    """Write lines of text. A line break inside one of them is written as an escape.
+
+    In a terminal, long lines are broken between words, unless ``wrap`` is false.
+    """
+    width = _terminal_width(sys.stderr if err else sys.stdout) if wrap else 0
+    for line in map(visible, lines):
+        text = "\n".join(wrapped(line, width)) if width else line
+        if colour and not os.environ.get("NO_COLOR"):
+            text = click.style(text, fg=colour)
+        click.echo(text, err=err)
+
+
+def note(*lines: str) -> None:
+    """Write sentences about a table where a pipe does not take them for rows."""
+    say(*lines, err=True)
+
+
+def wrapped(line: str, width: int) -> list[str]:
+    """Break a line between words; the lines after the first are indented.
+
+    Ids, addresses and times stay whole, so that they can be copied. So do commands:
+    with a line break inside, a pasted command would run too early. A piece that is
+    wider than the terminal gets a line of its own, which the terminal wraps.
+    """
+    from rich.cells import cell_len  # Imported here, as scripts do not need it.
+
+    text = line.lstrip(" ")
+    if cell_len(line) <= width or not text:
+        return [line]
+    indent = len(line) - len(text)
+    (_, first), *others = _PIECE.findall(text)
+    lines = [" " * indent + first]
+    for gap, piece in others:
+        if cell_len(lines[-1] + gap + piece) <= width:
+            lines[-1] += gap + piece
+        elif indent + INDENT + cell_len(piece) <= width:
+            lines.append(" " * (indent + INDENT) + piece)
+        else:
+            lines.append(piece)
+    return lines
+
+
+def _terminal_width(stream: TextIO | None) -> int:
+    """Return 0 if the stream is no terminal, or does not tell its size."""
+    try:
+        return os.get_terminal_size(stream.fileno()).columns if stream else 0
+    except (OSError, ValueError):
+        return 0
+
+
+def show_warnings() -> None:
+    """Write the warnings of the client library to stderr, like all other text."""
+    handler = logging.StreamHandler()
+    handler.setLevel(logging.WARNING)
+    handler.addFilter(_make_visible)
+    logging.getLogger().addHandler(handler)
+
+
+def _make_visible(record: logging.LogRecord) -> bool:
+    record.msg, record.args = visible(record.getMessage()), ()
+    return True
+
+
+def print_json(value: object) -> None:
+    """Write one JSON document."""
+    click.echo(json_text(value))
+
+
+def print_result(output: str, document: object, *lines: str) -> None:
+    """Write the document for ``--output json``, and otherwise the lines."""
+    if output == "json":
+        print_json(document)
+    else:
+        say(*lines)
+
+
+def json_text(value: object, indent: int | None = 2) -> str:
+    """Return a value as JSON, with JSON's own escapes for invisible characters."""
+    text = json.dumps(value, indent=indent, ensure_ascii=False)
+    return "\n".join(visible(line, _json_escape) for line in text.split("\n"))
+
+
+def _json_escape(hidden: str) -> str:
+    return json.dumps(hidden)[1:-1]
+
+
+def print_table(
+    columns: Sequence[str],
+    rows: Iterable[Sequence[object]],
+    *,
+    keep_empty: bool = False,
+) -> None:
+    """Write a table; a status gets its colour.
+
+    With ``keep_empty``, even a narrow terminal shows columns that have no value.
+    """
+    # Imported here, as rich takes longer than a replica's answer.
+    from registry.commands.printing import tables
+
+    tables.write(columns, map(texts_of, rows), keep_empty=keep_empty)
+
+
+def print_rows(
+    rows: Sequence[Mapping[str, object]], *, optional: Sequence[str], wide: bool
+) -> None:
+    """Write rows, whose keys are the columns, for a command that has ``--wide``.
+
+    Unless ``wide``, each takes one line of a terminal: see `tables.compact_lines`.
+    """
+    from registry.commands.printing import tables
+
+    if not rows:
+        return
+    columns, texts = list(rows[0]), [texts_of(list(row.values())) for row in rows]
+    if wide or not is_terminal():
+        tables.write(columns, texts, keep_empty=False)
+    else:
+        tables.write_compact(columns, texts, optional)
+
+
+def print_objects(
+    columns: Sequence[str], objects: Iterable[Mapping[str, object]], **fields: str
+) -> None:
+    """Write a table with a row for each JSON object.
+
+    A column shows the field of its name, with ``_`` for a blank, unless ``fields``
+    names another field for it. The column ``address`` shows ``host`` and ``port``.
+    """
+    names = [column.replace(" ", "_") for column in columns]
+    rows = []
+    for one in objects:
+        values = {**one, "address": address_of(one) if one.get("host") else None}
+        rows.append([values.get(fields.get(name, name)) for name in names])
+    print_table(columns, rows)
+
+
+def texts_of(row: Sequence[object]) -> list[str]:
+    """Render the values of a row."""
+    return [plain(value) for value in row]
+
+
+def address_of(instance: Mapping[str, object]) -> str:
+    """Render the ``host:port`` of an instance, a change or a breaker."""
+    return host_port(plain(instance.get("host")), plain(instance.get("port")))
+
+
+def plain(value: object) -> str:
+    """Render a value as one line."""
+    if value is None or value == "":
+        return "-"
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, list):
+        return ",".join(plain(item) for item in value) or "-"
+    if isinstance(value, dict):
+        return ",".join(f"{plain(k)}={plain(v)}" for k, v in value.items()) or "-"
+    return visible(str(value))

@@ -1,0 +1,91 @@
+"""Says on stderr what a command waits for, once the wait has lasted a second.
+
+- A terminal is told about every wait.
+- A pipe or a file is told only about trouble: no leader, or a replica that does not
+  answer. Cron mails every line, and a lock or a large snapshot may take long each time.
+- With ``--output json`` nothing is said, as stderr is for the error's document.
+
+A command says each line once, however many of its requests wait for the same thing.
+"""
+
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import NamedTuple
+
+import click
+
+from registry.commands.printing.output import say
+
+# When a line may come, counted from the start of a wait. A replica needs a moment to
+# miss its leader, so a second look may find trouble where the first found none.
+TELL_AT_S = (1.0, 4.0)
+# To find the cause takes time, so it begins this much earlier.
+HEAD_START_S = 0.5
+_SAID = "registry.commands.printing.waiting.said"
+
+
+class Cause(NamedTuple):
+    """What a command waits for, in words that follow "waiting for"."""
+
+    text: str
+    is_trouble: bool = False
+
+
+def begin_notices() -> None:
+    """Let the present command tell about its waits."""
+    click.get_current_context().meta.setdefault(_SAID, set())
+
+
+def end_notices() -> None:
+    """Tell about no further wait: a line would tear a live view."""
+    if context := click.get_current_context(silent=True):
+        context.meta.pop(_SAID, None)
+
+
+def is_for_programs() -> bool:
+    """True if the present command, or its group, has ``--output json``."""
+    context = click.get_current_context(silent=True)
+    while context is not None and context.params.get("output") != "json":
+        context = context.parent
+    return context is not None
+
+
+@contextmanager
+def waiting_for(what: str | Callable[[], Cause]) -> Iterator[None]:
+    """Tell the user if this block takes long. Use it in the command's own thread.
+
+    A function is called in another thread, and only if the block does take long.
+    """
+    context = click.get_current_context(silent=True)
+    said: set[str] | None = context.meta.get(_SAID) if context else None
+    if said is None or is_for_programs():
+        yield
+        return
+    has_reader = sys.stderr is not None and sys.stderr.isatty()
+    began_s = time.monotonic()
+    done, writing = threading.Event(), threading.Lock()
+
+    def tell() -> None:
+        for after_s in TELL_AT_S:
+            at_s = began_s + after_s
+            if done.wait(at_s - HEAD_START_S - time.monotonic()):
+                return
+            cause = Cause(what) if isinstance(what, str) else what()
+            done.wait(at_s - time.monotonic())
+            if cause.is_trouble or has_reader:
+                # A closed terminal is no reason to fail.
+                with writing, suppress(OSError):
+                    if not done.is_set() and cause.text not in said:
+                        said.add(cause.text)
+                        say(f"registry: waiting for {cause.text}", err=True)
+                return
+
+    threading.Thread(target=tell, name="waiting", daemon=True).start()
+    try:
+        yield
+    finally:
+        with writing:  # The line must not come in the middle of the command's result.
+            done.set()

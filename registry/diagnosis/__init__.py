@@ -1,0 +1,1 @@
+"""What a replica finds wrong with itself, its clients and the instances."""

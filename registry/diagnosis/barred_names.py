@@ -1,0 +1,83 @@
+"""Explains why a name does not reach a registration; see ``catalog.name_claims``."""
+
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
+
+from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT, dns_name
+from registry.catalog.views import Catalog
+from registry.diagnosis.advice import Finding, finding
+from registry.model import Bar, Instance, Registration
+
+MAX_FINDINGS = 5
+_UNNAMED = "another service"
+
+
+def barred_warnings(registration: Registration | None) -> list[str]:
+    """Return a sentence for each bar. Others may read it, so it names no senior."""
+    if registration is None or not registration.bars:
+        return []
+    advice = f"see `registry why {registration.name}`"
+    return [
+        f"{_text(bar, registration.name, _UNNAMED)}; {advice}"
+        for bar in _deciding(registration)
+    ]
+
+
+def barred_findings(
+    catalog: Catalog, instances: Iterable[Instance], sees: Callable[[str], bool]
+) -> tuple[Finding, ...]:
+    """Return the first few findings. ``sees``: the reader may know of a service."""
+    barred = (i.registration for i in instances if i.registration.bars)
+    bars = dict.fromkeys((r.name, bar) for r in barred for bar in _deciding(r))
+    found = []
+    for service, bar in islice(bars, MAX_FINDINGS):
+        is_seen = sees(bar.senior)
+        text = _text(bar, service, bar.senior if is_seen else _UNNAMED)
+        if not catalog.claims.seniors_of(bar.name, bar.tag):
+            found.append(finding("name_free", f"{text}. The name may be free by now"))
+        elif is_seen and not catalog.counts(bar.senior)[0]:
+            found.append(finding("name_reserved", f"{text}. It has no instance now"))
+        else:
+            found.append(finding("name_barred", text))
+    return tuple(found)
+
+
+def stand_in_findings(
+    catalog: Catalog, name: str, sees: Callable[[str], bool]
+) -> Iterator[Finding]:
+    """Yield the first few bars on the stand-ins of a service that is failed over."""
+    view = catalog.service(name)
+    every = (one.registration for one in (view.every() if view else ()))
+    bars = (bar for r in every if r.bars and r.datacenter for bar in _deciding(r))
+    # An instance of Eureka is also barred from its own name in lower case.
+    for bar in islice({b.name.lower(): b for b in bars}.values(), MAX_FINDINGS):
+        text = _meaning(bar, bar.senior if sees(bar.senior) else _UNNAMED)
+        yield Finding(
+            "failover_barred",
+            f"{text}: the failover of {name} gets none of its calls",
+            "if both are one service, give it the same name in both datacenters",
+        )
+
+
+def _deciding(registration: Registration) -> list[Bar]:
+    """A bar on a spelling makes the other bars of that name needless."""
+    bars = registration.bars
+    spelled = {bar.name for bar in bars if bar.tag == SPELLING}
+    return [bar for bar in bars if bar.tag == SPELLING or bar.name not in spelled]
+
+
+def _text(bar: Bar, service: str, senior: str) -> str:
+    why = f"the token that registered {service} may not register that service"
+    return f"{_meaning(bar, senior)}: {why}"
+
+
+def _meaning(bar: Bar, senior: str) -> str:
+    if bar.tag == SPELLING:
+        where = f"in DNS, Consul, Eureka and xDS, the name {bar.name}"
+    elif bar.tag == WITH_PORT:
+        where = f"in xDS, the name {bar.name}"
+    else:
+        where = f"in DNS, the name {dns_name(bar.name, bar.tag)}.service"
+        if bar.tag == WHOLE:
+            senior = f"a tag of {senior}"
+    return f"{where} keeps meaning {senior}, which had it first"

@@ -1,0 +1,161 @@
+"""Requests that are harmless once, but show a wrong set-up when they recur.
+
+Each replica counts those that it answers. Clients may reach another replica each time,
+so the command line applies ``findings_about`` to the counts of all replicas.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.errors import NotOffered
+from registry.wording.enumerations import listed
+
+# A write to a feature that the registry lacks, or does not offer to this client.
+NOT_OFFERED = NotOffered.code
+# The features that a client gets once it has rights for keys and the upgrade is final.
+OF_KEYS = ("key-value store", "sessions", "transactions")
+# A machine has ended a living registration that another machine had made.
+ENDED_BY_OTHER = "ended_by_other"
+# A read of keys with a token that this replica does not know, while keys exist.
+KEYS_UNKNOWN_TOKEN = "keys_unknown_token"
+# A write of a key that was refused because no entry of the tokens file has `backup`.
+KEYS_NEED_BACKUP = "keys_need_backup"
+# These are troubles of clients, and say nothing against the cluster.
+CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP)
+# This cluster is new, and a client knows another one: see `new_cluster`.
+CLUSTER_REPLACED = "cluster_replaced"
+# The subjects of such a trouble.
+HEARTBEAT = "heartbeat"
+WATCHER = "watcher"
+
+# For each code.
+KEPT = 500
+FORGOTTEN_AFTER_S = {
+    NOT_OFFERED: 600.0,
+    KEYS_UNKNOWN_TOKEN: 600.0,
+    KEYS_NEED_BACKUP: 600.0,
+    ENDED_BY_OTHER: 3_600.0,
+    CLUSTER_REPLACED: 1_800.0,
+}
+# A person may try the same twice.
+OFTEN = 3
+MAX_NAMED = 5
+
+
+class ClientTrouble(msgspec.Struct, frozen=True, gc=False):
+    """What one client has done lately, and how often."""
+
+    code: str
+    # The client's address.
+    client: str
+    # The feature that is not offered, the service of the ended registration, or the
+    # kind of request that shows another cluster.
+    subject: str
+    # The ended or unknown id, and the address of the client that registered it.
+    service_id: str = ""
+    owner: str = ""
+    count: int = 0
+
+
+class ClientTroubles:
+    """Counts the troubles at one replica. The one that is oldest makes room."""
+
+    def __init__(self) -> None:
+        # By code: each trouble with its count and its last time, the newest last.
+        self._seen: dict[str, dict[ClientTrouble, tuple[int, float]]] = {
+            code: {} for code in FORGOTTEN_AFTER_S
+        }
+
+    def note(self, trouble: ClientTrouble, now_s: float) -> None:
+        """Count one request."""
+        seen = self._seen[trouble.code]
+        count, last_s = seen.pop(trouble, (0, now_s))
+        is_recent = now_s - last_s < FORGOTTEN_AFTER_S[trouble.code]
+        seen[trouble] = (count + 1 if is_recent else 1, now_s)
+        if len(seen) > KEPT:
+            del seen[next(iter(seen))]
+
+    def recent(self, now_s: float) -> list[ClientTrouble]:
+        """Return the troubles that are not forgotten yet, with their counts."""
+        return [
+            replace(trouble, count=count)
+            for code, seen in self._seen.items()
+            for trouble, (count, last_s) in seen.items()
+            if now_s - last_s < FORGOTTEN_AFTER_S[code]
+        ]
+
+
+def findings_about(troubles: Iterable[ClientTrouble]) -> Iterator[Finding]:
+    """Yield what the troubles of one or more replicas show."""
+    counts: dict[str, Counter[ClientTrouble]] = {
+        code: Counter() for code in FORGOTTEN_AFTER_S
+    }
+    for trouble in troubles:
+        if trouble.code in counts:
+            counts[trouble.code][replace(trouble, count=0)] += trouble.count
+    yield from _of_former_cluster(counts[CLUSTER_REPLACED])
+    yield from _of_endings(counts[ENDED_BY_OTHER])
+    yield from _of_refused_features(counts[NOT_OFFERED])
+    if readers := [
+        t.client for t, n in counts[KEYS_UNKNOWN_TOKEN].items() if n >= OFTEN
+    ]:
+        text = "clients keep reading keys with an unknown token, and get none"
+        yield finding(KEYS_UNKNOWN_TOKEN, f"{text}: {_named(readers)}")
+    if writers := [one.client for one in counts[KEYS_NEED_BACKUP]]:
+        yield finding(
+            KEYS_NEED_BACKUP,
+            "writes of keys were refused in the last 10 minutes, as no token had"
+            f" backup = true (admin does not count): {_named(writers)}",
+        )
+
+
+def _of_refused_features(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
+    of_keys: list[str] = []
+    of_others: list[str] = []
+    for one, count in counts.items():
+        if count >= OFTEN:
+            clients = of_keys if one.subject in OF_KEYS else of_others
+            clients.append(f"{one.client} ({one.subject})")
+    if of_keys:
+        text = "clients keep writing keys or sessions, and are refused"
+        yield Finding(NOT_OFFERED, f"{text}: {_named(of_keys)}", ADVICE["keys_refused"])
+    if of_others:
+        text = "clients keep writing to what this registry lacks"
+        yield finding(NOT_OFFERED, f"{text}: {_named(of_others)}")
+
+
+def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
+    """One wrong id or old watcher proves nothing, nor does a person's second try."""
+    ids = {one.service_id for one in counts if one.subject == HEARTBEAT}
+    watchers = {one.client for one in counts if one.subject == WATCHER}
+    clients = {one.client for one in counts}
+    if len(ids) + len(watchers) > 1 and (len(clients) > 1 or counts.total() >= OFTEN):
+        yield finding(
+            CLUSTER_REPLACED,
+            "this cluster is new: it began with an empty catalog less than an hour ago."
+            f" But clients at {_named(clients)} know another one, whose registrations,"
+            " policies and drains are not here. Perhaps all replicas have lost their"
+            " disks",
+        )
+
+
+def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
+    """An operator ends registrations, too, but each only once, and loses none."""
+    both = {one.client for one in counts} & {one.owner for one in counts}
+    found = [
+        one
+        for one, count in counts.items()
+        if count >= OFTEN or one.client in both or one.owner in both
+    ]
+    if found:
+        endings = _named(f"{t.client} ended {t.subject} of {t.owner}" for t in found)
+        text = "machines keep ending living Consul registrations of other machines"
+        yield finding(ENDED_BY_OTHER, f"{text}: {endings}")
+
+
+def _named(texts: Iterable[str]) -> str:
+    return listed(sorted(set(texts)), MAX_NAMED)

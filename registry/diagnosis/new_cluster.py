@@ -1,0 +1,58 @@
+"""Evidence that a new, empty cluster has taken the place of another one.
+
+If all replicas lose their disks, they found a cluster that looks like a first
+installation. Only clients know better, by what they remember:
+
+- A watcher names another cluster, or an index that this one never had.
+- A heartbeat names an id that this cluster never had. That is evidence if the id is a
+  UUID, as the registry and the library make them, or if nothing has registered here
+  yet. Other ids may be the mistakes of clients that have registered here.
+
+Eureka's renewals are no evidence: its clients may begin with one, and register after
+the 404. `client_troubles` keeps the evidence, and judges that of all replicas.
+"""
+
+import re
+
+from registry.diagnosis.client_troubles import (
+    CLUSTER_REPLACED,
+    HEARTBEAT,
+    WATCHER,
+    ClientTrouble,
+    ClientTroubles,
+)
+from registry.diagnosis.refusals import cut
+from registry.names.addresses import canonical_host
+from registry.replication.context import ReplicaContext
+from registry.replication.readiness import is_new_cluster
+
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+class NewCluster:
+    """Notes the clients that know another cluster, while this one is new."""
+
+    def __init__(self, context: ReplicaContext, troubles: ClientTroubles) -> None:
+        self._context = context
+        self._troubles = troubles
+
+    def note_watcher(self, client: str | None) -> None:
+        """A client wants to continue from a state that this cluster never had."""
+        if is_new_cluster(self._context.view()):
+            self._note(client, WATCHER)
+
+    def note_heartbeat(self, client: str | None, unknown_id: str) -> None:
+        """A client's heartbeat, or its report of a check, was refused for its id."""
+        if is_new_cluster(self._context.view()) and self._is_evidence(unknown_id):
+            self._note(client, HEARTBEAT, unknown_id)
+
+    def _is_evidence(self, unknown_id: str) -> bool:
+        catalog = self._context.catalog
+        if _UUID.fullmatch(unknown_id):
+            return not (catalog.registration(unknown_id) or catalog.gone(unknown_id))
+        return not (catalog.registrations or catalog.has_had_instances())
+
+    def _note(self, client: str | None, kind: str, unknown_id: str = "") -> None:
+        address = canonical_host(client or "")
+        trouble = ClientTrouble(CLUSTER_REPLACED, address, kind, unknown_id)
+        self._troubles.note(cut(trouble), self._context.clock.now_s())

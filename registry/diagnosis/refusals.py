@@ -1,0 +1,124 @@
+"""The last requests that this replica refused, or did not understand in full.
+
+They answer "why won't it register?" and "why does it have no tags?". They are in no log
+of the cluster, so each replica keeps its own, and `registry why` asks all of them.
+Clients can write anything into these entries, so each field has a maximum length.
+"""
+
+from collections import deque
+from collections.abc import Collection
+from itertools import islice
+from typing import TypeVar
+
+import msgspec
+
+from registry.diagnosis.client_troubles import ClientTroubles
+from registry.names.addresses import canonical_host
+from registry.wording.redaction import redact
+
+KEPT = 1_000
+MAX_TEXT_CHARS = 300
+# More than is kept, as half a secret may not be recognized.
+MAX_REDACTED_CHARS = 2_000
+
+_Entry = TypeVar("_Entry", bound=msgspec.Struct)
+
+
+class Sent(msgspec.Struct, frozen=True, gc=False, kw_only=True):
+    """Who sent a request, and what it was about as far as it could be parsed."""
+
+    # The client's address, or that of a proxy in between.
+    peer: str
+    # Method and route, such as ``POST /register``.
+    request: str
+    name: str = ""
+    service_id: str = ""
+    host: str = ""
+
+
+class Refusal(Sent, frozen=True, gc=False, kw_only=True):
+    """One write that was answered with an error."""
+
+    at_ms: int
+    code: str
+    detail: str
+
+
+class Warned(Sent, frozen=True, gc=False, kw_only=True):
+    """What was probably wrong with requests that were answered all the same.
+
+    The same client sends the same again and again, so this is kept once.
+    """
+
+    text: str
+
+
+class Refusals:
+    """Keeps the newest ``KEPT`` refusals, and as many warnings."""
+
+    def __init__(self) -> None:
+        self._kept: deque[Refusal] = deque(maxlen=KEPT)
+        # Each with the time when it was last seen, which puts it at the end.
+        self._warned: dict[Warned, int] = {}
+        self.troubles = ClientTroubles()
+
+    def __len__(self) -> int:
+        return len(self._kept)
+
+    def note(self, refusal: Refusal) -> None:
+        """Keep a refusal."""
+        self._kept.append(cut(refusal))
+
+    def has_just(self, peer: str, code: str) -> bool:
+        """Return whether the newest refusal has the same client and code."""
+        last = self._kept[-1] if self._kept else None
+        return last is not None and (last.peer, last.code) == (peer, code)
+
+    def latest(self, subject: str = "", limit: int = KEPT) -> list[Refusal]:
+        """Return refusals, the newest first. ``subject``: a name, id or host."""
+        host = canonical_host(subject)
+        of_subject = (
+            refusal
+            for refusal in reversed(self._kept)
+            if not subject
+            or subject in (refusal.name, refusal.service_id)
+            or canonical_host(refusal.host) == host
+        )
+        return list(islice(of_subject, limit))
+
+    def warn(self, warned: Warned, at_ms: int) -> bool:
+        """Keep a warning; return False if it was known already."""
+        short = cut(warned)
+        is_new = self._warned.pop(short, None) is None
+        self._warned[short] = at_ms
+        if len(self._warned) > KEPT:
+            del self._warned[next(iter(self._warned))]
+        return is_new
+
+    def warnings(
+        self, subjects: Collection[str], limit: int
+    ) -> list[tuple[Warned, int]]:
+        """Return warnings and their times, the newest first.
+
+        ``subjects`` are names, ids, hosts and addresses of clients.
+        """
+        hosts = {canonical_host(subject) for subject in subjects if subject}
+        of_subject = (
+            (warned, at_ms)
+            for warned, at_ms in reversed(self._warned.items())
+            if warned.name in subjects
+            or warned.service_id in subjects
+            or canonical_host(warned.host) in hosts
+            or warned.peer in subjects
+        )
+        return list(islice(of_subject, limit))
+
+
+def cut(entry: _Entry) -> _Entry:
+    """Cut all texts, and hide secrets: scripts send a token in the place of an id."""
+    texts = {
+        field: redact(value[:MAX_REDACTED_CHARS])[:MAX_TEXT_CHARS]
+        for field, value in msgspec.structs.asdict(entry).items()
+        if isinstance(value, str)
+    }
+    return msgspec.structs.replace(entry, **texts)

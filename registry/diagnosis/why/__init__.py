@@ -1,0 +1,1 @@
+"""One replica's answer to `registry why`."""

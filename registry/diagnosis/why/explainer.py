@@ -1,0 +1,511 @@
+"""Why something is, or is not, in the list: one replica's answer to `registry why`.
+
+``why_match`` finds what a query names. This file collects what the catalog, the refused
+writes and the cluster view know about that, and ``findings`` turns it into text.
+"""
+
+import heapq
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import chain, islice
+
+import msgspec
+
+from registry.catalog.causes.cause_kinds import LOSSES, kind_of
+from registry.catalog.commands import Key
+from registry.catalog.instances.tombstones import Gone
+from registry.catalog.records import key_of
+from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.barred_names import barred_findings
+from registry.diagnosis.client_troubles import ENDED_BY_OTHER, ClientTrouble
+from registry.diagnosis.failures import LOST_FOR_MS
+from registry.diagnosis.refusals import Refusal, Refusals, Sent, Warned
+from registry.diagnosis.why import why_links
+from registry.diagnosis.why.findings import Explanation, findings_of, gone_text, is_well
+from registry.diagnosis.why.why_match import (
+    Match,
+    Matcher,
+    instances_at,
+    place_of,
+    seen_of,
+)
+from registry.errors import NotPermitted
+from registry.fields import ANY_NAME
+from registry.health.plan import CheckSettings, Plan, plans_of
+from registry.machines.records import Machine, Sees, machine_named
+from registry.model import (
+    MARK,
+    Copy,
+    Drain,
+    Instance,
+    Registration,
+    ServiceId,
+    Status,
+    Transition,
+)
+from registry.names.addresses import canonical_host, host_port, split_host_port
+from registry.names.hidden_names import line_for, sees_all
+from registry.names.remote_names import datacenter_of, is_remote, link_name, plain_name
+from registry.replication.context import ReplicaContext
+from registry.selection.shares import held_back
+from registry.selection.steps import is_routed
+from registry.syncs.coordinator import has_problem, sync_findings
+
+MAX_INSTANCES = 50
+# Services at one address or host, to search their histories.
+MAX_NAMES = 50
+MAX_REFUSALS = 20
+MAX_WARNINGS = 10
+MAX_HISTORY = 10
+MAX_UNRESOLVED = 10
+MAX_MACHINES = 5
+MAX_OF_SYNCS = 5
+
+_WORDS = re.compile(r"[\w.~-]+")
+_ADDRESS = re.compile(r"[\d.]+|.*:\d+|.*::.*")
+_HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
+
+
+class Why:
+    def __init__(
+        self,
+        context: ReplicaContext,
+        refusals: Refusals,
+        settings: CheckSettings,
+        look_up_failure: Callable[[str], str] = lambda _host: "",
+        known_ids: Callable[[Registration], tuple[str, ...]] = lambda _: (),
+    ) -> None:
+        """``look_up_failure`` says why DNS and xDS have no address for a host.
+
+        ``known_ids`` returns a registration's ids besides ours, its client's first.
+        """
+        self._known_ids = known_ids
+        self._matcher = Matcher(context, known_ids)
+        self._look_up_failure = look_up_failure
+        self.catalog = context.catalog
+        self._lane = context.pacer.lane("why")
+        self._refusals = refusals
+        self._view = context.view
+        self._clock = context.clock
+        self._settings = settings
+
+    async def explain(
+        self,
+        query: str,
+        sees: Sees = sees_all,
+        *,
+        is_exact: bool = False,
+        may_set_policy: bool = False,
+    ) -> Explanation:
+        """Explain a service name, an id, ``host:port``, a host, a machine or a link.
+
+        ``sees(name)`` tells whether the client may know of a service. The answer is as
+        if there were no others. ``is_exact``: do not search the ids of clients.
+        """
+        twins: list[Finding] = []
+        if self.catalog.datacenters() and not self.catalog.counts(query)[0]:
+            twins = await why_links.twins_of(self.catalog, query, sees, self._lane)
+        match = await self._matcher.match(query, sees, is_exact=is_exact)
+        if twins and match.kind == "nothing":
+            match = Match("address" if place_of(query) else "host")
+        # Nothing below waits, so the whole answer is of one moment.
+        is_service = match.kind == "service"
+        names = (query,) if is_service else _names(match.registrations())
+        known = Explanation(query, match.kind, names, self._view(), match.nearest)
+        self._add_instances(known, match, sees)
+        self._add_routing(known, match, sees)
+        self._add_past(known, match, sees, may_set_policy=may_set_policy)
+        self._add_links(known, sees, twins)
+        self._add_origins(known, match, sees)
+        self._add_requests(known, match, sees)
+        known.findings = tuple(findings_of(known, self._settings))
+        return known
+
+    def _add_instances(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add the present instances, with their drains, machines and neighbours."""
+        known.total = len(match.found)
+        known.healthy = sum(each.status is Status.HEALTHY for each in match.found)
+        # Instances with problems come first, so that they are not cut off the answer.
+        listed = tuple(sorted(match.found, key=is_well)[:MAX_INSTANCES])
+        known.instances = listed
+        # Our drains, machines and services say nothing of a remote instance's address.
+        listed = _ours(listed)
+        known.drains = self._drains(listed)
+        known.in_maintenance = frozenset(self._in_maintenance(listed))
+        known.sharing = self._sharing(listed)
+        known.shared = self._shared(listed, sees)
+        known.shared_by_choice = frozenset(
+            address for address, _ in known.shared if self._is_by_choice(address, sees)
+        )
+        known.machines = self._machines(match.machines, listed, sees)
+        records = (record.shown for one in known.machines for record in one.records)
+        checked = (each.registration.service_id for each in (*listed, *records))
+        known.with_body = frozenset(
+            (i, check_id) for i in checked for check_id, _ in self.catalog.bodies(i)
+        )
+
+    def _add_routing(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add why calls go elsewhere than the statuses suggest."""
+        known.unrouted = tuple(filter(self._is_unrouted, known.instances))
+        known.held_back = dict(self._held_back(known.instances))
+        known.barred = barred_findings(self.catalog, _ours(match.found), sees)
+        known.panicking = tuple(filter(self._is_panic, known.names))
+        known.unresolved = tuple(islice(self._unresolved(match.found), MAX_UNRESOLVED))
+
+    def _add_past(
+        self, known: Explanation, match: Match, sees: Sees, *, may_set_policy: bool
+    ) -> None:
+        """Add the history, and the registrations that have ended."""
+        lines = self._lines(known.query, match.kind, known.names, match.registrations())
+        if match.is_former_service and match.kind != "service":
+            lines += self.catalog.history(known.query)
+            lines.sort(key=lambda line: line.position, reverse=True)
+        known.history = tuple(
+            line_for(line, sees, may_set_policy=may_set_policy)
+            for line in lines[:MAX_HISTORY]
+        )
+        ends = tuple(map(_end_of, match.left[:MAX_INSTANCES])) or self._gone(lines)
+        known.gone = tuple(line_for(end, sees) for end in ends)
+        known.revivable = {
+            end.service_id: holder
+            for end in ends
+            if (holder := self.catalog.holder(end.service_id))
+        }
+        if match.kind == "host" and match.found:
+            known.lost = self._lost(known.query, sees)
+
+    def _add_links(self, known: Explanation, sees: Sees, twins: list[Finding]) -> None:
+        """Add the links that matter, and why a service does or does not fail over."""
+        catalog, query = self.catalog, known.query
+        links = [datacenter_of(name) for name in known.names if is_remote(name)]
+        found: Iterable[Finding] = ()
+        if known.matched == "link":
+            links = [query.removeprefix(MARK)]
+            found = why_links.of_link(catalog, links[0])
+        elif known.matched == "service" or (
+            known.matched == "nothing" and _is_name(query) and sees(query)
+        ):
+            links = why_links.links_of(catalog, query)
+            found = why_links.of_service(catalog, query, sees)
+        known.links = tuple(d for d in catalog.datacenters() if d in links)
+        known.of_links = (*found, *twins)
+
+    def _add_origins(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add the service, client's id and sync of each registration in the answer."""
+        ids = (
+            *(each.registration.service_id for each in known.instances),
+            *chain(*known.sharing.values()),
+            *(end.service_id for end in known.gone),
+        )
+        known.client_ids = {i: own for i in ids if (own := self.client_id(i))}
+        if match.kind != "service":
+            known.service_names = self._services(ids, known.names, sees)
+        holders = filter(None, map(self.catalog.last_holder, ids))
+        copies = {r.service_id: r.copy for r in holders if r.copy and sees(r.name)}
+        is_missing = not match.found and match.kind != "link"
+        of_syncs = chain(
+            self._of_syncs(known, copies.values(), sees, is_missing=is_missing),
+            _listed_twice(match.found if copies else ()),
+        )
+        known.copies, known.of_syncs = copies, tuple(islice(of_syncs, MAX_OF_SYNCS))
+
+    def _add_requests(self, known: Explanation, match: Match, sees: Sees) -> None:
+        """Add the requests that this replica has refused or found odd."""
+        registrations = match.registrations()
+        ids = {each.service_id for each in registrations}
+
+        def may_show(sent: Sent) -> bool:
+            # Heartbeats have only an id. Without a name, "" stands for any service.
+            return sees(sent.name) or (not sent.name and sent.service_id in ids)
+
+        refusals = filter(may_show, self._refused(known.query))
+        known.refusals = tuple(r if sees("") else _without_rights(r) for r in refusals)
+        warnings = self._warned(known.query, registrations)
+        known.warnings = tuple(each for each in warnings if may_show(each[0]))
+        known.client_troubles = self._troubles(known.query, known.names, sees)
+
+    def plans(self, registration: Registration) -> list[Plan]:
+        """Return how each check of a registration is probed, with the defaults."""
+        return plans_of(registration, self._settings)
+
+    def client_id(self, service_id: str) -> str:
+        """Return the id that a registration's client knows; empty if it is ours."""
+        registration = self.catalog.last_holder(service_id)
+        ids = () if registration is None else self._known_ids(registration)
+        return ids[0] if ids else ""
+
+    async def page(
+        self,
+        name: str,
+        *,
+        after: str,
+        limit: int,
+        address: tuple[str, int] | None = None,
+        shared: bool = False,
+    ) -> tuple[list[ServiceId], int]:
+        """Return a page of a service's ids, sorted, and how many all pages have.
+
+        ``shared``: only at addresses that have several. Some may have ended meanwhile.
+        """
+        catalog = self.catalog
+        keys: Iterable[Key] = ()
+        if address is not None:
+            keys = catalog.keys_of(name, *address)
+        elif (view := catalog.service(name)) is not None:
+            keys = (key_of(each.registration) for each in view.instances)
+        ids: list[ServiceId] = []
+        total = 0
+        async for part in self._lane.slices(keys):
+            for key in part:
+                here = [i for slot in catalog.slots_at(key) for i in slot.ids]
+                if len(here) > 1 or not shared:
+                    total += len(here)
+                    ids += [service_id for service_id in here if service_id > after]
+            if len(ids) > 2 * limit:
+                ids = heapq.nsmallest(limit, ids)
+        return heapq.nsmallest(limit, ids), total
+
+    def _lost(self, host: str, sees: Sees) -> dict[str, Finding]:
+        """Find what a host has lost in the last hour, or what is still down."""
+        catalog, since_ms = self.catalog, self._clock.wall_ms() - LOST_FOR_MS
+        last: dict[Key, Gone] = {}
+        for gone in seen_of(catalog.gone_from(host), sees):
+            last.setdefault(key_of(gone.registration), gone)
+        lost: dict[str, Finding] = {}
+        for key, gone in last.items():
+            r = gone.registration
+            if r.is_machine or r.name in lost or catalog.slots_at(key):
+                continue
+            is_recent_loss = gone.at_ms > since_ms and kind_of(gone.cause) in LOSSES
+            if is_recent_loss or r.name in catalog.outages.down:
+                where = f"{r.name} at {host_port(r.host, r.port)}"
+                text = gone_text(line_for(_end_of(gone), sees), where, r.service_id)
+                lost[r.name] = Finding("gone", text)
+            if len(lost) == MAX_NAMES:
+                break
+        return lost
+
+    def _machines(
+        self, named: Sequence[Machine], instances: Iterable[Instance], sees: Sees
+    ) -> tuple[Machine, ...]:
+        """Add the machines that are in trouble under these instances."""
+        machines = {one.name.lower(): one for one in named if one.records}
+        for instance in instances:
+            for record in self.catalog.machine_records_over(instance.registration):
+                name = record.registration.machine[0]
+                is_new = name.lower() not in machines and len(machines) < MAX_MACHINES
+                if is_new and record.status is not Status.HEALTHY:
+                    machines[name.lower()] = machine_named(self.catalog, name, sees)
+        return tuple(machines.values())
+
+    def _of_syncs(
+        self, known: Explanation, copies: Collection[Copy], sees: Sees,
+        *, is_missing: bool,
+    ) -> Iterator[Finding]:  # fmt: skip
+        """Any sync may be the reason why something is missing."""
+        query, links = known.query, map(link_name, known.links)
+        names = dict.fromkeys((*links, *(copy.sync for copy in copies)))
+        records, now_ms = self.catalog.syncs.records, self._clock.wall_ms()
+        origins = tuple({copy.origin for copy in copies})
+        pods = (o.removeprefix("pod ") for o in origins if o.startswith("pod "))
+        origins += tuple({f"namespace {pod.partition('/')[0]}:" for pod in pods})
+
+        def concerns(problem: str) -> bool:
+            if known.matched == "link" or problem.startswith(origins):
+                return True
+            return plain_name(query) in _WORDS.findall(problem)
+
+        others = 0
+        for name in names | (dict.fromkeys(records) if is_missing and sees("") else {}):
+            if (record := records.get(name)) is None:
+                continue
+            if name in names or any(
+                query in one and concerns(one) for one in record.report.problems
+            ):
+                yield from sync_findings(
+                    self.catalog, name, now_ms, has_details=sees(""), concerns=concerns
+                )
+            elif not is_remote(name):
+                others += has_problem(record, now_ms)
+        if others:
+            text = f"if a sync should list it: {others} of {len(records)} have trouble"
+            yield Finding("sync_problems", text, "`registry sync list`")
+
+    def _unresolved(self, instances: Iterable[Instance]) -> Iterator[tuple[str, str]]:
+        for host in dict.fromkeys(each.registration.host for each in instances):
+            if reason := self._look_up_failure(host):
+                yield host, reason
+
+    def _is_unrouted(self, instance: Instance) -> bool:
+        registration = instance.registration
+        routes = self.catalog.policy_in_force(registration.name).routes
+        return instance.status is Status.HEALTHY and not is_routed(registration, routes)
+
+    def _held_back(self, shown: Sequence[Instance]) -> Iterator[tuple[str, list[str]]]:
+        healthy = [one.registration for one in shown if one.status is Status.HEALTHY]
+        for name in _names(healthy):
+            own, catalog = [r for r in healthy if r.name == name], self.catalog
+            if (view := catalog.service(name)) and (
+                versions := held_back(view, catalog.policy_in_force(name), own)
+            ):
+                yield name, versions
+
+    def _is_panic(self, name: str) -> bool:
+        view = self.catalog.service(name)
+        return view is not None and view.is_panic
+
+    def _services(
+        self, ids: Iterable[ServiceId], names: Iterable[str], sees: Sees
+    ) -> dict[ServiceId, str]:
+        """Return the service of each id; nothing if all have the same as ``names``."""
+        holders = filter(None, map(self.catalog.last_holder, ids))
+        found: dict[ServiceId, str] = {
+            r.service_id: r.name for r in holders if sees(r.name)
+        }
+        return found if len({*names, *found.values()}) > 1 else {}
+
+    def _is_by_choice(self, address: str, sees: Sees) -> bool:
+        place = place_of(address)
+        here = (
+            instances_at(self.catalog, self.catalog.keys_at(*place), sees)
+            if place
+            else []
+        )
+        return bool(here) and all(each.registration.shares_address for each in here)
+
+    def _lines(
+        self, query: str, matched: str, names: Iterable[str], claims: list[Registration]
+    ) -> list[Transition]:
+        """Return the history of the matching instances, newest first."""
+        lines = [t for name in names for t in self.catalog.history(name)]
+        if matched != "service":
+            ids = {claim.service_id for claim in claims} | {query}
+            places = {_at(claim.host, claim.port) for claim in claims}
+            if (place := place_of(query)) is not None:
+                places.add(place)
+            lines = [
+                t for t in lines if t.service_id in ids or _at(t.host, t.port) in places
+            ]
+        return sorted(lines, key=lambda t: t.position, reverse=True)
+
+    def _refused(self, query: str) -> tuple[Refusal, ...]:
+        place = split_host_port(query)
+        for subject in (query, place[0] if place else ""):
+            if subject and (latest := self._refusals.latest(subject, MAX_REFUSALS)):
+                return tuple(latest)
+        return ()
+
+    def _warned(
+        self, query: str, claims: Iterable[Registration]
+    ) -> tuple[tuple[Warned, int], ...]:
+        """Return what clients sent wrong about a query, or about its instances."""
+        place = split_host_port(query)
+        subjects = {query, place[0]} if place else {query}
+        for claim in claims:
+            subjects |= {claim.name, claim.service_id}
+        return tuple(self._refusals.warnings(subjects, MAX_WARNINGS))
+
+    def _troubles(
+        self, query: str, names: Sequence[str], sees: Sees
+    ) -> tuple[ClientTrouble, ...]:
+        """Return the troubles of a client or of services, in both directions."""
+        seen = [
+            one
+            for one in self._refusals.troubles.recent(self._clock.now_s())
+            if sees(one.subject if one.code == ENDED_BY_OTHER else "")
+        ]
+        own = {
+            one
+            for one in seen
+            if query in (one.client, one.owner)
+            or (one.code == ENDED_BY_OTHER and one.subject in names)
+        }
+        pairs = {(one.owner, one.client) for one in own}
+        return tuple(t for t in seen if t in own or (t.client, t.owner) in pairs)
+
+    def _gone(self, newest_first: list[Transition]) -> tuple[Transition, ...]:
+        last: dict[tuple[str, str, int], Transition] = {}
+        for line in newest_first:
+            last.setdefault((line.service_id, line.host, line.port), line)
+        gone = [t for t in last.values() if not t.after]
+        still = self.catalog.instance
+        return tuple([t for t in gone if still(t.service_id) is None][:MAX_INSTANCES])
+
+    def _drains(
+        self, instances: tuple[Instance, ...]
+    ) -> tuple[tuple[ServiceId, Drain], ...]:
+        found = []
+        for registration in (i.registration for i in instances):
+            drain = self.catalog.drain(key_of(registration))
+            drain = drain or self.catalog.maintenance(registration.service_id)
+            if drain is not None:
+                found.append((registration.service_id, drain))
+        return tuple(found)
+
+    def _in_maintenance(self, instances: tuple[Instance, ...]) -> Iterator[ServiceId]:
+        for r in (i.registration for i in instances):
+            is_drained = self.catalog.drain(key_of(r)) is not None
+            if not is_drained and self.catalog.maintenance(r.service_id):
+                yield r.service_id
+
+    def _sharing(
+        self, instances: tuple[Instance, ...]
+    ) -> dict[ServiceId, tuple[ServiceId, ...]]:
+        shared = (i.registration for i in instances if i.registrations > 1)
+        return {r.service_id: self.catalog.slot_of(r).ids for r in shared}
+
+    def _shared(
+        self, instances: tuple[Instance, ...], sees: Sees
+    ) -> tuple[tuple[str, tuple[str, ...]], ...]:
+        places = dict.fromkeys(
+            (i.registration.host, i.registration.port) for i in instances
+        )
+        used = (
+            (host_port(h, p), tuple(filter(sees, self.catalog.services_at(h, p))))
+            for h, p in places
+            if p  # Services without a port share only their host.
+        )
+        return tuple((address, names) for address, names in used if len(names) > 1)
+
+
+def _is_name(query: str) -> bool:
+    return ANY_NAME.fullmatch(query) is not None and not _ADDRESS.fullmatch(query)
+
+
+def _ours(instances: Iterable[Instance]) -> tuple[Instance, ...]:
+    return tuple(one for one in instances if not one.registration.datacenter)
+
+
+def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
+    """Find pods and containers that have also registered under their host names."""
+    all_of = [each.registration for each in instances]
+    own = {(r.name, r.host.partition(".")[0], r.port): r for r in all_of if not r.copy}
+    for r in all_of if own else ():
+        named = _HOST_IN_ORIGIN.match(r.copy.origin) if r.copy else None
+        if named and (twin := own.get((r.name, named[1], r.port))):
+            text = (
+                f"{named[0]} is listed twice: as {twin.host}, and by a sync as {r.host}"
+            )
+            yield finding("listed_twice", text)
+
+
+def _without_rights(refusal: Refusal) -> Refusal:
+    """Hide which other services the sender's token permits."""
+    if refusal.code != NotPermitted.code:
+        return refusal
+    return msgspec.structs.replace(refusal, detail=NotPermitted.title)
+
+
+def _names(claims: Iterable[Registration]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(claim.name for claim in claims))[:MAX_NAMES]
+
+
+def _end_of(gone: Gone) -> Transition:
+    """Return the end of a registration, which the history may no longer hold."""
+    r, before = gone.registration, gone.status.value
+    place = (r.service_id, r.host, r.port)
+    return Transition(gone.position, gone.at_ms, *place, before, "", gone.cause)
+
+
+def _at(host: str, port: int) -> tuple[str, int]:
+    return canonical_host(host), port

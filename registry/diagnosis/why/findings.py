@@ -1,0 +1,515 @@
+"""One replica's answer to `registry why`: what is wrong, and what to try."""
+
+import shlex
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from urllib.parse import urlsplit
+
+import msgspec
+
+from registry.catalog.causes import cause_kinds, cause_texts
+from registry.catalog.causes.cause_kinds import (
+    BY_SOURCE,
+    EXPIRIES,
+    CauseKind,
+    kind_of,
+    mentions_check,
+)
+from registry.catalog.causes.cause_wording import cause_text
+from registry.catalog.instances.named_checks import (
+    awaits_probe,
+    awaits_report,
+    is_overdue,
+)
+from registry.diagnosis.advice import (
+    ADVICE,
+    COMPLAINTS,
+    CORRECT_THE_REQUEST,
+    Finding,
+    finding,
+)
+from registry.diagnosis.client_troubles import ClientTrouble, findings_about
+from registry.diagnosis.refusals import Refusal, Warned
+from registry.diagnosis.replica_rules import LAGGING
+from registry.health.plan import CheckSettings, lacks_secret, plan_of, plans_of
+from registry.health.probes.causes import ProbeFailure, failure_in
+from registry.machines.records import Machine
+from registry.model import (
+    BreakerState,
+    CheckResult,
+    CheckState,
+    Copy,
+    Drain,
+    Instance,
+    NamedCheck,
+    Registration,
+    ServiceId,
+    Status,
+    Transition,
+)
+from registry.names.addresses import host_port, is_loopback
+from registry.names.remote_names import datacenter_of, is_remote, plain_name
+from registry.ports import ClusterView, ProbeTarget
+from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
+from registry.wording.enumerations import listed
+from registry.wording.redaction import redact_url
+
+# The code of the advice for an instance, by the kind of its cause.
+_ADVICE_BY_KIND = {
+    **dict.fromkeys(BY_SOURCE, "unhealthy_at_source"),
+    CauseKind.REPORTED_UNHEALTHY: "reported_unhealthy",
+    CauseKind.PARTLY_REACHABLE: "partly_reachable",
+    CauseKind.FLAPPING: "flapping",
+    CauseKind.PORT_CLOSED: "port_closed",
+    CauseKind.LEASE_EXPIRED: "lease_expired",
+}
+# The same for a probe that fails. Other failures get "check_failed".
+_ADVICE_BY_FAILURE = {
+    ProbeFailure.DENIED: "check_denied",
+    ProbeFailure.AT_LOOPBACK: "check_at_loopback",
+    ProbeFailure.AFTER_REDIRECT: "check_redirected",
+    ProbeFailure.REFUSED: "check_refused",
+    ProbeFailure.UNREACHABLE: "check_unreachable",
+    ProbeFailure.TIMED_OUT: "check_timed_out",
+    ProbeFailure.CERTIFICATE: "check_certificate",
+    ProbeFailure.UNKNOWN_HOST: "check_unknown_host",
+}
+# A named check has settings for TLS, which its advice names.
+_ADVICE_FOR_NAMED_CHECK = _ADVICE_BY_FAILURE | {
+    ProbeFailure.CERTIFICATE: "check_tls",
+    ProbeFailure.HANDSHAKE: "check_tls",
+}
+
+# What a breaker means for its instance; "since" and the time follow.
+BREAKERS = {
+    BreakerState.OPEN: "is cut off",
+    BreakerState.HALF_OPEN: "gets only trial calls",
+    BreakerState.FORCED_OPEN: "is cut off by an operator",
+    BreakerState.DISABLED: "has its breaker switched off by an operator",
+    BreakerState.MONITOR: "would be cut off (its policy only monitors)",
+}
+
+MAX_GONE = 10
+MAX_UNROUTED = 5
+# How many of the services at one address are named.
+MAX_SHARING = 8
+
+
+class Explanation(msgspec.Struct):
+    """Everything that one replica knows about one query. ``Why`` fills it in."""
+
+    query: str
+    # ``service``, ``registration``, ``address``, ``host``, ``link`` or ``nothing``.
+    matched: str
+    # Names of the services that match, up to a bound.
+    names: tuple[str, ...]
+    view: ClusterView
+    nearest: tuple[str, ...]
+    total: int = 0
+    healthy: int = 0
+    instances: tuple[Instance, ...] = ()
+    drains: tuple[tuple[ServiceId, Drain], ...] = ()
+    # All registrations of each instance that has several, by the id that it shows.
+    sharing: Mapping[ServiceId, tuple[ServiceId, ...]] = {}
+    # The last transition of each instance that is gone, newest first.
+    gone: tuple[Transition, ...] = ()
+    history: tuple[Transition, ...] = ()
+    # Addresses that several services use, with the names of the services.
+    shared: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    refusals: tuple[Refusal, ...] = ()
+    findings: tuple[Finding, ...] = ()
+    # Services that list instances that are cut off, because no others are left.
+    panicking: tuple[str, ...] = ()
+    # Each warning with the time when it was last seen, newest first.
+    warnings: tuple[tuple[Warned, int], ...] = ()
+    # Instances that are draining only because of their maintenance.
+    in_maintenance: frozenset[ServiceId] = frozenset()
+    # Hosts that this replica has failed to resolve for DNS or xDS, and why.
+    unresolved: tuple[tuple[str, str], ...] = ()
+    # The id that a registration's client knows, where it differs from ours.
+    client_ids: Mapping[ServiceId, str] = {}
+    # The machines that the query names, and those in trouble under its instances.
+    machines: tuple[Machine, ...] = ()
+    # The registrations and checks of which the body of an answer is kept.
+    with_body: frozenset[tuple[ServiceId, str]] = frozenset()
+    # The registrations in ``gone`` that a heartbeat brings back.
+    revivable: Mapping[ServiceId, Registration] = {}
+    # The addresses in ``shared`` at which every instance has chosen to share.
+    shared_by_choice: frozenset[str] = frozenset()
+    # The service of each registration, if the answer is about several services.
+    service_names: Mapping[ServiceId, str] = {}
+    # What the clients of these services, or the client at this host, have done lately.
+    client_troubles: tuple[ClientTrouble, ...] = ()
+    # The marks of those present and ended registrations that are copies.
+    copies: Mapping[ServiceId, Copy] = {}
+    # What is wrong with their syncs.
+    of_syncs: tuple[Finding, ...] = ()
+    # The last loss of each service on a host that still has other instances.
+    lost: Mapping[str, Finding] = {}
+    # The healthy ones among ``instances`` that their policy gives no calls.
+    unrouted: tuple[Instance, ...] = ()
+    # By service: the versions of ``instances`` that get no calls on purpose.
+    held_back: Mapping[str, list[str]] = {}
+    # The names that do not reach instances, as another token's service had them first.
+    barred: tuple[Finding, ...] = ()
+    # The datacenters whose links matter to the answer, and what is known through them.
+    links: tuple[str, ...] = ()
+    of_links: tuple[Finding, ...] = ()
+
+
+def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
+    """Yield the findings, those that concern the whole answer first."""
+    yield from _of_replica(known.view)
+    yield from known.of_links
+    if known.matched == "nothing":
+        meant = f"did you mean {', '.join(known.nearest)}?" if known.nearest else ""
+        text = f"nothing is known as {known.query}" + " here" * bool(known.links)
+        yield Finding("unknown", text, meant or ADVICE["unknown"])
+    elif not (known.total or known.machines or _is_only_remote(known)):
+        advice = ADVICE["no_copy_left" if known.copies else "none_left"]
+        text = f"{known.query}: no instance is registered now"
+        yield Finding("none_left", text, advice)
+    elif known.total and not known.healthy:
+        yield Finding("none_healthy", f"{known.healthy} of {known.total} healthy")
+    yield from findings_about(known.client_troubles)
+    yield from known.of_syncs
+    for name in known.panicking:
+        text = f"{name}: all healthy instances are cut off, so they are listed anyway"
+        yield finding("panic", text)
+    yield from _unrouted(known.unrouted)
+    for name, versions in known.held_back.items():
+        some = listed([version or "(none)" for version in versions], MAX_UNROUTED)
+        text = f"{name}: its policy gives version {some} a share of 0 %, so no calls"
+        yield Finding("held_back", f"{text} go there")
+    yield from known.barred
+    for machine in known.machines:
+        yield from _of_machine(machine, known, settings)
+    for instance in filter(_is_unwell, known.instances):
+        yield from _of_instance(instance, known, settings)
+    for r in (instance.registration for instance in known.instances):
+        if any(map(lacks_secret, filter(None, (r.probed, *r.checks)))):
+            text = f"{_where(r, known)}: a check has (hidden) in place of its secret"
+            yield finding("check_lacks_secret", f"{text}, so it only tries the port")
+    # The instances at one address share their breaker.
+    yield from dict.fromkeys(f for i in known.instances for f in _of_breaker(i, known))
+    for host, reason in known.unresolved:
+        text = f"{host} has no address ({reason}), so DNS and xDS leave it out"
+        yield finding("unresolved", text)
+    yield from (_gone(end, known) for end in known.gone[:MAX_GONE])
+    for address, names in known.shared:
+        text = (
+            f"{address} is used by {len(names)} services: {listed(names, MAX_SHARING)}"
+        )
+        if address in known.shared_by_choice:
+            yield Finding("shared_address", f"{text}; they share it by choice")
+        else:
+            yield finding("shared_address", text)
+    if known.refusals:
+        yield _refused(known.refusals)
+    for warned, at_ms in known.warnings:
+        source = f"{warned.request} from {warned.peer} at {time_of(at_ms)}"
+        # The text itself says what to do.
+        yield Finding("warned", f"{source}: {warned.text}", "")
+
+
+def _is_only_remote(known: Explanation) -> bool:
+    """True if the query names a link, or something that only other datacenters have."""
+    return is_remote(known.query) or (bool(known.of_links) and not known.names)
+
+
+def _unrouted(instances: tuple[Instance, ...]) -> Iterator[Finding]:
+    addresses: dict[str, list[str]] = {}
+    for one in (instance.registration for instance in instances):
+        addresses.setdefault(one.name, []).append(host_port(one.host, one.port))
+    for name, own in addresses.items():
+        text = f"{name}: no route of its policy leads to {listed(own, MAX_UNROUTED)}"
+        yield finding("unrouted", text, name=shlex.quote(name))
+
+
+def _of_replica(view: ClusterView) -> Iterator[Finding]:
+    if not view.caught_up:
+        text = "this replica has not caught up, so its answer may be old"
+        yield finding("not_caught_up", text)
+    if is_leader_silent(view):
+        text = "this replica hears no leader, so its answer may be old"
+        yield finding("leader_silent", text)
+    elif LAGGING in view.degraded:
+        text = f"this replica is {lag_text(view)}, so its answer may be old"
+        yield finding(LAGGING, text)
+    if EVICTIONS_HELD in view.degraded:
+        yield finding(EVICTIONS_HELD, COMPLAINTS[EVICTIONS_HELD])
+
+
+def gone_text(end: Transition, where: str, ids: str) -> str:
+    """Say when and why a registration has ended."""
+    since = time_of(end.at_ms)
+    return f"{where} is gone since {since}: {end.cause} ({ids})"
+
+
+def _gone(end: Transition, known: Explanation) -> Finding:
+    kind = kind_of(end.cause)
+    code = "expired" if kind in EXPIRIES else "gone"
+    text = gone_text(end, _where(end, known), _ids(end.service_id, known))
+    if there := datacenter_of(end.service_id):
+        return Finding(code, f"{text}; it came from the datacenter {there}")
+    if (copy := known.copies.get(end.service_id)) is not None:
+        return Finding(code, f"{text}; it came from {copy.origin}")
+    if kind is CauseKind.REPLACED and end.service_id in known.revivable:
+        return Finding(code, text, _advice_on_replaced(known.revivable[end.service_id]))
+    if kind is CauseKind.FAILING_TOO_LONG:
+        return Finding(code, text, ADVICE["failed_too_long"])
+    return Finding(code, text, ADVICE.get(code, ""))
+
+
+def _advice_on_replaced(r: Registration) -> str:
+    """Return the advice in the words of the protocol that made the registration."""
+    way_back = "let it register again under its id"
+    if r.ttl_seconds:
+        way_back = "its next heartbeat brings it back"
+    opt_out = "`exclusive: false`"
+    if r.protocol == "eureka":
+        opt_out = 'the metadata `registry.exclusive: "false"`'
+    elif r.protocol == "consul":
+        opt_out = '`"Meta": {"registry-exclusive": "false"}`'
+        if any(check.is_reported and check.ttl_seconds for check in r.checks):
+            way_back = "the next report of its TTL check brings it back"
+    return ADVICE["replaced"].format(way_back=way_back, opt_out=opt_out)
+
+
+def _where(one: Registration | Transition, known: Explanation) -> str:
+    address, name = (
+        host_port(one.host, one.port),
+        known.service_names.get(one.service_id),
+    )
+    return f"{name} at {address}" if name else address
+
+
+def _ids(service_id: ServiceId, known: Explanation) -> str:
+    client_id = known.client_ids.get(service_id)
+    return f"{service_id}, client's id {client_id}" if client_id else service_id
+
+
+def _of_machine(
+    machine: Machine, known: Explanation, settings: CheckSettings
+) -> Iterator[Finding]:
+    name = shlex.quote(machine.name)
+    for record in machine.records:
+        r, maintenance = record.shown.registration, record.maintenance
+        if maintenance is not None:
+            since = time_of(maintenance.at_ms)
+            text = f"machine {machine.name} is in maintenance since {since}"
+            text = ": ".join(filter(None, (text, maintenance.reason)))
+            yield finding("machine_draining", text, machine=name)
+        for check, result in _checks_not_passing(record.shown):
+            state = result.state.value
+            text = f"machine {machine.name}: {_check_text(check, result)}"
+            advice = ADVICE["machine_check"].format(machine=name)
+            if result.state is CheckState.WARNING or not check.is_reported:
+                advice = _advice_on_check(r, check, result, known, settings)
+            yield Finding(f"machine_check_{state}", text, advice)
+
+
+def _refused(refusals: tuple[Refusal, ...]) -> Finding:
+    newest = refusals[0]
+    text = (
+        f"requests refused here: {len(refusals)}, the last at {time_of(newest.at_ms)}:"
+        f" {newest.request} from {newest.peer}: {newest.detail}"
+    )
+    advice = ADVICE.get(newest.code, CORRECT_THE_REQUEST)
+    return Finding("refused", text, f"{advice} ({newest.code})")
+
+
+def _of_instance(
+    instance: Instance, known: Explanation, settings: CheckSettings
+) -> Iterator[Finding]:
+    """Yield a finding about the status, then one for each other check in trouble."""
+    r, status = instance.registration, instance.status
+    address = _where(r, known)
+    if r.is_separate or r.service_id in known.client_ids or status is Status.HEALTHY:
+        address += f" ({_ids(r.service_id, known)})"
+    # ``since_ms`` is 0 if an older version wrote the status without a time.
+    since = f" since {time_of(instance.since_ms)}" if instance.since_ms else ""
+    text = f"{address} is {status.value}{since}: {instance.cause}"
+    not_passing = _checks_not_passing(instance)
+    blamed = next((pair for pair in not_passing if _is_cause(instance, *pair)), None)
+    machine = next((each for each in known.machines if each.holds(instance)), None)
+    if r.datacenter:
+        advice = ADVICE["remote_instance"].format(id=plain_name(r.service_id))
+    elif machine is not None:
+        name = shlex.quote(machine.name)
+        advice = ADVICE[f"machine_{status.value}"].format(machine=name)
+    elif blamed is not None:
+        not_passing.remove(blamed)
+        if not mentions_check(instance.cause, blamed[0].id, with_output=False):
+            text += f"; the check is {blamed[0].id}"
+        advice = _advice_on_check(r, *blamed, known, settings)
+    elif r.service_id in known.in_maintenance:
+        advice = ADVICE["maintenance"].format(id=r.service_id)
+    elif status in (Status.DRAINING, Status.STARTING):
+        advice = ADVICE[status.value].format(id=r.service_id)
+    else:
+        advice = _advice_on_cause(instance, known, settings)
+    if r.datacenter:
+        text += f"; it comes from the datacenter {r.datacenter}"
+    elif r.copy is not None:
+        text += f"; it comes from {r.copy.origin}, by the sync {r.copy.sync}"
+    yield Finding(status.value, text, advice)
+    for check, result in not_passing:
+        state = result.state.value
+        text = f"{address}: {_check_text(check, result)}"
+        advice = _advice_on_check(r, check, result, known, settings)
+        yield Finding(f"check_{state}", text, advice)
+
+
+def _check_text(check: NamedCheck, result: CheckResult) -> str:
+    if result.state is not CheckState.FAILING:
+        return cause_texts.of_check(result.state.value, result)
+    is_new = check.is_reported and awaits_report(result)
+    beginning = cause_texts.WAITING if is_new else cause_texts.CHECK_FAILED
+    return cause_text(cause_texts.of_check(beginning, result))
+
+
+def _checks_not_passing(instance: Instance) -> list[tuple[NamedCheck, CheckResult]]:
+    pairs = zip(instance.registration.checks, instance.results, strict=True)
+    return [
+        (check, result)
+        for check, result in pairs
+        if result.state is not CheckState.PASSING
+        and (check.is_reported or not awaits_probe(result))
+    ]
+
+
+def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> bool:
+    """True if the instance's cause is about this check."""
+    if check.is_reported or result.state is CheckState.WARNING:
+        return cause_kinds.quotes_result(instance.cause, result)
+    # The monitor wrote this cause, and names the check only if it probes several.
+    plans = plans_of(instance.registration, CheckSettings())
+    if kind_of(instance.cause) is not CauseKind.CHECK_FAILED:
+        return False
+    return len(plans) == 1 or mentions_check(instance.cause, check.id, with_output=True)
+
+
+def _advice_on_check(
+    r: Registration,
+    check: NamedCheck,
+    result: CheckResult,
+    known: Explanation,
+    settings: CheckSettings,
+) -> str:
+    if result.state is CheckState.WARNING:
+        return ADVICE["check_warning"]
+    if check.is_reported and awaits_report(result):
+        return ADVICE["first_report_missing"]
+    if check.is_reported and not check.ttl_seconds:
+        return ADVICE["last_word"]
+    if check.is_reported:
+        code = "report_missing" if is_overdue(check, result) else "reported_failing"
+        return ADVICE[code].format(ttl_s=check.ttl_seconds)
+    failure = failure_in(result.output)
+    code = _ADVICE_FOR_NAMED_CHECK.get(failure, "check_failed")
+    target = next((p.target for p in plans_of(r, settings) if p.check is check), None)
+    advice = _filled(code, r, target, settings)
+    return _about_body(advice, failure, (r.service_id, check.id), known)
+
+
+def _about_body(
+    advice: str, failure: ProbeFailure, check: tuple[ServiceId, str], known: Explanation
+) -> str:
+    """Add why no body may be kept, if a check failed by the status of its answer."""
+    if check in known.with_body or failure is not ProbeFailure.STATUS:
+        return advice
+    return f"{advice} {ADVICE['no_body']}"
+
+
+def _of_breaker(instance: Instance, known: Explanation) -> Iterator[Finding]:
+    breaker, r = instance.breaker, instance.registration
+    if breaker is not None and breaker.state in BREAKERS:
+        since = f"since {time_of(breaker.since_ms)}: {breaker.cause}"
+        code = f"breaker_{breaker.state.value}"
+        text = f"{_where(r, known)} {BREAKERS[breaker.state]} {since}"
+        yield finding(code, text)
+
+
+def _advice_on_cause(
+    instance: Instance, known: Explanation, settings: CheckSettings
+) -> str:
+    r = instance.registration
+    kind, failure = kind_of(instance.cause), ProbeFailure.OTHER
+    code = _ADVICE_BY_KIND.get(kind)
+    if kind is CauseKind.CHECK_FAILED:
+        failure = failure_in(cause_kinds.output_in(instance.cause))
+        code = _ADVICE_BY_FAILURE.get(failure, "check_failed")
+    elif cause_kinds.expired_with_check(instance.cause):
+        code = "checked_lease_expired"
+    if code is None:
+        return ""
+    plan = plan_of(r, settings)
+    if plan is not None and plan.is_lenient and code.startswith("check"):
+        return _advice_on_lenient(r, plan.target)
+    advice = _filled(code, r, plan.target if plan else None, settings)
+    if plan is None:
+        return advice
+    return _about_body(advice, failure, (r.service_id, plan.check_id), known)
+
+
+def _advice_on_lenient(r: Registration, own: ProbeTarget) -> str:
+    probes = (
+        f"{one.kind} {redact_url(one.path) or 'connect'}"
+        f" at {host_port(one.host, one.port)}"
+        for one in (own.alternative, own)
+        if one is not None
+    )
+    return ADVICE["lenient_check"].format(id=r.service_id, probes=", or ".join(probes))
+
+
+def _filled(
+    code: str, r: Registration, target: ProbeTarget | None, settings: CheckSettings
+) -> str:
+    """Return the advice with this code, about one probe of a registration."""
+    host, port = (target.host, target.port) if target else (r.host, r.port)
+    address = host_port(host, port)
+    return ADVICE[code].format(
+        id=r.service_id,
+        host=host,
+        address=address,
+        beyond_loopback="" if is_loopback(host) else ", not only on 127.0.0.1",
+        beat_s=r.ttl_seconds / 3,
+        timeout_s=target.timeout_s if target else settings.timeout_s,
+        path=_path(target, address) if target and target.path else address,
+        expected=_expected(target),
+    )
+
+
+def _path(target: ProbeTarget, address: str) -> str:
+    if target.check is None or target.kind != "http":
+        return redact_url(target.path)
+    # Leave out the URL's user and query, which may hold secrets.
+    return address + urlsplit(target.path).path
+
+
+def _expected(target: ProbeTarget | None) -> str:
+    if target is not None and target.kind == "grpc":
+        return "SERVING (grpc.health.v1)"
+    return str((target and target.expected_status) or "with success (2xx)")
+
+
+def time_of(at_ms: int) -> str:
+    """Return a wall time as findings show it."""
+    return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def is_well(instance: Instance) -> bool:
+    """Return whether there is no finding about an instance."""
+    breaker = instance.breaker
+    is_closed = breaker is None or breaker.state not in BREAKERS
+    return is_closed and not _is_unwell(instance)
+
+
+def _is_unwell(instance: Instance) -> bool:
+    # A healthy instance is worth a finding, too, if some replicas cannot reach it, or
+    # if a check warns.
+    return instance.status is not Status.HEALTHY or kind_of(instance.cause) in (
+        CauseKind.PARTLY_REACHABLE,
+        CauseKind.CHECK_WARNING,
+    )

@@ -1,0 +1,154 @@
+"""What `registry why` says of other datacenters: links, failovers, and remote twins.
+
+A remote instance is in an answer only under its own name or id, or as a stand-in. An
+equal address or id elsewhere is only a finding, as commands act on the instances.
+"""
+
+import shlex
+from collections.abc import Iterable, Iterator
+from itertools import islice
+
+from msgspec import Struct
+
+from registry.budgets.pacer import Lane
+from registry.catalog.instances.machines import matches
+from registry.catalog.views import Catalog
+from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.barred_names import stand_in_findings
+from registry.diagnosis.why.findings import time_of
+from registry.diagnosis.why.why_match import place_of
+from registry.machines.records import Sees
+from registry.model import Registration
+from registry.names.addresses import canonical_host, host_port
+from registry.names.remote_names import (
+    datacenter_of,
+    link_name,
+    plain_name,
+    remote_name,
+)
+from registry.syncs.coordinator import SyncState, age_s, state_of
+from registry.wording.enumerations import listed
+
+# How many links, remote twins, services and patterns one answer names.
+MAX_NAMED = 5
+
+
+class LinkState(Struct):
+    """A link to another datacenter. Its copies were current `age_seconds` ago."""
+
+    datacenter: str
+    state: SyncState
+    age_seconds: int
+
+
+def link_states(catalog: Catalog, links: Iterable[str], now_ms: int) -> list[LinkState]:
+    """Describe the links to these datacenters."""
+    records = ((there, catalog.syncs.records[link_name(there)]) for there in links)
+    return [
+        LinkState(there, state_of(record, now_ms), round(age_s(record, now_ms)))
+        for there, record in records
+    ]
+
+
+def links_of(catalog: Catalog, name: str) -> list[str]:
+    """Return the datacenters that matter to a service; first those that have it."""
+    linked = catalog.datacenters()
+    if there := datacenter_of(name):
+        return [there] if there in linked else []
+    failover = catalog.failover(name)
+    used = [failover.datacenter] if failover else []
+    having = [d for d in linked if catalog.service_record(remote_name(name, d))]
+    allowed = [there for there in linked if _may_fail_over(catalog, name, there)]
+    found = dict.fromkeys((*used, *having, *allowed))
+    return [there for there in found if there in linked][:MAX_NAMED]
+
+
+def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
+    """Say that a service is failed over, or why it is not although it lists nothing."""
+    own = catalog.service_record(name)
+    if there := datacenter_of(name):
+        if not catalog.has_link(there):
+            yield finding("not_linked", f"there is no link to the datacenter {there}")
+        elif own is None:
+            yield _not_copied(catalog, f"{name} has no instance", there)
+    elif (failover := catalog.failover(name)) is not None:
+        since = time_of(failover.since_ms)
+        text = f"{name} is failed over to {failover.datacenter} since {since}"
+        yield Finding("failed_over", f"{text}: it lists no instance of its own")
+        yield from stand_in_findings(catalog, name, sees)
+    elif own is None or not own.lists_any:
+        for there in links_of(catalog, name):
+            yield _not_failed_over(catalog, name, there, sees)
+
+
+def _not_failed_over(catalog: Catalog, name: str, there: str, sees: Sees) -> Finding:
+    remote = remote_name(name, there)
+    start = f"{name} does not fail over to {there}"
+    names = {"service": shlex.quote(name), "remote": shlex.quote(remote)}
+    if (source := catalog.service_record(remote)) is None:
+        return _not_copied(catalog, start, there)
+    if not _may_fail_over(catalog, name, there):
+        has = f"{remote} has {source.healthy} of {len(source.shown)} instances healthy"
+        text = f"{start}: {has}, but the link has no failover for it"
+        return finding("no_failover", text, **names)
+    if not source.healthy:
+        text = f"{start}: none of the instances of {remote} is healthy"
+        return finding("none_healthy_there", text, **names)
+    for other in catalog.claims.spellings_of(name):
+        if (rival := catalog.service_record(other)) is not None and rival.lists_any:
+            shown = other if sees(other) else "a service"
+            text = f"{start}: {shown} lists instances here under the same name"
+            return Finding("listed_in_other_case", f"{text}, in another letter case")
+    text = f"{start}: each healthy instance there has the address of one of its own"
+    return finding("addresses_overlap", text)
+
+
+def _not_copied(catalog: Catalog, start: str, there: str) -> Finding:
+    if not catalog.syncs.records[link_name(there)].term:
+        return Finding("not_copied", f"{start}: the link has expired")
+    return finding("not_copied", f"{start}: the link has no copy of it")
+
+
+def _may_fail_over(catalog: Catalog, name: str, there: str) -> bool:
+    patterns = catalog.syncs.records[link_name(there)].report.failover
+    return bool(patterns) and matches(patterns, name)
+
+
+def of_link(catalog: Catalog, there: str) -> Iterator[Finding]:
+    """Say what a link keeps. It is for clients that may discover all services."""
+    syncs, link = catalog.syncs, link_name(there)
+    report = syncs.records[link].report
+    text = f"copies of the link to {there}: {len(syncs.copies_of(link))}"
+    text += f", of services: {len(syncs.services.get(link, ()))}"
+    yield Finding("link_copies", text, f"`registry services --datacenter {there}`")
+    if not report.failover:
+        yield Finding("link_failover", "it has no failover")
+        return
+    text = f"it has a failover for {listed(report.failover, MAX_NAMED)}"
+    yield Finding("link_failover", f"{text}, with the order {report.order}")
+    each = filter(None, map(catalog.failover, catalog.failed_over()))
+    if names := sorted(one.empty.name for one in each if one.datacenter == there):
+        text = f"failed over to {there}: {listed(names, MAX_NAMED)}"
+        yield Finding("link_in_use", text)
+
+
+async def twins_of(
+    catalog: Catalog, query: str, sees: Sees, lane: Lane
+) -> list[Finding]:
+    """Find the remote instances that have this id, address or host at their source."""
+    ids = (remote_name(query, there) for there in catalog.datacenters())
+    found = [r for r in map(catalog.registration, ids) if r and sees(r.name)]
+    host, port = place_of(query) or (canonical_host(query), None)
+    async for keys in lane.slices(catalog.remote_keys()):
+        same = (k for k in keys if k[1] == host and port in (None, k[2]))
+        shown = (catalog.shown(k) for k in same if datacenter_of(k[0]) and sees(k[0]))
+        found += (one.registration for one in islice(shown, MAX_NAMED) if one)
+        if len(found) >= MAX_NAMED:
+            break
+    return list(map(_twin, found[:MAX_NAMED]))
+
+
+def _twin(r: Registration) -> Finding:
+    what = f"{plain_name(r.name)} at {host_port(r.host, r.port)}"
+    text = f"the datacenter {r.datacenter} has {what} ({r.service_id})"
+    return finding("remote_twin", text, id=shlex.quote(r.service_id))

@@ -1,0 +1,159 @@
+"""What the query of `registry why` names: a service, an id, an address or a host."""
+
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from registry.catalog.commands import Key
+from registry.catalog.instances.tombstones import Gone
+from registry.catalog.views import Catalog
+from registry.machines.records import Machine, Sees, machines_known_as
+from registry.model import (
+    MARK,
+    Instance,
+    Registration,
+    ServiceId,
+)
+from registry.names.addresses import canonical_host, split_host_port
+from registry.names.nearest import nearest_names
+from registry.names.remote_names import is_remote
+from registry.replication.context import ReplicaContext
+
+MAX_NEAREST = 5
+# The search for a client's id ends when it has found so many registrations.
+MAX_NAMESAKES = 10_000
+
+
+class Match(NamedTuple):
+    """What a query names."""
+
+    # See ``Explanation.matched``.
+    kind: str
+    found: Sequence[Instance] = ()
+    left: Sequence[Gone] = ()
+    machines: Sequence[Machine] = ()
+    # Similar names, if the query names nothing.
+    nearest: tuple[str, ...] = ()
+    # True if the query is also the name of a service that has only a history.
+    is_former_service: bool = False
+
+    def registrations(self) -> list[Registration]:
+        """Return the present registrations, then the ended ones."""
+        present = [each.registration for each in self.found]
+        return present + [each.registration for each in self.left]
+
+
+class Matcher:
+    def __init__(
+        self,
+        context: ReplicaContext,
+        known_ids: Callable[[Registration], tuple[str, ...]],
+    ) -> None:
+        self._catalog = context.catalog
+        self._lane = context.pacer.lane("why")
+        self._known_ids = known_ids
+
+    async def match(self, query: str, sees: Sees, *, is_exact: bool) -> Match:
+        """Return what a query names at the moment of the return.
+
+        Only the ids of clients and similar names are older, as they take a search.
+        """
+        match = self._match(query, sees)
+        is_former_service = match.kind == "service" and not match.found
+        if match.kind not in ("registration", "nothing") and not is_former_service:
+            return match
+        nearest: tuple[str, ...] = ()
+        namesakes = [] if is_exact else await self._namesakes(query, sees)
+        # A mistyped name has a history once a policy was set for it.
+        is_unknown = match.kind == "nothing" or (
+            is_former_service and not any(t.host for t in self._catalog.history(query))
+        )
+        if is_unknown and not namesakes:
+            known = chain(self._catalog.names(), self._catalog.historic_names())
+            alike = (name for name in known if is_remote(name) == is_remote(query))
+            others = (name for name in alike if name != query and sees(name))
+            nearest = await nearest_names(query, others, MAX_NEAREST, self._lane)
+        # The catalog may have changed during the search.
+        match = self._match(query, sees, namesakes)
+        if match.kind == "service" and not match.found and not is_exact:
+            # The history of a service must not hide registrations that live.
+            by_id = self._by_id(query, sees, namesakes)
+            match = by_id if by_id.found else match
+        return match._replace(nearest=nearest, is_former_service=is_former_service)
+
+    def _match(self, query: str, sees: Sees, namesakes: Sequence[str] = ()) -> Match:
+        """``namesakes``: the registrations whose clients know them by this query."""
+        catalog = self._catalog
+        service = catalog.service(query)
+        if (service is not None or catalog.history(query)) and sees(query):
+            return Match("service", list(service.every() if service else ()))
+        by_id = self._by_id(query, sees, namesakes)
+        if by_id.found or by_id.left:
+            return by_id
+        place = place_of(query)
+        if place is not None:
+            if found := instances_at(catalog, catalog.keys_at(*place), sees):
+                return Match("address", found)
+            if left := seen_of(catalog.gone_from(*place), sees):
+                return Match("address", (), left)
+        machines = machines_known_as(catalog, query, sees)
+        on_it = chain(
+            instances_at(catalog, catalog.keys_of_host(query), sees),
+            *(machine.instances for machine in machines),
+        )
+        found = list({each.registration.service_id: each for each in on_it}.values())
+        found.sort(key=lambda each: each.registration.generation)
+        left = [] if found else seen_of(catalog.gone_from(query), sees)
+        if found or left or machines:
+            return Match("host", found, left, machines)
+        is_link = query.removeprefix(MARK) in catalog.datacenters() and sees("")
+        return Match("link" if is_link else "nothing")
+
+    def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> Match:
+        ids = dict.fromkeys((query, *namesakes))
+        # Several registrations may stand behind one instance.
+        instances = {
+            each.registration.service_id: each
+            for each in map(self._catalog.instance, ids)
+            if each is not None and sees(each.registration.name)
+        }
+        left = seen_of(filter(None, map(self._catalog.gone, ids)), sees)
+        return Match("registration", list(instances.values()), left)
+
+    async def _namesakes(self, query: str, sees: Sees) -> list[ServiceId]:
+        """Search for present and ended registrations whose client has this id."""
+        catalog = self._catalog
+        slots = (slot for key in catalog.keys() for slot in catalog.slots_at(key))  # noqa: SIM118
+        present = (catalog.registration(i) for slot in slots for i in slot.ids)
+        ended = (gone.registration for gone in catalog.gone_lately())
+        found: list[ServiceId] = []
+        async for part in self._lane.slices(chain(present, ended)):
+            found += [
+                r.service_id
+                for r in part
+                if r is not None and self._is_known_as(r, query) and sees(r.name)
+            ]
+            if len(found) >= MAX_NAMESAKES:
+                break
+        return found
+
+    def _is_known_as(self, r: Registration, query: str) -> bool:
+        if r.copy is not None:  # Its id is the name of a pod or container, and a hash.
+            return r.service_id.rpartition("-")[0] == query
+        return query in self._known_ids(r)
+
+
+def instances_at(catalog: Catalog, keys: Iterable[Key], sees: Sees) -> list[Instance]:
+    """Return the instances at these addresses that the client may know of."""
+    return [one for key in keys if sees(key[0]) for one in catalog.instances_at(key)]
+
+
+def seen_of(left: Iterable[Gone], sees: Sees) -> list[Gone]:
+    """Return the tombstones that the client may know of."""
+    return [gone for gone in left if sees(gone.registration.name)]
+
+
+def place_of(query: str) -> tuple[str, int] | None:
+    """Parse HOST:PORT, with a canonical host; None if it is something else."""
+    place = split_host_port(query)
+    return None if place is None else (canonical_host(place[0]), place[1])

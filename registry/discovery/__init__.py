@@ -1,0 +1,1 @@
+"""Reads and watches the lists of services, for every protocol."""

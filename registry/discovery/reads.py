@@ -1,0 +1,353 @@
+"""Reads of one service, of all services and of the counts, each with its consistency.
+
+A plain read waits for nothing: it uses the views of this replica's catalog. The table
+I10 says what a replica may answer then. A read can ask for more:
+
+    min_index   wait until this replica has applied that index (read your writes)
+    consistent  see every write that was acknowledged before the read began (a barrier)
+    stale       accept the state on the disk of a replica that has not caught up
+"""
+
+from bisect import bisect_right
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+import orjson
+
+from registry.catalog.commands import Key
+from registry.catalog.machine import CatalogMachine
+from registry.catalog.policies.policy import Policy, for_callers
+from registry.catalog.records import ServiceView, key_of
+from registry.discovery.departures import departure
+from registry.errors import IndexNotReached
+from registry.model import Drain, Instance, MetadataValue, Status
+from registry.names.remote_names import is_among
+from registry.ports import Consensus
+from registry.replication.readiness import answer_age_ms, not_caught_up
+from registry.selection.steps import has_tags
+
+
+@dataclass(frozen=True, slots=True)
+class Consistency:
+    """What a read demands of the catalog."""
+
+    consistent: bool = False
+    min_index: int = 0
+    stale: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class InstanceFilter:
+    """Which instances a list or a pick accepts; all conditions must hold."""
+
+    # None lists every status.
+    status: Status | None = Status.HEALTHY
+    tags: tuple[str, ...] = ()
+    # Pairs of name and value; an empty value asks for instances without that label.
+    labels: tuple[tuple[str, str], ...] = ()
+    # Pairs of key and value. Values that are not strings are compared as JSON.
+    metadata: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def is_empty(self) -> bool:
+        """True if every instance matches."""
+        return self == EVERY
+
+    def matches(self, instance: Instance) -> bool:
+        registration = instance.registration
+        if self.status is not None and instance.status is not self.status:
+            return False
+        for name, value in self.labels:
+            if getattr(registration, name) != value:
+                return False
+        if self.tags and not has_tags(registration.tags, self.tags):
+            return False
+        return _has_metadata(registration.metadata, self.metadata)
+
+
+PLAIN = Consistency()
+# A read that sees every acknowledged write.
+CONSISTENT = Consistency(consistent=True)
+HEALTHY = InstanceFilter()
+EVERY = InstanceFilter(status=None)
+
+
+@dataclass(frozen=True, slots=True)
+class Provenance:
+    """How old an answer may be; part of the answer (I10)."""
+
+    # How far this replica may be behind the leader; None while that is little.
+    age_ms: int | None = None
+    # This replica has not caught up, and the reader accepts that.
+    stale: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceAnswer:
+    """The listed instances of one service, and the index of its last change."""
+
+    name: str
+    index: int
+    instances: tuple[Instance, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceCounts:
+    """One service in the list of all."""
+
+    name: str
+    instances: int
+    healthy: int
+    # The service that had this name first, in another case or without a port, if any.
+    barred_by: str = ""
+    # How many of its registrations are barred from any name.
+    barred: int = 0
+    # The datacenter whose instances the counts include, if it is failed over.
+    failed_over_to: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ServicesAnswer:
+    """One page of the list of all services; ``more``: another page follows."""
+
+    index: int
+    services: tuple[ServiceCounts, ...]
+    more: bool
+
+
+@dataclass(frozen=True, slots=True)
+class CatalogCounts:
+    """The number of instances in the whole catalog."""
+
+    instances: int
+    healthy: int
+
+
+class Discovery:
+    """Answers from this replica's own views.
+
+    Call ``reach`` first. The reads after it do not wait, so everything that is read
+    before the next ``await`` is of one moment.
+    """
+
+    def __init__(self, *, consensus: Consensus, machine: CatalogMachine) -> None:
+        self._consensus = consensus
+        self._catalog = machine.catalog
+        # The index of a service's last change. Not a method: each read calls it.
+        self.service_index = machine.catalog.service_index
+        self.policy_in_force = machine.catalog.policy_in_force
+        self.hides_instances = machine.catalog.hides_instances
+
+    async def reach(self, wanted: Consistency, *, deadline_s: float) -> Provenance:
+        """Wait until this replica may answer with the wanted consistency.
+
+        Raises NotCaughtUp, IndexNotReached, or a leaf of NotReplicated when consistent.
+        """
+        if wanted.consistent:
+            await self._consensus.barrier(deadline_s=deadline_s)
+        if wanted.min_index > self._catalog.index:
+            await self._wait_for(wanted.min_index, deadline_s)
+        view = self._consensus.view()
+        if view.caught_up:
+            age_ms = answer_age_ms(view)
+            return _FRESH if age_ms is None else Provenance(age_ms=age_ms)
+        if not wanted.stale or not view.recovered:
+            raise not_caught_up(view)
+        return Provenance(age_ms=answer_age_ms(view), stale=True)
+
+    def is_fresh(self) -> bool:
+        """Return whether a plain read may be answered now, without an age (I10)."""
+        view = self._consensus.view()
+        return view.caught_up and answer_age_ms(view) is None
+
+    def silent_ms(self) -> int:
+        """Return how old the state may be: the leader's silence, or a longer lag."""
+        return int(self._consensus.view().age_s * 1000)
+
+    def is_known(self, name: str) -> bool:
+        """Return whether a service has instances."""
+        return self._catalog.counts(name)[0] > 0
+
+    def none_healthy(self, names: Iterable[str]) -> list[str]:
+        """Return the services among these with own instances, but no healthy one."""
+        found = filter(None, map(self._catalog.service_record, names))
+        return sorted(service.name for service in found if not service.healthy)
+
+    def size(self, names: Collection[str] | None, *, with_remote: bool = False) -> int:
+        """Return about how many instances some services have; None: all services."""
+        if names is None:
+            remote = self._catalog.remote_instances[0] if with_remote else 0
+            return self._catalog.instances + remote
+        return sum(self._catalog.counts(name)[0] for name in names)
+
+    @property
+    def index(self) -> int:
+        """The log index up to which this replica has applied everything."""
+        return self._catalog.index
+
+    def service(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
+        """List one service. An unknown one is empty, at the index of its removal."""
+        view = self._catalog.service(name)
+        if view is None:
+            return ServiceAnswer(name, self._catalog.removal_index(name), ())
+        return ServiceAnswer(name, view.index, listed_in(view, wanted))
+
+    def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
+        """Return the instances to filter, for callers that do it in slices.
+
+        The filters HEALTHY and EVERY are already applied. Healthy instances that are
+        cut off are left out unless no other one matches. The result does not change
+        later.
+        """
+        view = self._catalog.service(name)
+        if view is None:
+            return ServiceAnswer(name, self._catalog.removal_index(name), ())
+        return ServiceAnswer(name, view.index, _candidates_in(view, wanted))
+
+    def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
+        """Like ``candidates``, with all instances of each address, and unfiltered."""
+        view, speakers = self._catalog.service(name), self.candidates(name, wanted)
+        if view is None or not view.crowds:
+            return speakers.instances
+        return (
+            instance
+            for speaker in speakers.instances
+            for instance in view.crowds.get(key_of(speaker.registration), (speaker,))
+        )
+
+    def name_of(self, service_id: str) -> str | None:
+        """Return the service of an id, also of one that ended not long ago."""
+        catalog = self._catalog
+        found = catalog.copy(service_id) or catalog.last_holder(service_id)
+        # The record of a machine has no name, and is no registration for clients.
+        return None if found is None else found.name or None
+
+    def holder_of(self, service_id: str) -> str | None:
+        """Return the service that keeps others from using this id."""
+        found = self._catalog.holder(service_id)
+        return None if found is None else found.name
+
+    def drain(self, instance: Instance) -> Drain | None:
+        """Return the drain that keeps an instance out of the list, if there is one."""
+        registration = instance.registration
+        if registration.datacenter:  # A stand-in may have a drained address.
+            return None
+        drain = self._catalog.drain(key_of(registration))
+        return drain or self._catalog.maintenance(registration.service_id)
+
+    def instance(self, key: Key) -> Instance | None:
+        """Return an instance in any status."""
+        return self._catalog.shown(key)
+
+    def crowd(self, key: Key) -> Sequence[Instance]:
+        """Return all instances at an address if it has several, or else none."""
+        catalog = self._catalog
+        return catalog.instances_at(key) if catalog.count_at(key) > 1 else ()
+
+    def crowds(self, name: str) -> Mapping[Key, Sequence[Instance]]:
+        """Like ``crowd``, for a whole service. The result does not change later."""
+        view = self._catalog.service(name)
+        return {} if view is None else view.crowds
+
+    def policy(self, name: str) -> Policy | None:
+        """Return the policy that the callers of a service follow, if it has one."""
+        record = self._catalog.policy(name)
+        return None if record is None else for_callers(record.policy)
+
+    def policy_position(self, name: str) -> int:
+        """Return the position at which that policy was set; 0 if there is none."""
+        record = self._catalog.policy(name)
+        return record.position if record and for_callers(record.policy) else 0
+
+    def is_panic(self, name: str) -> bool:
+        """Return whether all healthy instances are cut off, and listed anyway."""
+        return self._catalog.is_panic(name)
+
+    def departure(self, key: Key) -> str:
+        """Return why an instance has gone; empty if that is no longer known."""
+        return departure(self._catalog, key)
+
+    def names(self, datacenters: Collection[str] = ()) -> Sequence[str]:
+        """Return our services, and those of some datacenters; sorted and immutable."""
+        own = self._catalog.names()
+        if not datacenters:
+            return own
+        remote = self._catalog.remote_names()
+        return sorted([*own, *(name for name in remote if is_among(name, datacenters))])
+
+    def services(
+        self, *, after: str, limit: int, datacenters: Collection[str] = ()
+    ) -> ServicesAnswer:
+        """List at most ``limit`` services with names after ``after``, sorted."""
+        names = self.names(datacenters)
+        start = bisect_right(names, after) if after else 0
+        counts = tuple(self._count(name) for name in names[start : start + limit])
+        return ServicesAnswer(self._catalog.index, counts, start + limit < len(names))
+
+    def cluster_id(self) -> str:
+        """Return the id of the cluster; empty before it is founded."""
+        return self._consensus.view().cluster_id
+
+    def counts(self) -> CatalogCounts | None:
+        """Return the counts of `/health`; None before it has caught up (I10)."""
+        if not self._consensus.view().caught_up:
+            return None
+        return CatalogCounts(self._catalog.instances, self._catalog.healthy)
+
+    def _count(self, name: str) -> ServiceCounts:
+        instances, healthy = self._catalog.counts(name)
+        barred = self._catalog.barred(name)
+        failover = self._catalog.failover(name)
+        senior = self._catalog.senior_of_target(name) if barred or failover else ""
+        there = "" if failover is None else failover.datacenter
+        return ServiceCounts(name, instances, healthy, senior, barred, there)
+
+    async def _wait_for(self, index: int, deadline_s: float) -> None:
+        if not await self._consensus.wait_applied(index, deadline_s=deadline_s):
+            applied = self._consensus.view().applied_index
+            raise IndexNotReached(
+                f"index {index} is not applied here; this replica is at {applied}"
+            )
+
+
+_FRESH = Provenance()
+
+
+def listed_in(view: ServiceView, wanted: InstanceFilter) -> tuple[Instance, ...]:
+    """Return the instances of a service that a list with this filter shows."""
+    candidates = _candidates_in(view, wanted)
+    if wanted is HEALTHY or wanted is EVERY:
+        return candidates
+    return tuple(filter(wanted.matches, candidates))
+
+
+def _candidates_in(view: ServiceView, wanted: InstanceFilter) -> tuple[Instance, ...]:
+    if wanted is HEALTHY:
+        return view.listed
+    if wanted is EVERY:
+        return view.instances
+    if wanted.status is Status.HEALTHY:
+        return view.listed_of(wanted.matches)
+    return view.preferring(wanted.matches).instances
+
+
+def _has_metadata(
+    metadata: Mapping[str, MetadataValue], wanted: Iterable[tuple[str, str]]
+) -> bool:
+    """Return True if all wanted values are there.
+
+    Values that are not strings are compared as JSON. Python writes true as True.
+    """
+    return all(
+        key in metadata and _is_written(metadata[key], text) for key, text in wanted
+    )
+
+
+def _is_written(value: MetadataValue, text: str) -> bool:
+    written = as_text(value)
+    return written == text or (isinstance(value, bool) and written == text.lower())
+
+
+def as_text(value: MetadataValue) -> str:
+    """Return a metadata value as queries write it."""
+    return value if isinstance(value, str) else orjson.dumps(value).decode()

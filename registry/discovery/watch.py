@@ -1,0 +1,209 @@
+"""What has changed since an index, and waiting for changes: the base of every watch.
+
+Each replica remembers which instances have changed last (`MAX_REMEMBERED`), but not
+how. A watcher asks what has changed since the index that it knows, and then reads the
+present state. So it misses no change and never goes back, and what came and went in
+between costs nothing. A renewed lease is not a change.
+
+Rejected: remembering the events themselves. They need more memory, and a slow watcher
+would get states that are no longer true.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Collection
+from contextlib import suppress
+
+from registry.catalog.commands import Key
+from registry.catalog.machine import CatalogMachine, Listener
+from registry.errors import IndexUnknownHistory
+from registry.model import MARK, ServiceName
+from registry.names.remote_names import ALL_DATACENTERS, datacenter_of
+from registry.ports import Clock, Consensus
+
+MAX_REMEMBERED = 50_000
+# Watchers to wake in one turn of the loop. They do their work in the next turn, where
+# the pacer cannot time it.
+MAX_WOKEN = 1_000
+# How long a new watcher may wait while this replica stops. It must get its answer
+# before the end, but should not be back at once.
+LATE_WAIT_S = 1.0
+
+# The log index of the change, and the instance or the policy.
+Change = tuple[int, Key]
+# One service; None: all of our own; a set: also all those of these datacenters.
+Watched = str | frozenset[str] | None
+ANYTHING = frozenset((ALL_DATACENTERS,))
+
+
+def is_policy(key: Key) -> bool:
+    """True if a change is that of a service's policy: its key has no host."""
+    return not key[1]
+
+
+class Watch(Listener):
+    """Remembers the last changes, and wakes the watchers of their services.
+
+    Invariant: all changes after ``floor`` are in ``_changes``, the oldest first, and
+    ``_newest`` has the last one of each service.
+    """
+
+    def __init__(
+        self,
+        machine: CatalogMachine,
+        consensus: Consensus,
+        clock: Clock,
+        max_remembered: int = MAX_REMEMBERED,
+    ) -> None:
+        self._catalog = machine.catalog
+        self._consensus = consensus
+        self._clock = clock
+        self._max_remembered = max_remembered
+        self._changes: deque[Change] = deque()
+        self._newest: dict[str, int] = {}
+        # Changes up to this index are forgotten.
+        self.floor = 0
+        # The index of the last change of any of our own services.
+        self.latest = 0
+        # The same for each other datacenter with a change after ``floor``.
+        self._latest_there: dict[str, int] = {}
+        # All watchers of other datacenters wait under ``ANYTHING``.
+        self._waiting: dict[Watched, dict[asyncio.Future[None], None]] = {}
+        # The watchers that will be woken in the next turns of the loop.
+        self._due: deque[asyncio.Future[None]] = deque()
+        self._is_closed = False
+        machine.listen(self)
+
+    def policy_changed(self, name: ServiceName) -> None:
+        self.changed([(name, "", 0)])
+
+    def changed(self, keys: list[Key]) -> None:
+        """Remember the changes, and wake the watchers. This runs for every write."""
+        index = self._catalog.index
+        changes, newest = self._changes, self._newest
+        for key in keys:
+            changes.append((index, key))
+            newest[key[0]] = index
+            if MARK in key[0]:
+                self._latest_there[datacenter_of(key[0])] = index
+            else:
+                self.latest = index
+        while len(changes) > self._max_remembered:
+            self.floor, key = changes.popleft()
+            if newest.get(key[0]) == self.floor:
+                del newest[key[0]]
+                if self._latest_there.get(datacenter_of(key[0])) == self.floor:
+                    del self._latest_there[datacenter_of(key[0])]
+        if self._waiting:
+            ours = (None,) if self.latest == index else ()
+            self._wake([*ours, ANYTHING, *{key[0]: None for key in keys}])
+
+    def restored(self) -> None:
+        """Start again with the catalog of a snapshot, in which anything may differ."""
+        self._changes.clear()
+        self._newest.clear()
+        self._latest_there.clear()
+        self.floor = self.latest = self._catalog.index
+        self._wake(list(self._waiting))
+
+    def since(
+        self, index: int, names: Collection[str] | None = None
+    ) -> list[Change] | None:
+        """Return the changes after ``index``, the oldest first; None if it is too old.
+
+        ``names``: only of these services.
+        """
+        if index < self.floor:
+            return None
+        if names is not None and all(self._newest.get(n, 0) <= index for n in names):
+            return []  # The usual case of a watcher that connects again.
+        found: list[Change] = []
+        for change in reversed(self._changes):
+            at, (name, _, _) = change
+            if at <= index:
+                break
+            if names is None or name in names:
+                found.append(change)
+        found.reverse()
+        return found
+
+    def has_changed(self, name: Watched, index: int) -> bool:
+        """Return whether what is watched has changed after ``index``."""
+        if name is None:
+            return self.latest > index
+        if not isinstance(name, str):
+            there = self._latest_there
+            asked = there if ALL_DATACENTERS in name else name
+            is_newer = any(there.get(datacenter, 0) > index for datacenter in asked)
+            return is_newer or max(self.latest, self.floor) > index
+        if self._catalog.service_index(name) <= index:
+            # For example, a drain of an address without an instance has ended.
+            return False
+        return index < self.floor or self._newest.get(name, 0) > index
+
+    async def confirm(self, index: int, *, deadline_s: float) -> None:
+        """Wait until this replica has reached an ``index`` that a client knows.
+
+        Raises IndexUnknownHistory if the cluster never had it, or a leaf of
+        NotReplicated.
+        """
+        if index <= self._catalog.index:
+            return
+        reached = await self._consensus.barrier(deadline_s=deadline_s)
+        if index > reached:
+            raise IndexUnknownHistory(
+                f"index {index} was never reached; the cluster is at {reached}:"
+                " start again with index=0"
+            )
+
+    async def wait(self, name: Watched, index: int, *, deadline_s: float) -> bool:
+        """Wait until what is watched has changed after ``index``.
+
+        Return False at the deadline, and when this replica stops.
+        """
+        is_late = self._is_closed
+        if is_late:
+            deadline_s = min(deadline_s, self._clock.now_s() + LATE_WAIT_S)
+        while not self.has_changed(name, index):
+            left_s = deadline_s - self._clock.now_s()
+            if self._is_closed != is_late or left_s <= 0:
+                return False
+            with suppress(TimeoutError):
+                async with asyncio.timeout(left_s):
+                    await self.next_change(name)
+        return True
+
+    def next_change(self, name: Watched) -> asyncio.Future[None]:
+        """Return a future that is done when what is watched may have changed."""
+        name = ANYTHING if isinstance(name, frozenset) else name
+        woken = asyncio.get_running_loop().create_future()
+        waiting = self._waiting.setdefault(name, {})
+        waiting[woken] = None
+
+        def forget(_woken: object) -> None:
+            del waiting[woken]
+            if not waiting and self._waiting.get(name) is waiting:
+                del self._waiting[name]
+
+        woken.add_done_callback(forget)
+        return woken
+
+    def close(self) -> None:
+        """Wake all watchers, as this replica stops."""
+        self._is_closed = True
+        self._wake(list(self._waiting))
+
+    def _wake(self, names: list[Watched]) -> None:
+        was_due = bool(self._due)
+        for name in names:
+            self._due.extend(self._waiting.pop(name, ()))
+        if self._due and not was_due:
+            asyncio.get_running_loop().call_soon(self._wake_some)
+
+    def _wake_some(self) -> None:
+        for _ in range(min(MAX_WOKEN, len(self._due))):
+            woken = self._due.popleft()
+            if not woken.done():
+                woken.set_result(None)
+        if self._due:
+            asyncio.get_running_loop().call_soon(self._wake_some)

@@ -1,0 +1,253 @@
+"""Puts the writes of keys and sessions into the log, and explains their refusals.
+
+Writes of keys wait in queues that count bytes, so that heartbeats and renewals never
+stand behind more than one large value of each replica. Small writes have a queue of
+their own, so the same holds for them, and large ones cannot take their room.
+"""
+
+import secrets
+from collections.abc import Callable, Sequence
+from uuid import UUID
+
+from registry.catalog.outcomes import Code
+from registry.errors import (
+    BodyTooLarge,
+    InternalRefusal,
+    NotPermitted,
+    NotReplicated,
+    OutcomeUnknown,
+    RegistryError,
+    TooManyHeldKeys,
+    TooManyKeyBytes,
+    TooManyKeys,
+    TooManySessions,
+)
+from registry.keys.state.commands import (
+    ON_TREES,
+    AnyKeyCommand,
+    DestroySession,
+    OpenSession,
+    Operation,
+    RenewSession,
+    Transact,
+    Verb,
+)
+from registry.keys.state.limits import KIB, MIB
+from registry.keys.state.machine import KeysListener, KeysMachine
+from registry.keys.state.records import Session, Terms
+from registry.keys.state.transactions import Report
+from registry.replication.command_groups import CommandGroups
+from registry.replication.context import ReplicaContext
+from registry.replication.write_queue import WriteQueue
+
+# The writes of keys that one replica has on their way into the log, and that wait.
+SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES = 256 * KIB, 16 * MIB
+LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
+# A write is small if its values and the keys that it touches count no more than this.
+SMALL_WRITE_BYTES = 16 * KIB
+# The queue adds these bytes for each command, and for each key of a tree or a session
+# that it touches. That bounds the time which an entry takes to apply.
+COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
+# A tree that others fill as fast as it is deleted is given up after so many commands.
+MAX_DELETE_ROUNDS = 100
+
+_LITTLE_MEMORY = "delete some, or give the replicas more memory"
+
+
+class KeyWrites(KeysListener):
+    """Each method raises like ``Proposals.propose``, and ``CatalogFull`` at a limit.
+
+    ``client`` is as in ``Session.may_be_used_by``.
+    """
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._keys = context.keys
+        self._small = _queued(context, SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES)
+        self._large = _queued(context, LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES)
+        self._urgent = CommandGroups(context.proposals)
+        # By ticket, while the transaction is on its way.
+        self._reports: dict[bytes, Report | None] = {}
+        # The sessions that clients have ended through this replica.
+        self.destroyed = 0
+        context.keys.listen(self)
+
+    def keys_restored(self) -> None:
+        """A transaction that came within a snapshot has no report."""
+
+    def transacted(self, ticket: bytes, report: Report) -> None:
+        if ticket in self._reports:
+            self._reports[ticket] = report
+
+    async def write(self, operation: Operation, client: str, deadline_s: float) -> Code:
+        """Carry out one operation. Return OK, or the condition that it has missed."""
+        command = Transact(
+            operations=(operation,), client=client, room_pct=self._keys.room_pct
+        )
+        return self.within_limits(await self._transact(command, deadline_s))
+
+    async def transact(
+        self, operations: Sequence[Operation], client: str, deadline_s: float
+    ) -> Report:
+        """Carry out all operations or none, and report on each."""
+        ticket = secrets.token_bytes(12)
+        command = Transact(
+            operations=tuple(operations),
+            client=client,
+            ticket=ticket,
+            room_pct=self._keys.room_pct,
+        )
+        self._reports[ticket] = None
+        try:
+            code = await self._transact(command, deadline_s)
+        finally:
+            report = self._reports.pop(ticket)
+        if report is not None and report.failures:
+            return report
+        self.within_limits(code)
+        if report is None:
+            raise OutcomeUnknown(
+                "this replica has caught up by a snapshot, and lacks the results of the"
+                " transaction: read the keys"
+            )
+        return report
+
+    async def delete_tree(self, prefix: str, deadline_s: Callable[[], float]) -> None:
+        """Delete a tree. A large one takes several commands, each with a deadline."""
+        whole = Transact(operations=(Operation(Verb.DELETE_TREE, prefix),))
+        some = Transact(operations=(Operation(Verb.DELETE_SOME, prefix),))
+        has_begun, why = False, "other clients keep adding keys"
+        try:
+            for _ in range(MAX_DELETE_ROUNDS):
+                code = await self._transact(whole, deadline_s())
+                if code is not Code.TOO_MANY_TOUCHED:
+                    self.within_limits(code)
+                    return
+                self.within_limits(await self._transact(some, deadline_s()))
+                has_begun = True
+        except NotReplicated as error:  # It would promise that nothing has changed.
+            if not has_begun:
+                raise
+            why = error.detail or error.title
+        raise OutcomeUnknown(f"only a part of the tree is deleted: {why}")
+
+    async def open_session(
+        self, terms: Terms, deadline_s: float, *, ends_with_node: bool
+    ) -> str:
+        """Begin a session, and return its id."""
+        session_id = str(UUID(bytes=secrets.token_bytes(16)))
+        at_ms = self._context.clock.wall_ms()
+        command = OpenSession(
+            session_id=session_id,
+            terms=terms,
+            at_ms=at_ms,
+            ends_with_node=ends_with_node,
+        )
+        self.within_limits(await self._propose(command, deadline_s))
+        return session_id
+
+    async def renew(
+        self, session_id: str, client: str, deadline_s: float
+    ) -> Session | None:
+        """Renew a session, and return it; None if it has ended."""
+        command = RenewSession(session_id=session_id, client=client)
+        answer, place = self._urgent.add(command, _is_abandoned, deadline_s)
+        _, failed = await answer
+        if self.within_limits(failed.get(place) or Code.OK) is not Code.OK:
+            return None
+        return self._keys.store.sessions.get(session_id)
+
+    async def destroy(
+        self, session_id: str, client: str, writable: Sequence[str], deadline_s: float
+    ) -> None:
+        """End a session if it exists; see ``DestroySession``."""
+        command = DestroySession(
+            session_id=session_id, client=client, writable=tuple(writable)
+        )
+        held = len(self._keys.store.held.get(session_id, ()))
+        existed = session_id in self._keys.store.sessions
+        code = await self._propose(command, deadline_s, held)
+        if code is Code.FOREIGN_SESSION:
+            raise NotPermitted(
+                f"the client {client!r} may end the session of another client only if"
+                " that session holds keys, and it has all of them in write_keys"
+            )
+        self.within_limits(code)
+        self.destroyed += existed
+
+    def within_limits(self, code: Code) -> Code:
+        """Return a code, unless it stands for an error."""
+        if code is not Code.OK and (error := _error(code, self._keys)):
+            raise error
+        return code
+
+    async def _transact(self, command: Transact, deadline_s: float) -> Code:
+        touched = data_bytes = 0
+        for operation in command.operations:
+            key = operation.key
+            touched += 1 + (operation.verb in ON_TREES and self._keys.store.count(key))
+            data_bytes += len(key) + len(operation.value)
+        return await self._propose(command, deadline_s, touched, data_bytes)
+
+    async def _propose(
+        self,
+        command: AnyKeyCommand,
+        deadline_s: float,
+        touched_keys: int = 0,
+        data_bytes: int = 0,
+    ) -> Code:
+        touched_bytes = TOUCHED_KEY_BYTES * touched_keys
+        is_small = data_bytes + touched_bytes <= SMALL_WRITE_BYTES
+        groups = self._small if is_small else self._large
+        extra_bytes = COMMAND_BYTES + touched_bytes
+        answer, place = groups.add(command, _is_abandoned, deadline_s, extra_bytes)
+        _, failed = await answer
+        return failed.get(place) or Code.OK
+
+
+def _queued(
+    context: ReplicaContext, under_way_bytes: int, waiting_bytes: int
+) -> CommandGroups:
+    clock, has_leader = context.clock, context.proposals.has_leader
+    queue = WriteQueue(
+        clock, has_leader, under_way_bytes, waiting_bytes, unit="bytes of keys"
+    )
+    return CommandGroups(context.proposals, queue, counts_bytes=True)
+
+
+def _is_abandoned() -> bool:
+    return False
+
+
+def _error(code: Code, keys: KeysMachine) -> RegistryError | None:
+    limits = keys.store.limits
+    max_keys, max_bytes = limits.in_room(keys.room_pct)
+    remedy = "delete some" if keys.room_pct == 100 else _LITTLE_MEMORY
+    match code:
+        case Code.TOO_MANY_KEYS:
+            return TooManyKeys(f"there may be {max_keys} keys: {remedy}")
+        case Code.TOO_MANY_KEY_BYTES:
+            return TooManyKeyBytes(
+                f"all keys and values may have {max_bytes // MIB} MiB together:"
+                f" {remedy}"
+            )
+        case Code.TOO_MANY_SESSIONS:
+            return TooManySessions(
+                f"there may be {limits.sessions} sessions: destroy some"
+            )
+        case Code.TOO_MANY_HELD_KEYS:
+            return TooManyHeldKeys(
+                f"a session may hold {limits.keys_per_session} keys: use another one"
+            )
+        case Code.TOO_MANY_TOUCHED:
+            return BodyTooLarge(
+                f"the trees of a transaction may have {limits.touched_keys} keys"
+                " together: read or delete them with ?recurse"
+            )
+        case Code.FOREIGN_SESSION:
+            return NotPermitted(
+                "the session belongs to a token with another name: create a session"
+            )
+        case Code.INTERNAL_REFUSAL | Code.SESSION_ID_TAKEN:
+            return InternalRefusal("the write was refused")
+    return None

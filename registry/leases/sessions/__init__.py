@@ -1,0 +1,1 @@
+"""Expires Consul's sessions and our own locks."""

@@ -1,0 +1,1 @@
+"""Our own locks and elections. They are sessions, in a store of their own. Pure."""

@@ -1,0 +1,1 @@
+"""Lists the machines that instances run on, and sets their maintenance."""

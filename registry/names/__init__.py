@@ -1,0 +1,1 @@
+"""The rules for names: addresses, labels, other datacenters, and what a token sees."""

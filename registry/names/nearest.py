@@ -1,0 +1,61 @@
+"""The known names that a mistyped one may have meant, by difflib.
+
+A catalog can hold 100,000 names, and difflib takes quadratic time to compare two long
+ones. So its upper bound, which takes linear time, first chooses a few candidates, only
+the beginning of a long name counts, and the search is paced.
+"""
+
+from collections.abc import Iterable
+from difflib import SequenceMatcher
+from heapq import heappush, heappushpop
+
+from registry.budgets.pacer import Lane
+
+# How many names are compared letter by letter.
+CANDIDATES = 200
+COMPARED_CHARS = 64
+# As difflib measures it, from 0 to 1.
+MIN_SIMILARITY = 0.6
+
+_SEPARATORS = str.maketrans("", "", "-_. ")
+
+
+async def nearest_names(
+    query: str, names: Iterable[str], limit: int, lane: Lane
+) -> tuple[str, ...]:
+    """Return the names that are most similar, best first.
+
+    Names that contain the query, or are part of it, come before all others.
+    """
+    wanted = _folded(query)
+    matcher = SequenceMatcher(b=wanted[:COMPARED_CHARS], autojunk=False)
+    candidates: list[tuple[float, str]] = []
+    async for name in lane.paced(names):
+        is_full = len(candidates) == CANDIDATES
+        needed = candidates[0][0] if is_full else MIN_SIMILARITY
+        folded = _folded(name)
+        bonus = _bonus(folded, wanted)
+        matcher.set_seq1(folded[:COMPARED_CHARS])
+        if bonus + matcher.real_quick_ratio() <= needed:
+            continue
+        if (bound := bonus + matcher.quick_ratio()) > needed:
+            (heappushpop if is_full else heappush)(candidates, (bound, name))
+    ranked = []
+    async for name in lane.paced({name for _, name in candidates} - {query}):
+        folded = _folded(name)
+        matcher.set_seq1(folded[:COMPARED_CHARS])
+        similarity = _bonus(folded, wanted) + matcher.ratio()
+        if similarity >= MIN_SIMILARITY:
+            ranked.append((-similarity, name))
+    return tuple([name for _, name in sorted(ranked)[:limit]])
+
+
+def _bonus(one: str, other: str) -> int:
+    """Return 1 if one name is part of the other."""
+    part, whole = sorted((one, other), key=len)
+    return int(len(part) > 2 and part in whole)
+
+
+def _folded(name: str) -> str:
+    """Leave out what people mistype first: upper case and separators."""
+    return name.casefold().translate(_SEPARATORS)

@@ -1,0 +1,55 @@
+"""Makes the TLS context of every client, so that all verify alike on every Python.
+
+Python 3.13 changed two defaults. We take the choice that accepts more in both, so a
+certificate that works with one Python works with all:
+
+- Each certificate among the trusted ones may end a chain, not only a root. Go and curl
+  do the same, and the `ca.crt` of many Kubernetes clusters is an intermediate.
+- OpenSSL's strict checks are off. They refuse authorities without `keyUsage` or key
+  identifiers, which old clusters have and earlier versions of our manual made.
+
+Where a certificate grants a right, it must lead to a root: between replicas
+(``cluster/transport/``), and for a client's certificate at the HTTP port. Otherwise
+each stray certificate in a file of authorities could grant that right. So these
+contexts are made elsewhere.
+"""
+
+import os
+import ssl
+from functools import lru_cache
+from pathlib import Path
+
+_VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+def verifying(ca_file: str | Path = "", *, pem: str = "") -> ssl.SSLContext:
+    """Return a new context that trusts only this file or text; else the system.
+
+    Raises OSError if they cannot be read.
+    """
+    context = ssl.create_default_context(cafile=ca_file or None, cadata=pem or None)
+    context.verify_flags = _VERIFY_FLAGS
+    return context
+
+
+def system_https() -> ssl.SSLContext:
+    """Return the context for https with the system's authorities.
+
+    It is shared, as they take long to read. Callers must not change it.
+    """
+    return _system_https(os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR"))
+
+
+@lru_cache(maxsize=1)
+def _system_https(*_openssl_settings: str | None) -> ssl.SSLContext:
+    context = verifying()
+    context.set_alpn_protocols(["http/1.1"])
+    return context
+
+
+def unverified() -> ssl.SSLContext:
+    """Return a new context that accepts any certificate."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context

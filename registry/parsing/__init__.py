@@ -1,0 +1,1 @@
+"""Reads what people write: files, numbers, durations and misspelt names."""

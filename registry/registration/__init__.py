@@ -1,0 +1,1 @@
+"""Registers, renews, drains and deregisters instances, for every protocol."""

@@ -1,0 +1,109 @@
+"""Proposes the commands of many requests together, whatever their protocol."""
+
+import asyncio
+from collections.abc import Callable
+
+import msgspec
+
+from registry.catalog.outcomes import Code
+from registry.replication.proposals import Proposable, Proposals, encode
+from registry.replication.shared import Shared
+from registry.replication.write_queue import WriteQueue
+
+# The commands of a group together stay below the largest entry that the log takes.
+MAX_IN_GROUP = 64
+MAX_GROUP_BYTES = 32 * 1024
+# The deadlines within a group differ by no more than this.
+SAME_DEADLINE_S = 0.05
+
+# The index of a group, and the codes of those that failed by place; None: withdrawn.
+Outcomes = Shared[tuple[int, dict[int, Code | None]]]
+
+
+class _Group(msgspec.Struct):
+    deadline_s: float
+    schema: int
+    commands: list[bytes]
+    are_abandoned: list[Callable[[], bool]]
+    answer: Outcomes
+    size_bytes: int = 0
+
+    def withdrawn(self) -> set[int]:
+        return {place for place, asks in enumerate(self.are_abandoned) if asks()}
+
+
+class CommandGroups:
+    """The commands of two turns of the loop share a task and a proposal."""
+
+    def __init__(
+        self,
+        proposals: Proposals,
+        queue: WriteQueue | None = None,
+        *,
+        counts_bytes: bool = False,
+    ) -> None:
+        """A group takes a place in ``queue`` for each command, or for each byte."""
+        self._counts_bytes = counts_bytes
+        self._proposals = proposals
+        self._queue = queue
+        # By schema, since one that is not agreed yet refuses a whole group.
+        self._open: dict[int, _Group] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    def is_gathering(self) -> bool:
+        """True while some commands are about to be proposed."""
+        return bool(self._open)
+
+    def add(
+        self,
+        command: Proposable,
+        is_abandoned: Callable[[], bool],
+        deadline_s: float,
+        extra_bytes: int = 0,
+    ) -> tuple[Outcomes, int]:
+        """Propose a command, unless it is abandoned by then. Also return its place.
+
+        A command that takes long to apply counts as ``extra_bytes`` larger.
+        """
+        group, encoded = self._open.get(command.schema), encode(command)
+        size_bytes = len(encoded) + extra_bytes
+        if (
+            group is None
+            or len(group.commands) == MAX_IN_GROUP
+            or group.size_bytes + size_bytes > MAX_GROUP_BYTES
+            or abs(deadline_s - group.deadline_s) > SAME_DEADLINE_S
+        ):
+            group = _Group(deadline_s, command.schema, [], [], Shared())
+            group.answer.begin(self._propose(group), self._tasks)
+            self._open[command.schema] = group
+        group.commands.append(encoded)
+        group.are_abandoned.append(is_abandoned)
+        group.size_bytes += size_bytes
+        return group.answer, len(group.commands) - 1
+
+    async def _propose(self, group: _Group) -> None:
+        # A burst's first request wakes the loop, and the others are read a turn later.
+        # Without this wait they would need another entry of the log.
+        await asyncio.sleep(0)
+        self._open.clear()
+        count, deadline_s = len(group.commands), group.deadline_s
+        try:
+            if self._queue is not None:
+                if self._counts_bytes:
+                    count = min(group.size_bytes, self._queue.max_under_way)
+                await self._queue.enter(deadline_s, count)
+            try:
+                applied = await self._proposals.propose_all(
+                    group.commands,
+                    group.withdrawn,
+                    schema=group.schema,
+                    deadline_s=deadline_s,
+                )
+            finally:
+                if self._queue is not None:
+                    self._queue.leave(count)
+        except Exception as error:
+            group.answer.fail(error)
+        else:
+            group.answer.set_result((applied.index, applied.outcome))

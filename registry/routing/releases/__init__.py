@@ -1,1 +1,0 @@
-"""Releases of a version by the split of its service's policy."""

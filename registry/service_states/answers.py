@@ -1,0 +1,235 @@
+"""What one client may know of the states of services. The structs are the answers."""
+
+import re
+from datetime import UTC, datetime
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.limits import MAX_EXPECTED
+from registry.catalog.outages.declarations import EXPECT, Expectation, wrong_expectation
+from registry.machines.records import Sees
+from registry.names.hidden_names import cause_for
+from registry.names.remote_names import datacenter_of
+from registry.replication.context import ReplicaContext
+from registry.service_states import wording
+from registry.service_states.dependencies import Caller, Dependencies
+from registry.service_states.survey import Together, since_ms, survey_of, together
+from registry.service_states.verdict import (
+    HealthState,
+    Problem,
+    ProblemCode,
+    Verdict,
+    verdict_of,
+)
+from registry.traffic.meter import Traffic, TrafficMeter
+
+_LINK = re.compile(r"https?://[^\s/]\S*", re.IGNORECASE)
+
+
+class ServiceProblem(Struct):
+    """One thing that is wrong. `cause` is that of the instance at `address`.
+
+    Both may be empty. `since` is null if it is not known.
+    """
+
+    code: ProblemCode
+    text: str
+    since: datetime | None
+    cause: str
+    cause_kind: CauseKind
+    address: str
+    advice: str
+
+
+class LastChange(Struct):
+    """What happened last to a service that lists no instance, and is not down."""
+
+    at: datetime
+    cause: str
+    cause_kind: CauseKind
+    address: str
+
+
+class ServiceHealth(Struct):
+    """The state of a service. If it is down, the first of its `problems` says why.
+
+    `summary` has the counts in words. `callers` are the first ten of a service with
+    problems; if its calls fail, those with the most errors. `runbook_url` is the
+    `runbook` if that is a link by http or https. `notes` name what is ignored.
+    `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
+    these.
+    """
+
+    service_name: str
+    health: HealthState
+    summary: str
+    since: datetime | None
+    problems: list[ServiceProblem]
+    last_change: LastChange | None
+    listed: int
+    unhealthy: int
+    cut_off: int
+    starting: int
+    drained: int
+    lost: int
+    expected: int | None
+    expected_by: Literal["operator", "metadata"] | None
+    traffic: Traffic | None
+    callers: list[Caller]
+    caller_count: int
+    owner: str
+    runbook: str
+    runbook_url: str | None
+    can_dismiss: bool
+    notes: list[str]
+    failed_over_to: str | None
+
+
+class HealthCounts(Struct):
+    """The services that have an instance or a problem, by their state."""
+
+    down: int
+    degraded: int
+    healthy: int
+    idle: int
+    dismissed: int
+
+
+class HealthList(Struct):
+    """The services that have a problem, or list none of their instances.
+
+    The worst come first, and among equals those with callers, then the newest. Unless
+    `left_out` counts some, every other service with an instance is healthy.
+    """
+
+    services: list[ServiceHealth]
+    left_out: int
+    counts: HealthCounts
+    together: Together | None
+
+
+class States:
+    """Answers one request."""
+
+    def __init__(
+        self, context: ReplicaContext, traffic: TrafficMeter, sees: Sees
+    ) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._traffic = traffic
+        self._sees = sees
+        self._dependencies = Dependencies(context, traffic, sees)
+
+    async def unwell(self, limit: int) -> HealthList:
+        """Return the first services that are not healthy, and count all."""
+        found = await survey_of(self._context, self._traffic, self._sees)
+        first = self._context.pacer.lane("states").paced(found.unwell[:limit])
+        services = [self._described(verdict) async for verdict in first]
+        names = HealthCounts.__struct_fields__
+        counts = HealthCounts(*(found.counts[HealthState(name)] for name in names))
+        left_out = len(found.unwell) - len(services)
+        return HealthList(services, left_out, counts, together(found.down))
+
+    def of(self, name: str) -> ServiceHealth:
+        """Return the state of one service."""
+        now_ms = self._context.clock.wall_ms()
+        return self._described(verdict_of(self._catalog, self._traffic, name, now_ms))
+
+    def _described(self, verdict: Verdict) -> ServiceHealth:
+        catalog, name = self._catalog, verdict.name
+        tally, expectation = verdict.tally, verdict.expectation
+        losses, contact = catalog.setbacks.losses.get(name), catalog.contact(name)
+        lost_ago_ms = self._context.clock.wall_ms() - losses.at_ms if losses else 0
+        callers, caller_count = self._dependencies.affected(verdict)
+        return ServiceHealth(
+            service_name=name,
+            health=verdict.health,
+            summary=wording.summary_of(verdict, lost_ago_ms),
+            since=_time(since_ms(verdict)),
+            problems=[self._problem(one, verdict) for one in verdict.problems],
+            last_change=self._last_change(verdict),
+            listed=tally.listed,
+            unhealthy=tally.unhealthy,
+            cut_off=tally.cut_off,
+            starting=tally.starting,
+            drained=tally.drained,
+            lost=tally.lost,
+            expected=None if expectation is None else expectation.instances,
+            expected_by=None if expectation is None else _by(expectation),
+            traffic=self._traffic.of(name),
+            callers=callers,
+            caller_count=caller_count,
+            owner=contact.owner,
+            runbook=contact.runbook,
+            runbook_url=link_in(contact.runbook),
+            can_dismiss=can_dismiss(verdict),
+            notes=self._notes(name),
+            failed_over_to=verdict.failed_over_to or None,
+        )
+
+    def _problem(self, problem: Problem, verdict: Verdict) -> ServiceProblem:
+        return ServiceProblem(
+            problem.code,
+            wording.text_of(problem, verdict, self._catalog),
+            _time(problem.since_ms),
+            cause_for(problem.cause, self._sees),
+            kind_of(problem.cause),
+            problem.address,
+            wording.advice_of(problem, verdict),
+        )
+
+    def _last_change(self, verdict: Verdict) -> LastChange | None:
+        outage = verdict.outage
+        is_told = verdict.health is HealthState.DOWN or verdict.runs_elsewhere
+        if outage is None or not outage.cause or is_told:
+            return None
+        at = datetime.fromtimestamp(outage.since_ms // 1000, UTC)
+        cause = cause_for(outage.cause, self._sees)
+        return LastChange(at, cause, kind_of(outage.cause), outage.address)
+
+    def _notes(self, name: str) -> list[str]:
+        if there := datacenter_of(name):
+            return [f"the datacenter {there} judges it; here it is never down"]
+        service = self._catalog.service_record(name)
+        if service is None or (value := wrong_expectation(service)) is None:
+            return []
+        rule = f"it must be a whole number from 0 to {MAX_EXPECTED}"
+        return [f"the metadata {EXPECT}={value[:40]!r} is ignored: {rule}"]
+
+
+def can_dismiss(verdict: Verdict) -> bool:
+    """True if a dismissal would end a problem of the service."""
+    if not verdict.tally.listed:
+        return bool(verdict.problems)
+    return verdict.lacks_leader or _has_setbacks(verdict)
+
+
+def ends_elections(verdict: Verdict) -> bool:
+    """True if a missing leader is all that a dismissal could end.
+
+    A lost leader is both a loss and a missing leader. An operator who accepts the loss
+    must still be paged if no other instance takes the lead.
+    """
+    is_listed = bool(verdict.tally.listed)
+    return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)
+
+
+def _has_setbacks(verdict: Verdict) -> bool:
+    setbacks = (ProblemCode.LOST, ProblemCode.CRASHING)
+    return any(problem.code in setbacks for problem in verdict.problems)
+
+
+def link_in(runbook: str) -> str | None:
+    """Return a runbook if it is a link that is safe to follow."""
+    text = runbook.strip()
+    return text if _LINK.fullmatch(text) and text.isprintable() else None
+
+
+def _by(expectation: Expectation) -> Literal["operator", "metadata"]:
+    return "operator" if expectation.is_by_operator else "metadata"
+
+
+def _time(at_ms: int) -> datetime | None:
+    return datetime.fromtimestamp(at_ms // 1000, UTC) if at_ms else None

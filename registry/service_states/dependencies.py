@@ -1,0 +1,450 @@
+"""What one client may know of outages and callers. The structs are the API's answers.
+
+The name of a caller counts as the name of a service: a client that may not discover it
+learns only that there is such a caller.
+"""
+
+import shlex
+from collections.abc import Callable, Iterable
+from datetime import UTC, datetime
+from functools import cache, partial
+from heapq import nlargest
+from itertools import islice
+
+from msgspec import Struct
+
+from registry.callers.naming import Naming
+from registry.callers.protocols import PERIOD_MS, Protocol, recent_in, without_stamps
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_wording import without_codes
+from registry.catalog.commands import Dependency, DependencyKey
+from registry.catalog.outages.callers import (
+    ADDRESS,
+    EVERYTHING,
+    ITSELF,
+    OTHERS,
+    SERVICE,
+    TOKEN,
+)
+from registry.catalog.outages.outages import Outage, Reason, ServiceState
+from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.machines.records import Sees
+from registry.names.hidden_names import cause_for
+from registry.names.remote_names import datacenter_of
+from registry.replication.context import ReplicaContext
+from registry.service_states.survey import Together, down_of, together
+from registry.service_states.verdict import (
+    HealthState,
+    ProblemCode,
+    Verdict,
+    problem_of,
+    verdict_of,
+)
+from registry.service_states.wording import advice_of, text_of
+from registry.traffic.meter import Traffic, TrafficMeter
+from registry.wording.enumerations import listed
+
+MAX_NAMED = 10
+MAX_CALLS = 500
+MAX_UNKNOWN_NAMES = 20
+# An unknown name is shown for this time after its last look-up.
+UNKNOWN_FOR_MS = 3_600_000
+# A caller has stopped asking if it has been silent for this time. The stored time of a
+# caller that asks all the time can be 23 s old.
+STOPPED_AFTER_MS = 60_000
+# A replica notes a look-up up to this much later than it came.
+NOTED_WITHIN_MS = 10_000
+NO_ADDRESS = "unknown address"
+NOTES = (
+    "The registry sees look-ups, not calls, and keeps a caller for a day.",
+    "Eureka's clients fetch all services, so it is unknown which of them they call.",
+    "DNS queries come through resolvers, so their address may not be the caller's.",
+)
+
+
+class Caller(Struct, omit_defaults=True):
+    """A client that has looked a service up.
+
+    `named_by` is `itself`, `token`, `service` (the only other one at its address) or
+    `address`. `ways` has `read`, `watch`, `pick` or `dns`. `dismissed`: the service or
+    the caller is a dismissed service, and the look-ups have stopped.
+    """
+
+    name: str
+    named_by: str
+    address: str
+    services_at_address: list[str]
+    ways: tuple[str, ...]
+    last_seen: datetime
+    traffic: Traffic | None
+    dismissed: bool = False
+
+
+class CallerWithoutPolicies(Struct):
+    """A caller that gets each version at its share of the instances.
+
+    One that `fetches_everything`, as Eureka's clients do, may never call this service.
+    """
+
+    name: str
+    protocol: Protocol
+    fetches_everything: bool = False
+
+
+class DownService(Struct):
+    """A service that is down. `cause` is that of the instance at `address`.
+
+    `problem` says more than `reason`: also that it keeps crashing, or that its policy
+    leads to no instance. In those two cases it may list an instance.
+    """
+
+    service_name: str
+    since: datetime
+    reason: Reason
+    cause: str
+    cause_kind: CauseKind
+    address: str
+    instances: int
+    callers: list[Caller]
+    caller_count: int
+    problem: ProblemCode
+
+
+class UnknownName(Struct):
+    """A name that callers ask for, although no service has had it."""
+
+    service_name: str
+    nearest: str | None
+    last_seen: datetime
+    callers: list[Caller]
+    caller_count: int
+
+
+class OutageList(Struct):
+    """The services that are down, and the unknown names; newest first."""
+
+    down: list[DownService]
+    down_count: int
+    unknown_names: list[UnknownName]
+    unknown_count: int
+    together: Together | None
+
+
+class Called(Struct, omit_defaults=True):
+    """A service that another one looks up. `dismissed` is the same as for a caller."""
+
+    service_name: str
+    state: ServiceState
+    ways: list[str]
+    last_seen: datetime
+    traffic: Traffic | None
+    health: HealthState
+    dismissed: bool = False
+
+
+class ServiceCallers(Struct):
+    """Who calls a service, and what it calls. `has_more`: a limit was reached."""
+
+    service_name: str
+    state: ServiceState
+    outage: DownService | None
+    nearest: str | None
+    callers: list[Caller]
+    hidden_callers: int
+    has_more: bool
+    fetch_everything: list[Caller]
+    calls: list[Called]
+    traffic: Traffic | None
+    health: HealthState
+    notes: tuple[str, ...] = NOTES
+
+
+class Edge(Struct):
+    """One caller of one service."""
+
+    service_name: str
+    state: ServiceState
+    caller: Caller
+    health: HealthState
+
+
+class Edges(Struct):
+    """Who calls whom. `total` counts also those beyond the limit."""
+
+    dependencies: list[Edge]
+    total: int
+
+
+class Dependencies:
+    """Answers one request. It leaves the fields ``nearest`` to ``Suggestions``."""
+
+    def __init__(
+        self, context: ReplicaContext, traffic: TrafficMeter, sees: Sees
+    ) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._now_ms = context.clock.wall_ms()
+        judge = partial(verdict_of, context.catalog, traffic, now_ms=self._now_ms)
+        self._verdict = cache(judge)
+        self._lane = context.pacer.lane("dependencies")
+        self._naming = Naming(context.catalog)
+        self._traffic = traffic
+        self._sees = sees
+
+    async def outages(self, limit: int) -> OutageList:
+        """Return the services that are down, and the unknown names."""
+        catalog, lane = self._catalog, self._lane
+        found = await down_of(self._context, self._traffic, self._sees)
+        down = [self._down(one) async for one in lane.paced(found[:limit])]
+        names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
+        asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
+        unknown = [
+            UnknownName(name, None, _time(ms), *self._first(name))
+            for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
+        ]
+        shown = list(filter(None, down))
+        return OutageList(shown, len(found), unknown, len(asked), together(found))
+
+    async def of_service(self, name: str) -> ServiceCallers:
+        """Return the callers of a service, and what it calls."""
+        stored, known = self._of(name), self._catalog.callers
+        callers = await self._visible(stored)
+        is_full = len(known) >= known.limits.dependencies
+        has_dns = any("dns" in caller.ways for caller in callers)
+        verdict = self._verdict(name)
+        return ServiceCallers(
+            name,
+            verdict.state,
+            self._down(verdict),
+            None,
+            callers,
+            len(stored) - len(callers),
+            is_full or (name, OTHERS, "") in known.entries,
+            await self._visible(self._of(EVERYTHING)),
+            await self._called_by(name),
+            self._traffic.of(name),
+            verdict.health,
+            tuple(note for note in NOTES if has_dns or not note.startswith("DNS")),
+        )
+
+    async def edges(self, limit: int) -> Edges:
+        """Return who calls whom, without the clients that fetch everything."""
+        found: list[Dependency] = []
+        async for part in self._lane.slices(
+            list(self._catalog.callers.entries.values())
+        ):
+            found += [
+                one
+                for one in part
+                if one.key[0] != EVERYTHING and self._sees(one.key[0])
+                if self._may_name(one.key)
+            ]
+        edges = []
+        async for one in self._lane.paced(sorted(found[:limit], key=_key)):
+            of = self._verdict(one.key[0])
+            edges.append(Edge(of.name, of.state, self._caller(one), of.health))
+        return Edges(edges, len(found))
+
+    async def without_policies(
+        self, name: str
+    ) -> tuple[list[CallerWithoutPolicies], int]:
+        """Return the first present callers that ignore policies, and count all."""
+        now_ms, callers = self._now_ms, self._catalog.callers
+        found: set[tuple[Protocol, str]] = set()
+        named = []
+        for service in (name, EVERYTHING):
+            async for one in self._lane.paced(self._of(service)):
+                if callers.seen_ms(one) < now_ms - PERIOD_MS:
+                    continue
+                caller = one.key[2] or NO_ADDRESS
+                for protocol in recent_in(one.ways, one.key, now_ms):
+                    if (protocol, caller) not in found and self._may_name(one.key):
+                        is_all = service == EVERYTHING
+                        named.append(CallerWithoutPolicies(caller, protocol, is_all))
+                    found.add((protocol, caller))
+        return named[:MAX_NAMED], len(found)
+
+    def finding(self, name: str) -> Finding | None:
+        """Return what `registry why` says first about a name."""
+        if not self._sees(name):
+            return None
+        verdict = self._verdict(name)
+        if (down := self._down(verdict)) is not None:
+            since = down.since.strftime("%Y-%m-%dT%H:%M:%SZ")
+            cause = without_codes(down.cause)
+            if down.problem is ProblemCode.MISSED:
+                cause = f"callers have asked for it and got nothing; {cause}"
+            elif down.problem in (ProblemCode.CRASHING, ProblemCode.FAILED_OVER):
+                crashes = text_of(verdict.problems[0], verdict, self._catalog)
+                cause = f"{crashes}; {cause}"
+            place = f" ({down.address})" if down.address else ""
+            text = f"{name} is down since {since}. Cause: {cause}{place}."
+            text += f" Callers: {_in_words(down.callers, down.caller_count)}"
+            if verdict.health is HealthState.DISMISSED:
+                text = f"{name} went down at {since}; an operator has dismissed this"
+                return Finding("dismissed", text)
+            return Finding("down", text, self._advice(verdict))
+        if self._asked_ms(name):
+            callers = _in_words(*self._first(name))
+            text = f"{name} is asked for, but was never registered. Callers: {callers}"
+            return finding("asked_for", text, service=name)
+        return None
+
+    def affected(self, verdict: Verdict) -> tuple[list[Caller], int]:
+        """Return the first callers of a service with problems, and the number of all.
+
+        If its calls fail, those with the most errors come first.
+        """
+        name = verdict.name
+        if not verdict.problems:
+            return [], len(self._of(name))
+        if not verdict.calls.errors:
+            return self._first(name)
+        return self._first(
+            name, lambda one: -self._traffic.failed(name, [one.key]).errors
+        )
+
+    def _advice(self, verdict: Verdict) -> str:
+        catalog, name = self._catalog, verdict.name
+        own = (ProblemCode.CRASHING, ProblemCode.UNROUTED, ProblemCode.FAILED_OVER)
+        if verdict.problems[0].code in own:
+            return advice_of(verdict.problems[0], verdict)
+        advice = ADVICE["down"].format(service=name)
+        drained = (key for key, _ in catalog.drains() if key[0] == name)
+        if (instance := next(filter(None, map(catalog.shown, drained)), None)) is None:
+            return advice
+        service_id = shlex.quote(instance.registration.service_id)
+        return f"`registry undrain {service_id}`, or {advice}"
+
+    def _asked_ms(self, name: str) -> int:
+        """Return when an unknown name was last asked for, or 0 if that is long ago."""
+        if self._verdict(name).health is not HealthState.UNKNOWN:
+            return 0
+        if (there := datacenter_of(name)) and there in self._catalog.datacenters():
+            return 0  # Only that datacenter knows whether it has had such a service.
+        at_ms = max(map(self._seen_ms, self._of(name)), default=0)
+        is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
+        return at_ms if is_shown else 0
+
+    def _seen_ms(self, one: Dependency) -> int:
+        """A clock that was ahead may have stored a time in the future."""
+        return min(self._now_ms, self._catalog.callers.seen_ms(one))
+
+    def _down(self, verdict: Verdict) -> DownService | None:
+        """Describe an outage, also one that is dismissed."""
+        name, outage = verdict.name, verdict.outage
+        if verdict.health is HealthState.DOWN:
+            problem = verdict.problems[0]
+        elif outage is not None and outage.renewed_at and not verdict.failed_over_to:
+            problem = problem_of(outage)
+        else:
+            return None
+        cause, kind = cause_for(problem.cause, self._sees), kind_of(problem.cause)
+        if problem.code is ProblemCode.UNROUTED:
+            cause, kind = text_of(problem, verdict, self._catalog), CauseKind.POLICY
+        return DownService(
+            name,
+            _time(problem.since_ms),
+            verdict.reason,
+            cause,
+            kind,
+            problem.address,
+            self._catalog.counts(name)[0],
+            *self._first(name),
+            problem.code,
+        )
+
+    def _of(self, name: str) -> list[Dependency]:
+        """Return the callers of a service by name, and addresses last."""
+        callers = self._catalog.callers
+        keys = (key for key in callers.of_service.get(name, ()) if key[1] != OTHERS)
+        in_order = sorted(keys, key=lambda key: (key[1] == ADDRESS, key[2], key[1]))
+        return [callers.entries[key] for key in in_order]
+
+    def _first(
+        self, name: str, rank: Callable[[Dependency], int] = lambda _: 0
+    ) -> tuple[list[Caller], int]:
+        """Name a caller once, even if it has not always said its name itself."""
+        stored = sorted(self._of(name), key=rank)
+        said = {one.key[2] for one in stored if one.key[1] == ITSELF}
+        stored = [d for d in stored if d.key[1] != SERVICE or d.key[2] not in said]
+        visible = (self._caller(one) for one in stored if self._may_name(one.key))
+        return list(islice(visible, MAX_NAMED)), len(stored)
+
+    async def _visible(self, stored: Iterable[Dependency]) -> list[Caller]:
+        each = self._lane.paced(stored)
+        return [self._caller(one) async for one in each if self._may_name(one.key)]
+
+    def _may_name(self, key: DependencyKey) -> bool:
+        return key[1] == ADDRESS or (key[1] != OTHERS and self._sees(key[2]))
+
+    def _caller(self, one: Dependency) -> Caller:
+        service, named_by, name = one.key
+        there = self._naming.services_on(name) if named_by == ADDRESS else ()
+        others = (each for each in there if each != service and self._sees(each))
+        return Caller(
+            name or NO_ADDRESS,
+            named_by,
+            one.address,
+            list(islice(others, MAX_NAMED)),
+            without_stamps(one.ways),
+            _time(self._seen_ms(one)),
+            self._traffic.of(service, [one.key]),
+            self._is_dismissed(one),
+        )
+
+    def _is_dismissed(self, one: Dependency) -> bool:
+        """True if look-ups by or of a dismissed service have stopped.
+
+        The catalog keeps the callers of a dismissed service, as it may come back, and
+        does not store the time of a dismissal. So only silence shows that they stopped.
+        """
+        (service, named_by, caller), seen_ms = one.key, self._seen_ms(one)
+        is_silent = seen_ms < self._now_ms - STOPPED_AFTER_MS
+        own = None if named_by == ADDRESS else self._dismissed_outage(caller)
+        if own is not None and seen_ms <= own.since_ms + NOTED_WITHIN_MS:
+            return True  # Its look-ups stopped when it went down.
+        return is_silent and (own or self._dismissed_outage(service)) is not None
+
+    def _dismissed_outage(self, name: str) -> Outage | None:
+        outage = self._catalog.outages.get(name)
+        return outage if outage and outage.state is ServiceState.DISMISSED else None
+
+    async def _called_by(self, name: str) -> list[Called]:
+        callers = self._catalog.callers
+        found: dict[str, list[Dependency]] = {}
+        async for key in self._lane.paced(list(callers.of_caller.get(name, ()))):
+            if key in callers.entries and key[0] != EVERYTHING and self._sees(key[0]):
+                found.setdefault(key[0], []).append(callers.entries[key])
+        return [
+            Called(
+                service,
+                self._verdict(service).state,
+                sorted(
+                    {way for one in found[service] for way in without_stamps(one.ways)}
+                ),
+                _time(max(map(self._seen_ms, found[service]))),
+                self._traffic.of(service, map(_key, found[service])),
+                self._verdict(service).health,
+                all(map(self._is_dismissed, found[service])),
+            )
+            async for service in self._lane.paced(sorted(found)[:MAX_CALLS])
+        ]
+
+
+def _in_words(callers: list[Caller], count: int) -> str:
+    names = [f"the token {c.name}" if c.named_by == TOKEN else c.name for c in callers]
+    if not names:
+        return f"{count} that your token may not discover" if count else "none seen"
+    more = f" and {count - len(names)} more" if count > len(names) else ""
+    if more and len(names) < MAX_NAMED:
+        more += " that your token may not discover"
+    return listed(list(dict.fromkeys(names))) + more
+
+
+def _key(dependency: Dependency) -> DependencyKey:
+    return dependency.key
+
+
+def _time(at_ms: int) -> datetime:
+    return datetime.fromtimestamp(at_ms // 1000, UTC)

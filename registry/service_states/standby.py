@@ -1,0 +1,69 @@
+"""Whether the calls of a service need another datacenter, and can trust it."""
+
+from registry.catalog.instances.machines import matches
+from registry.catalog.outages.outages import ServiceState
+from registry.catalog.syncs.syncs import GONE_S
+from registry.catalog.views import Catalog
+from registry.names.remote_names import datacenter_of, link_name, plain_name
+from registry.syncs.coordinator import silence_s
+
+# Callers depend on a service if one of them has asked for it within this time.
+CALLED_WITHIN_MS = 3_600_000
+
+
+def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True if a caller has asked for a service lately."""
+    callers = catalog.callers
+    stored = (callers.entries[key] for key in callers.of_service.get(name, ()))
+    return any(callers.seen_ms(one) > now_ms - CALLED_WITHIN_MS for one in stored)
+
+
+def only_there(catalog: Catalog, name: str) -> str:
+    """Return the only datacenter that serves a name, by intent; empty: none.
+
+    Such a service is never down here, so its link must page for it. While ``shop``
+    lists instances here, ``shop@west`` is only a reserve, as in a policy's failover.
+    """
+    if there := datacenter_of(name):
+        own, copies = map(catalog.service_record, (plain_name(name), name))
+        return there if copies and not (own and own.lists_any) else ""
+    if (failover := catalog.failover(name)) is None:
+        return ""
+    outage = catalog.outage_of(name)
+    is_accepted = outage is None or outage.state is ServiceState.DISMISSED
+    return failover.datacenter if is_accepted or catalog.may_be_empty(name) else ""
+
+
+def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | None:
+    """Return when the copies of a link were last current; None: they still are.
+
+    A link that was stopped gets as much time to restart as one that was killed.
+    """
+    record = catalog.syncs.records.get(link_name(datacenter))
+    if record is None:
+        return 0
+    is_recent = silence_s(record, now_ms) <= GONE_S
+    if record.term and is_recent and not record.report.source_error:
+        return None
+    return max(0, record.at_ms - int(record.report.source_age_s * 1000))
+
+
+def takes_calls(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True if a service lists an instance of its own, or one from a current link."""
+    if (failover := catalog.failover(name)) is not None:
+        name = failover.source
+    service = catalog.service_record(name)
+    if service is None or not service.lists_any:
+        return False
+    there = datacenter_of(name)
+    return not there or outdated_since_ms(catalog, there, now_ms) is None
+
+
+def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True if a current link would take the calls, should the service list nothing."""
+    for source in catalog.remote_spellings(name):
+        record = catalog.syncs.records.get(link_name(datacenter_of(source)))
+        may = record is not None and matches(record.report.failover, name)
+        if may and plain_name(source) == name and takes_calls(catalog, source, now_ms):
+            return True
+    return False

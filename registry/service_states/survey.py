@@ -1,0 +1,163 @@
+"""Judges all services, with pauses, and notices when many went down together."""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from heapq import merge
+
+from msgspec import Struct
+
+from registry.catalog.views import Catalog
+from registry.machines.records import Sees
+from registry.names.addresses import split_host_port
+from registry.names.remote_names import is_remote
+from registry.replication.context import ReplicaContext
+from registry.service_states.verdict import HealthState, Verdict, is_plain, verdict_of
+from registry.traffic.meter import TrafficMeter
+from registry.wording.enumerations import listed
+
+# So many services that go down within this time probably have one cause.
+MIN_TOGETHER, TOGETHER_MS = 5, 60_000
+# How many of them are named.
+MAX_NAMED = 3
+
+_ORDER = {health: place for place, health in enumerate(HealthState)}
+
+
+class Together(Struct):
+    """The most services that went down within one minute, and that still are."""
+
+    count: int
+    since: datetime
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The services that a client may discover."""
+
+    # The services that have a problem, or that list none of their instances. The
+    # worst come first, and among equals those with callers, then the newest.
+    unwell: list[Verdict]
+    # All that are in ``unwell`` or have an instance.
+    counts: Counter[HealthState]
+    # Instances that are lost or unhealthy, unless their service may be empty or is
+    # dismissed.
+    failed: int
+
+    @property
+    def down(self) -> list[Verdict]:
+        """The first of ``unwell``."""
+        return self.unwell[: self.counts[HealthState.DOWN]]
+
+
+async def survey_of(
+    context: ReplicaContext, traffic: TrafficMeter, sees: Sees
+) -> Survey:
+    """Judge each service. One that is plain costs about a microsecond or two."""
+    catalog, lane = context.catalog, context.pacer.lane("states")
+    setbacks, expectations = catalog.setbacks, catalog.expectations
+    suspects: set[str] = {*_may_be_down(catalog), *traffic.with_errors()}
+    suspects.update(setbacks.losses.entries, setbacks.failures.entries)
+    suspects.update(traffic.comparisons.names())
+    suspects.update(expectations.by_operator, expectations.left.entries)
+    suspects.update(catalog.failed_over())
+    counts: Counter[HealthState] = Counter()
+    async for names in lane.slices(catalog.names()):
+        for name in names:
+            service = catalog.service_record(name)
+            if service is None or name in suspects:
+                continue
+            if not is_plain(catalog, service):
+                suspects.add(name)
+            elif sees(name):
+                counts[HealthState.HEALTHY] += 1
+    unwell, failed = [], 0
+    async for suspect in lane.paced(filter(sees, suspects)):
+        if is_remote(suspect):
+            continue
+        verdict = verdict_of(catalog, traffic, suspect, context.clock.wall_ms())
+        is_dismissed = verdict.health is HealthState.DISMISSED
+        if not catalog.may_be_empty(suspect) and not is_dismissed:
+            failed += verdict.tally.lost + verdict.tally.unhealthy
+        if verdict.problems or catalog.service_record(suspect) is not None:
+            counts[verdict.health] += 1
+            if verdict.health is not HealthState.HEALTHY:
+                unwell.append((_rank(catalog, verdict), verdict))
+    runs = [sorted(part) async for part in lane.slices(unwell)]
+    ranked = [verdict async for _, verdict in lane.paced(merge(*runs))]
+    return Survey(ranked, counts, failed)
+
+
+async def down_of(
+    context: ReplicaContext, traffic: TrafficMeter, sees: Sees
+) -> list[Verdict]:
+    """Return the services that are down, newest first, without judging all others."""
+    catalog, lane = context.catalog, context.pacer.lane("states")
+    names = lane.paced(filter(sees, _may_be_down(catalog)))
+    now_ms = context.clock.wall_ms()
+    judged = [verdict_of(catalog, traffic, name, now_ms) async for name in names]
+    down = [one for one in judged if one.health is HealthState.DOWN]
+    return sorted(down, key=lambda one: (since_ms(one), one.name), reverse=True)
+
+
+def together(down: Iterable[Verdict]) -> Together | None:
+    """Return the largest group of these services; None if there are only a few."""
+    in_order = sorted(down, key=lambda one: (since_ms(one), one.name))
+    times = list(map(since_ms, in_order))
+    count = first = first_of_most = 0
+    for last, at_ms in enumerate(times):
+        while times[first] < at_ms - TOGETHER_MS:
+            first += 1
+        if last - first + 1 >= count:
+            count, first_of_most = last - first + 1, first
+    if count < MIN_TOGETHER:
+        return None
+    since = datetime.fromtimestamp(times[first_of_most] // 1000, UTC)
+    group = in_order[first_of_most : first_of_most + count]
+    names = listed([one.name for one in group], MAX_NAMED)
+    when = f"within one minute of {since:%Y-%m-%dT%H:%M:%SZ}"
+    addresses = [one.problems[0].address for one in group]
+    hint = _common_link(group) or _common_host(addresses) or "look for a common cause"
+    return Together(
+        count, since, f"{count} services went down {when} ({names}): {hint}"
+    )
+
+
+def _common_link(group: list[Verdict]) -> str:
+    """Name the broken link that most of these services depend on; empty: none."""
+    links = Counter(one.failed_over_to for one in group if one.is_outdated)
+    for there, count in links.most_common(1):
+        if 2 * count > len(group):
+            return f"{count} are failed over to {there}, whose link is not current"
+    return ""
+
+
+def _common_host(addresses: list[str]) -> str:
+    """Name the host that has most of these addresses; empty if none has."""
+    places = filter(None, map(split_host_port, addresses))
+    for host, count in Counter(host for host, _ in places).most_common(1):
+        if 2 * count > len(addresses):
+            share = "all" if count == len(addresses) else f"{count} of them"
+            return f"{share} were last on the host {host}"
+    return ""
+
+
+def since_ms(verdict: Verdict) -> int:
+    """Return when the outage or the oldest problem began; 0 if that is not known."""
+    if verdict.health is HealthState.DOWN:
+        return verdict.problems[0].since_ms
+    return min(filter(None, (one.since_ms for one in verdict.problems)), default=0)
+
+
+def _may_be_down(catalog: Catalog) -> set[str]:
+    routed = (n for n in catalog.policies() if catalog.policy_in_force(n).routes)
+    crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
+    called = filter(catalog.callers.of_service.__contains__, catalog.failed_over())
+    return {*catalog.outages.down, *crashing, *routed, *called}
+
+
+def _rank(catalog: Catalog, verdict: Verdict) -> tuple[int, bool, int, str]:
+    is_called = verdict.name in catalog.callers.of_service
+    return _ORDER[verdict.health], not is_called, -since_ms(verdict), verdict.name

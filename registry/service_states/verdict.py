@@ -1,0 +1,483 @@
+"""The one definition of a service's state. Whatever shows a state has it from here.
+
+    down       callers get no instance, or it keeps crashing
+    degraded   it has a problem, but is not down
+    healthy    it lists an instance, and has no problem
+    idle       it lists no instance, and that is no problem
+
+A service that is failed over is degraded instead of down, as long as the failover
+really serves its callers. A service of another datacenter never has a problem here.
+
+The leader ends old losses and relapses through the log, and only failovers are judged
+by the clock. So replicas with the same catalog and the same reported calls agree.
+"""
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Iterator
+from enum import StrEnum, auto
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_texts import LEAD_ENDED
+from registry.catalog.failovers.failovers import Failover
+from registry.catalog.instances.elections import LockEnd
+from registry.catalog.outages.declarations import Expectation
+from registry.catalog.outages.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.outages.setbacks import began_ms
+from registry.catalog.policies.policy import Route
+from registry.catalog.records import Service, is_forced_open
+from registry.catalog.views import Catalog, is_panic
+from registry.model import Instance, Registration, ServiceName, Status
+from registry.names.addresses import host_port
+from registry.names.remote_names import is_remote
+from registry.selection.steps import is_in, subsets_of
+from registry.service_states.standby import (
+    has_standby,
+    is_called,
+    outdated_since_ms,
+    takes_calls,
+)
+from registry.traffic.meter import Calls, TrafficMeter
+
+# So many outages, crashes, or failures at one address, each soon after the last.
+CRASHES = 3
+# Calls fail if at least this share, and so many, of the last minute's have failed.
+FAILING_SHARE, MIN_ERRORS = 0.05, 3
+
+
+class HealthState(StrEnum):
+    """The state of a service, the worst first."""
+
+    DOWN = auto()
+    DEGRADED = auto()
+    HEALTHY = auto()
+    IDLE = auto()
+    # It lists no instance, and an operator has accepted that.
+    DISMISSED = auto()
+    # As far as the catalog remembers, no service has had this name.
+    UNKNOWN = auto()
+
+
+TROUBLED = (HealthState.DOWN, HealthState.DEGRADED)
+
+
+class ProblemCode(StrEnum):
+    """What is wrong with a service. A later version may add codes."""
+
+    WORSE_VERSION = auto()
+    CRASHING = auto()
+    LOST = auto()
+    UNHEALTHY = auto()
+    MISSED = auto()
+    UNROUTED = auto()
+    CUT_OFF = auto()
+    TOO_FEW = auto()
+    NO_LEADER = auto()
+    CALLS_FAIL = auto()
+    FAILED_OVER = auto()
+
+
+class Problem(Struct, frozen=True, gc=False):
+    """One thing that is wrong. ``cause`` is that of the instance at ``address``."""
+
+    code: ProblemCode
+    # 0: not known.
+    since_ms: int = 0
+    cause: str = ""
+    address: str = ""
+    # How many instances, or crashes.
+    count: int = 0
+    # For UNROUTED: the route that has no instance.
+    route: Route | None = None
+    # For WORSE_VERSION: the version, and its figures in words.
+    version: str = ""
+    reason: str = ""
+
+
+class Tally(Struct, frozen=True, gc=False):
+    """The addresses of a service. Each counts once; those that are lost are gone."""
+
+    listed: int = 0
+    unhealthy: int = 0
+    cut_off: int = 0
+    starting: int = 0
+    # Also those in maintenance, ending, or cut off by an operator.
+    drained: int = 0
+    lost: int = 0
+
+
+class Verdict(Struct, frozen=True, gc=False):
+    """The state of one service. If it is down, the first problem says why."""
+
+    name: ServiceName
+    health: HealthState
+    problems: tuple[Problem, ...]
+    tally: Tally
+    expectation: Expectation | None
+    # The record of a service that lists nothing.
+    outage: Outage | None
+    calls: Calls
+    # The datacenter whose instances it lists, and the number of their addresses.
+    failed_over_to: str = ""
+    stand_ins: int = 0
+    # True if the link to that datacenter is not current.
+    is_outdated: bool = False
+
+    @property
+    def state(self) -> ServiceState:
+        """The value of the field ``state``, which knows nothing of degradation."""
+        if self.health in (HealthState.HEALTHY, HealthState.DEGRADED):
+            is_up = self.tally.listed or self.stand_ins
+            return ServiceState.UP if is_up else ServiceState.IDLE
+        return ServiceState(self.health.value)
+
+    @property
+    def lacks_leader(self) -> bool:
+        """True if one of its problems is that it has no leader."""
+        return any(one.code is ProblemCode.NO_LEADER for one in self.problems)
+
+    @property
+    def runs_elsewhere(self) -> bool:
+        """True if it is degraded because it is failed over."""
+        is_degraded = self.health is HealthState.DEGRADED
+        return is_degraded and self.problems[0].code is ProblemCode.FAILED_OVER
+
+    @property
+    def reason(self) -> Reason:
+        """The value of the field ``reason`` of a service that is down."""
+        if self.outage is not None:
+            return self.outage.reason
+        is_unrouted = self.problems[0].code is ProblemCode.UNROUTED
+        return Reason.MISSED if is_unrouted else Reason.ENDED
+
+
+_CODES = {
+    Reason.ENDED: ProblemCode.LOST,
+    Reason.FAILING: ProblemCode.UNHEALTHY,
+    Reason.MISSED: ProblemCode.MISSED,
+}
+# The causes of NO_LEADER, whose address is that of the last leader.
+_LAST_LEADER = {
+    LockEnd.RELEASED: "this instance released it",
+    LockEnd.NOT_RENEWED: "this instance did not renew it in time",
+    LockEnd.NOT_LISTED: "this instance failed, left, or was drained or cut off",
+    LockEnd.BROKEN: "an administrator broke the lock",
+    LockEnd.RESTORED: "the cluster was restored",
+}
+
+
+def verdict_of(
+    catalog: Catalog, traffic: TrafficMeter, name: str, now_ms: int
+) -> Verdict:
+    """Judge one service. It reads each instance only if some are not listed."""
+    worse = [
+        Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
+        for version, reason in traffic.worse(name)
+    ]
+    calls = traffic.failed(name)
+    return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict()
+
+
+def is_plain(catalog: Catalog, service: Service) -> bool:
+    """True if a service lists all its instances, and as many as are expected.
+
+    Then only its setbacks, its routes and its calls can be a problem.
+    """
+    if service.healthy < len(service.shown) or service.cut_off:
+        return False
+    if (election := catalog.election(service.name)) and election.end is not None:
+        return False
+    expectation = catalog.expectation(service.name)
+    return expectation is None or service.healthy >= expectation.instances
+
+
+class _Judge:
+    """Judges one service at one moment."""
+
+    def __init__(
+        self, catalog: Catalog, name: ServiceName, calls: Calls, worse: list[Problem],
+        now_ms: int,
+    ) -> None:  # fmt: skip
+        self._now_ms = now_ms
+        self._catalog = catalog
+        self._name = name
+        self._calls = calls
+        self._worse = worse
+        self._service = catalog.service_record(name)
+        self._outage = catalog.outage_of(name)
+        self._expectation = catalog.expectation(name)
+        self._may_be_empty = catalog.may_be_empty(name)
+        self._losses = catalog.setbacks.losses.get(name)
+        self._unhealthy: list[Instance] = []
+        self._cut_off: list[Instance] = []
+        self._tally = self._count()
+
+    def verdict(self) -> Verdict:
+        known = (self._tally, self._expectation, self._outage, self._calls)
+        if (failover := self._catalog.failover(self._name)) is not None:
+            there, count = failover.datacenter, len(failover.addresses)
+            outdated_ms = outdated_since_ms(self._catalog, there, self._now_ms)
+            health, problems = self._failed_over(failover, outdated_ms)
+            elsewhere = (there, count, outdated_ms is not None)
+            return Verdict(self._name, health, problems, *known, *elsewhere)
+        health, problems = self._health()
+        if health is HealthState.DOWN:  # So that a page for the missing leader stays.
+            problems += tuple(self._of_election())
+        return Verdict(self._name, health, problems, *known)
+
+    def _failed_over(
+        self, failover: Failover, outdated_ms: int | None
+    ) -> tuple[HealthState, tuple[Problem, ...]]:
+        """The one problem FAILED_OVER stands for all trouble of its own instances."""
+        catalog, name, outage = self._catalog, self._name, self._outage
+        if outage is not None and outage.state is ServiceState.DISMISSED:
+            return HealthState.DISMISSED, ()
+        is_needed = outage or self._expectation or name in catalog.callers.of_service
+        if self._may_be_empty or not is_needed:
+            calls = tuple(self._of_calls())
+            return HealthState.DEGRADED if calls else HealthState.HEALTHY, calls
+        local = (outage.cause, outage.address) if outage else ("", "")
+        own = Problem(ProblemCode.FAILED_OVER, failover.since_ms, *local)
+        has_failed = outage is not None and outage.state is ServiceState.DOWN
+        # No datacenter stands in for the leader of a service.
+        leader = tuple(self._of_election(also_suspended=True)) if has_failed else ()
+        # The catalog notes no misses during a failover, so the callers must tell.
+        if outdated_ms is not None and outage and (has_failed or self._is_called()):
+            since_ms = max(own.since_ms, outdated_ms)
+            return HealthState.DOWN, (replace(own, since_ms=since_ms), *leader)
+        routes = self._empty_routes(_stand_ins(catalog, name))
+        if routes and not routes[-1].match and not self._can_fail_over():
+            unrouted = self._unrouted(routes.pop())
+            if has_failed or self._is_called():
+                since_ms = max(own.since_ms, unrouted.since_ms)
+                first = replace(unrouted, since_ms=since_ms)
+                return HealthState.DOWN, (first, own, *leader)
+        others = (*leader, *map(self._unrouted, routes[:1]), *self._of_calls())
+        return HealthState.DEGRADED, (own, *others)
+
+    def _is_called(self) -> bool:
+        return is_called(self._catalog, self._name, self._now_ms)
+
+    def _health(self) -> tuple[HealthState, tuple[Problem, ...]]:
+        outage = self._outage
+        if is_remote(self._name):
+            is_known = outage is not None
+            empty = HealthState.IDLE if is_known else HealthState.UNKNOWN
+            return HealthState.HEALTHY if self._tally.listed else empty, ()
+        if outage is not None and outage.state is ServiceState.DISMISSED:
+            return HealthState.DISMISSED, ()
+        # The catalog excuses a service only at its next transition.
+        if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
+            return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
+        routes = self._empty_routes(_every(self._service)) if self._tally.listed else []
+        crashing = self._crashing(None) if self._tally.listed else None
+        # With a standby it would be down between its crashes, and degraded during them.
+        if crashing and not has_standby(self._catalog, self._name, self._now_ms):
+            return HealthState.DOWN, (crashing,)
+        if routes and not routes[-1].match and not self._can_fail_over():
+            return HealthState.DOWN, (self._unrouted(routes[-1]),)
+        # A service that is switched off or drained needs no leader.
+        problems = tuple(self._of_election()) if self._tally.listed else ()
+        problems += tuple(self._of_instances(crashing))
+        problems += tuple(map(self._unrouted, routes[:1]))
+        worse = self._worse if self._tally.listed else ()
+        if problems := (*worse, *problems, *self._of_number(), *self._of_calls()):
+            return HealthState.DEGRADED, problems
+        if self._tally.listed:
+            return HealthState.HEALTHY, ()
+        is_known = outage is not None or self._expectation is not None
+        return HealthState.IDLE if is_known else HealthState.UNKNOWN, ()
+
+    def _count(self) -> Tally:
+        service, lost = self._service, self._losses.count if self._losses else 0
+        if service is None:
+            return Tally(lost=lost)
+        if service.healthy == len(service.shown) and not service.cut_off:
+            return Tally(service.healthy, lost=lost)
+        starting = drained = 0
+        for one in service.shown.values():
+            if one.status is Status.HEALTHY and one.breaker is None:
+                continue
+            if one.status is Status.DRAINING or is_forced_open(one):
+                drained += 1
+            elif one.status is Status.HEALTHY:
+                self._cut_off += [one] if one.is_cut_off else []
+            elif fails(one.status, one.cause):
+                self._unhealthy.append(one)
+            elif kind_of(one.cause) is CauseKind.ENDING_AT_SOURCE:
+                drained += 1
+            else:
+                starting += 1
+        # Instances that are cut off are listed if there are no others.
+        unhealthy, cut_off = len(self._unhealthy), len(self._cut_off)
+        cut_off *= not is_panic(service)
+        listed = len(service.shown) - unhealthy - cut_off - starting - drained
+        return Tally(listed, unhealthy, cut_off, starting, drained, lost)
+
+    def _crashing(self, present: Outage | None) -> Problem | None:
+        """Count the outages by a failure, also the ``present`` one, or the crashes."""
+        if self._may_be_empty:
+            return None
+        if (relapses := self._catalog.setbacks.relapses.get(self._name)) is not None:
+            count, last = relapses.count, relapses.last
+            if present is not None and present.reason is not Reason.MISSED:
+                count, last = count + 1, present
+            if count >= CRASHES:
+                code = ProblemCode.CRASHING
+                return Problem(code, relapses.since_ms, last.cause, last.address, count)
+        crashes = self._crashes()
+        return None if not crashes or self._lists_since(crashes.since_ms) else crashes
+
+    def _crashes(self) -> Problem | None:
+        found = self._catalog.setbacks.crashes.get(self._name)
+        if found is None or found.count < CRASHES:
+            return None
+        known = (found.since_ms, found.cause, found.address, found.count)
+        return Problem(ProblemCode.CRASHING, *known)
+
+    def _lists_since(self, at_ms: int) -> bool:
+        """True if a listed instance has been there since that time."""
+        instances = self._service.shown.values() if self._service else ()
+        return any(
+            i.status is Status.HEALTHY and began_ms(i) <= at_ms for i in instances
+        )
+
+    def _failing_address(self) -> Problem | None:
+        if (failures := self._catalog.setbacks.failures.get(self._name)) is None:
+            return None
+        ((address, count),) = Counter(failures.addresses).most_common(1)
+        cause = failures.cause if address == failures.addresses[-1] else ""
+        problem = Problem(ProblemCode.CRASHING, 0, cause, address, count)
+        return problem if count >= CRASHES else None
+
+    def _of_instances(self, crashing: Problem | None) -> Iterator[Problem]:
+        crashes = self._crashes() if self._tally.listed else None
+        if crashing := crashing or crashes or self._failing_address():
+            yield crashing
+        service, losses = self._service, self._losses
+        if service is None:
+            return
+        if self._has_enough():
+            if is_panic(service):
+                yield _of_breakers(self._cut_off)
+            return
+        if losses is not None and losses.count:
+            known = (losses.at_ms, losses.cause, losses.address, losses.count)
+            yield Problem(ProblemCode.LOST, *known)
+        if self._unhealthy:
+            first = min(self._unhealthy, key=lambda one: one.since_ms)
+            known = (first.since_ms, first.cause, _address(first), len(self._unhealthy))
+            yield Problem(ProblemCode.UNHEALTHY, *known)
+        if self._cut_off:
+            yield _of_breakers(self._cut_off)
+
+    def _has_enough(self) -> bool:
+        """True if the expected number is listed. Then the others do not matter.
+
+        A service that may be empty still has a problem if it has callers, and only
+        instances that fail.
+        """
+        if self._expectation is None:
+            return False
+        if not self._tally.listed and self._name in self._catalog.callers.of_service:
+            return False
+        return self._tally.listed >= self._expectation.instances
+
+    def _of_election(self, *, also_suspended: bool = False) -> Iterator[Problem]:
+        election = self._catalog.election(self._name)
+        if election is None and also_suspended:
+            election = self._catalog.outages.elections.get(self._name)
+        if election is not None and election.end is not None:
+            cause = LEAD_ENDED + _LAST_LEADER[election.end]
+            known = (election.since_ms, cause, election.address)
+            yield Problem(ProblemCode.NO_LEADER, *known)
+
+    def _of_number(self) -> Iterator[Problem]:
+        if self._expectation and self._tally.listed < self._expectation.instances:
+            yield Problem(ProblemCode.TOO_FEW)
+
+    def _of_calls(self) -> Iterator[Problem]:
+        if self._calls.errors >= max(MIN_ERRORS, FAILING_SHARE * self._calls.total):
+            yield Problem(ProblemCode.CALLS_FAIL)
+
+    def _empty_routes(self, instances: Iterable[Instance]) -> list[Route]:
+        """Return the routes that some call takes, and that lead to no instance."""
+        empty: list[Route] = []
+        for route in self._catalog.policy_in_force(self._name).routes:
+            empty.append(route)
+            if not route.match:  # It takes all remaining calls.
+                break
+        for one in _unlike(instances, empty) if empty else ():
+            empty = [r for r in empty if not any(is_in(one, s) for s in subsets_of(r))]
+            if not empty:
+                break
+        return empty
+
+    def _can_fail_over(self) -> bool:
+        names = self._catalog.policy_in_force(self._name).failover
+        return any(takes_calls(self._catalog, one, self._now_ms) for one in names)
+
+    def _unrouted(self, route: Route) -> Problem:
+        """It has begun with the policy, or when an instance last left the list."""
+        record, lines = (
+            self._catalog.policy(self._name),
+            self._catalog.history(self._name),
+        )
+        times = [line.at_ms for line in lines if line.before == Status.HEALTHY]
+        since_ms = max([record.at_ms if record else 0, *times[-1:]])
+        return Problem(ProblemCode.UNROUTED, since_ms, route=route)
+
+
+def problem_of(outage: Outage) -> Problem:
+    """Return the problem that a stored outage stands for."""
+    return Problem(_CODES[outage.reason], outage.since_ms, outage.cause, outage.address)
+
+
+def _of_breakers(cut_off: list[Instance]) -> Problem:
+    first = cut_off[0]
+    assert first.breaker is not None
+    known = (first.breaker.since_ms, first.breaker.cause, _address(first), len(cut_off))
+    return Problem(ProblemCode.CUT_OFF, *known)
+
+
+def _unlike(every: Iterable[Instance], routes: list[Route]) -> Iterator[Registration]:
+    """Yield one of each kind of instance that these routes can tell apart.
+
+    A policy may have hundreds of subsets, too many to compare with each instance. A
+    pick takes an instance that is cut off, if need be.
+    """
+    subsets = [subset for route in routes for subset in subsets_of(route)]
+    tags = frozenset(tag for subset in subsets for tag in subset.tags)
+    pairs = frozenset(pair for subset in subsets for pair in subset.metadata.items())
+    seen: set[Hashable] = set()
+    for one in every:
+        if one.status is not Status.HEALTHY or is_forced_open(one):
+            continue
+        r = one.registration
+        # Python takes 1 for true, and a subset does not.
+        named = pairs and tuple(
+            (p, type(p[1])) for p in r.metadata.items() if p in pairs
+        )
+        kind = (r.version, r.zone, tags and tags.intersection(r.tags), named)
+        if kind not in seen:
+            seen.add(kind)
+            yield r
+
+
+def _stand_ins(catalog: Catalog, name: ServiceName) -> Iterable[Instance]:
+    view = catalog.service(name)
+    yield from (i for i in (view.every() if view else ()) if i.registration.datacenter)
+
+
+def _every(service: Service | None) -> Iterable[Instance]:
+    if service is None:
+        return
+    yield from service.shown.values()
+    for crowd in service.crowds.values():
+        yield from (instance for _, instance in crowd.members.values())
+
+
+def _address(instance: Instance) -> str:
+    return host_port(instance.registration.host, instance.registration.port)

@@ -1,0 +1,139 @@
+"""A verdict in the words that the console, the commands and `why` all show."""
+
+import shlex
+
+from registry.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.catalog.outages.outages import Reason, ServiceState
+from registry.catalog.policies.policy import Route, Subset
+from registry.catalog.views import Catalog
+from registry.diagnosis.advice import ADVICE
+from registry.selection.steps import subsets_of
+from registry.service_states.verdict import HealthState, Problem, ProblemCode, Verdict
+from registry.wording.phrases import age
+
+# Without this, the cause "lease expired" suggests a fault of the network.
+_RESTARTED = (
+    "; the program ended without deregistering, and another registration took its place"
+)
+
+
+def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
+    """Count the instances, as in "1 listed, 1 lost 3 min ago"."""
+    tally, expectation = verdict.tally, verdict.expectation
+    parts = [f"{tally.listed or 'none'} listed"]
+    if expectation and expectation.instances:
+        parts[0] += f" of {expectation.instances} expected"
+    if there := verdict.failed_over_to:
+        parts[0] = f"failed over to {there}, {verdict.stand_ins} listed from there"
+    others = {
+        "unhealthy": tally.unhealthy,
+        "cut off": tally.cut_off,
+        "starting": tally.starting,
+        "drained": tally.drained,
+    }
+    here = " here" * bool(there)
+    parts += [f"{count} {word}{here}" for word, count in others.items() if count]
+    if (tally.listed or there) and verdict.lacks_leader:
+        parts.append("no leader")
+    if tally.lost:
+        last = ", the last" if tally.lost > 1 else ""
+        parts.append(f"{tally.lost} lost{here}{last} {age(max(0, lost_ago_ms))}")
+    if expectation and not expectation.instances and not tally.listed:
+        parts.append("may be empty")
+    return ", ".join(parts)
+
+
+def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
+    """Say what is wrong, without the cause and the address."""
+    count, is_down = problem.count, verdict.health is HealthState.DOWN
+    some = "1 instance is" if count == 1 else f"{count} instances are"
+    match problem.code:
+        case ProblemCode.WORSE_VERSION:
+            if not problem.version:
+                return f"its instances without a version do worse: {problem.reason}"
+            return f"version {problem.version} does worse: {problem.reason}"
+        case ProblemCode.CRASHING:
+            is_lost = kind_of(problem.cause) in LOSSES
+            does = "keeps crashing" + ("" if is_lost else " or turning unhealthy")
+            seen = _RESTARTED * _is_restarted(problem, verdict, catalog)
+            if is_down:
+                return f"it {does}: {count} outages in a row{seen}"
+            return f"an instance {does}: {count} times in a row{seen}"
+        case ProblemCode.LOST:
+            if is_down:
+                return "its last instance was lost"
+            return f"{some} lost, and not replaced"
+        case ProblemCode.UNHEALTHY:
+            return "no instance is healthy" if is_down else f"{some} unhealthy"
+        case ProblemCode.MISSED:
+            return "callers keep asking for it, and get no instance"
+        case ProblemCode.UNROUTED:
+            assert problem.route is not None
+            return _of_route(problem.route, is_down=is_down)
+        case ProblemCode.CUT_OFF:
+            if not verdict.tally.cut_off:
+                return "breakers have opened for all instances, so all stay in use"
+            return f"{some} cut off by a breaker"
+        case ProblemCode.TOO_FEW:
+            return "fewer instances are listed than expected"
+        case ProblemCode.NO_LEADER:
+            return "it holds elections, but has no leader"
+        case ProblemCode.CALLS_FAIL:
+            share = verdict.calls.errors / verdict.calls.total
+            return f"{100 * share:.0f} % of the reported calls fail"
+        case ProblemCode.FAILED_OVER:
+            text = f"failed over to {verdict.failed_over_to}: {_trouble_here(verdict)}"
+            risk = "; the link is not current, so the instances from there may be dead"
+            return text + risk * verdict.is_outdated
+
+
+def _trouble_here(verdict: Verdict) -> str:
+    outage = verdict.outage
+    if outage is None:
+        return "it has no instance here"
+    if outage.state is not ServiceState.DOWN or outage.reason is Reason.MISSED:
+        return "no instance is listed here"
+    if outage.reason is Reason.ENDED:
+        return "its last instance here was lost"
+    return "no instance here is healthy"
+
+
+def advice_of(problem: Problem, verdict: Verdict) -> str:
+    """Say what to try."""
+    is_gone = problem.code in (ProblemCode.LOST, ProblemCode.MISSED)
+    key = (
+        "empty"
+        if is_gone and verdict.health is HealthState.DOWN
+        else problem.code.value
+    )
+    if problem.code is ProblemCode.FAILED_OVER and verdict.is_outdated:
+        key = "link_outdated"
+    return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
+
+
+def _is_restarted(problem: Problem, verdict: Verdict, catalog: Catalog) -> bool:
+    """True if leases have expired, and no late heartbeat has brought one back."""
+    if kind_of(problem.cause) is not CauseKind.LEASE_EXPIRED:
+        return False
+    return not any(
+        line.at_ms >= problem.since_ms and kind_of(line.cause) is CauseKind.REVIVED
+        for line in catalog.history(verdict.name)
+    )
+
+
+def _of_route(route: Route, *, is_down: bool) -> str:
+    wanted = " or ".join(dict.fromkeys(map(_of_subset, subsets_of(route))))
+    conditions = " and ".join(f"{name}={value}" for name, value in route.match.items())
+    calls = f"calls with {conditions}" if conditions else "calls"
+    text = f"its policy sends {calls} to {wanted}, but no such instance is listed"
+    if is_down:
+        return f"{text}, so callers that follow policies get none"
+    return text if conditions else f"{text}, so they fail over"
+
+
+def _of_subset(subset: Subset) -> str:
+    parts = [f"version {subset.version}"] if subset.version else []
+    parts += [f"zone {subset.zone}"] if subset.zone else []
+    parts += [f"tag {tag}" for tag in subset.tags]
+    parts += [f"{key}={value}" for key, value in subset.metadata.items()]
+    return " and ".join(parts)

@@ -1,1 +1,0 @@
-"""Use cases: register, drain, discover, watch and explain."""

@@ -1,0 +1,1 @@
+"""The replica's side of syncs and links. ``registry.copying`` has their processes."""

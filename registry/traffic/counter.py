@@ -1,0 +1,366 @@
+"""Counts the reported calls by version and by instance, and writes them to the log.
+
+A replica writes its counts once a round. Those of a version under release are written
+sooner, so that a bad one is rolled back sooner.
+
+A round has a budget for versions and one for instances. Counts that do not fit, or that
+find no leader, wait and go on growing. The oldest are written first, and services with
+a release or several versions count as older than they are. So none starves.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from heapq import nlargest
+from operator import itemgetter
+from typing import Generic, TypeVar
+
+import msgspec
+
+from registry.budgets.memory_budget import Worth
+from registry.callers.reporter import ROUND_S
+from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
+from registry.catalog.commands import (
+    InstanceCounts,
+    Key,
+    NoteVersions,
+    ServiceCounts,
+    VersionCounts,
+)
+from registry.catalog.policies.policy_history import ReleasePhase
+from registry.errors import NotReplicated, RegistryError
+from registry.model import ServiceName
+from registry.names.addresses import host_port
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import encode
+from registry.traffic.instance_rows import packed
+from registry.traffic.latencies import bucket_of, in_whole_calls
+from registry.traffic.meter import RESTS_S
+from registry.traffic.splits import canary_of
+
+# How often the counts of a service with a running release are written.
+RELEASE_ROUND_S = 2.0
+# Every replica applies a command in one step, so commands are small.
+COMMAND_BYTES = 16 * 1024
+# What a replica writes in a round. Between two rounds, it writes one command at a time.
+VERSIONS_BYTES, INSTANCES_BYTES = 192 * 1024, 96 * 1024
+# How much older a service counts with a running release, and with several versions.
+RELEASE_LEAD_S, SEVERAL_LEAD_S = 120.0, 60.0
+# Counts that have waited for longer are dropped.
+MAX_WAIT_S = 300.0
+# What one service has in a round.
+MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
+# The instances that have counts waiting. Running releases may have as many again.
+MAX_PENDING = 50_000
+# The waiting counts of a service, or of an instance, take about so much memory.
+PENDING_BYTES = 700
+# The single successes that wait to be added. Further ones are added at once.
+MAX_SUCCESSES = 20_000
+# The instances in one ``InstanceCounts``, which take about a millisecond to encode.
+ROWS_AT_ONCE = 200
+
+K = TypeVar("K")
+# An item of a command, and the number of its calls.
+_Item = tuple[ServiceCounts | InstanceCounts, int]
+
+
+class _Pending(msgspec.Struct, Generic[K], gc=False):
+    """The calls of one service that this replica has not written yet."""
+
+    since_s: float
+    counts: dict[K, VersionCounts]
+    # The step of the service's release at the first of these calls.
+    step_ms: int = 0
+    has_several_versions: bool = False
+    # A round has had no room for them.
+    is_late: bool = False
+
+    def calls(self) -> int:
+        return sum([one.calls for one in self.counts.values()])
+
+
+class _Batch:
+    """The items of one command."""
+
+    def __init__(self) -> None:
+        self.versions: list[ServiceCounts] = []
+        self.instances: list[InstanceCounts] = []
+        self.size_bytes = self.version_calls = self.instance_calls = 0
+        # When its last item was taken.
+        self.at_ms = 0
+
+    def add(self, item: ServiceCounts | InstanceCounts, calls: int, at_ms: int) -> int:
+        """Return the size of the item in bytes."""
+        if isinstance(item, ServiceCounts):
+            self.versions.append(item)
+            self.version_calls += calls
+        else:
+            self.instances.append(item)
+            self.instance_calls += calls
+        size_bytes = len(encode(item))
+        self.size_bytes, self.at_ms = self.size_bytes + size_bytes, at_ms
+        return size_bytes
+
+
+class CallCounter:
+    """Runs on every replica."""
+
+    evictable_up_to = Worth.FAILING
+
+    def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._sleep = sleep
+        self._lane = context.pacer.lane("callers")
+        self._versions: dict[ServiceName, _Pending[str]] = {}
+        self._instances: dict[ServiceName, _Pending[tuple[Key, str]]] = {}
+        self._instance_count = 0
+        self._successes: list[tuple[Key, str, float]] = []
+        # The next command. It stays until the log has taken it.
+        self._batch = _Batch()
+        # When the last round began, and when the releases were last written.
+        self._round_s = self._releases_s = self._clock.now_s()
+        self._dropped_of_versions = self._dropped_of_instances = 0
+
+    def counters(self) -> dict[str, float]:
+        """Return the metrics."""
+        return {
+            "registry_version_calls_dropped_total": self._dropped_of_versions,
+            "registry_instance_calls_dropped_total": self._dropped_of_instances,
+        }
+
+    @property
+    def memory_bytes(self) -> int:
+        return PENDING_BYTES * (len(self._versions) + self._instance_count)
+
+    def names(self) -> list[str]:
+        return list(dict.fromkeys([*self._instances, *self._versions]))
+
+    def forget(self, name: str) -> None:
+        """The versions of a running service stay, as every replica judges by them."""
+        name = ServiceName(name)
+        if rows := self._instances.pop(name, None):
+            self._instance_count -= len(rows.counts)
+            self._dropped_of_instances += rows.calls()
+        has_ended = self._catalog.service_record(name) is None
+        if has_ended and (versions := self._versions.pop(name, None)):
+            self._dropped_of_versions += versions.calls()
+
+    def add(
+        self,
+        key: Key,
+        version: str,
+        calls: int,
+        errors: int,
+        sample_ms: Sequence[float],
+    ) -> None:
+        """Count calls to an instance. ``sample_ms`` has the latencies of some."""
+        pending = self._versions.get(key[0])
+        own = pending and pending.counts.get(version)
+        own = own or self._new_version(key[0], version)
+        instances = self._instances.get(key[0])
+        row = instances and instances.counts.get((key, version))
+        row = row or self._new_instance(key, version, calls)
+        own.calls += calls
+        row.calls += calls
+        if errors:
+            own.errors += errors
+            row.errors += errors
+        if sample_ms:
+            weight = calls / len(sample_ms) if calls > len(sample_ms) else 1
+            own.squares += calls * weight
+            of_version, of_instance = own.latencies, row.latencies
+            for latency_ms in sample_ms[:calls]:
+                bucket = bucket_of(latency_ms)
+                of_version[bucket] = of_version.get(bucket, 0) + weight
+                of_instance[bucket] = of_instance.get(bucket, 0) + weight
+
+    def add_success(self, key: Key, version: str, latency_ms: float) -> None:
+        """Count one successful call before the next write; ``latency_ms`` 0: unknown.
+
+        Many in a row cost a fraction, as the processor's caches are then warm.
+        """
+        if len(self._successes) < MAX_SUCCESSES:
+            self._successes.append((key, version, latency_ms))
+        else:
+            self.add(key, version, 1, 0, (latency_ms,) if latency_ms else ())
+
+    async def _add_successes(self) -> None:
+        successes, self._successes = self._successes, []
+        async for part in self._lane.slices(successes):
+            for key, version, latency_ms in part:
+                self.add(key, version, 1, 0, (latency_ms,) if latency_ms else ())
+
+    def _new_version(self, name: ServiceName, version: str) -> VersionCounts:
+        if (pending := self._versions.get(name)) is None:
+            release = self._catalog.release(name)
+            since_s = self._releases_s if self._is_released(name) else self._round_s
+            step_ms = release.step_ms if release else 0
+            pending = self._versions[name] = _Pending(since_s, {}, step_ms)
+        pending.has_several_versions = bool(pending.counts)
+        counts = pending.counts[version] = VersionCounts(version)
+        return counts
+
+    def _new_instance(self, key: Key, version: str, calls: int) -> VersionCounts:
+        """Return the counts of an instance. Without room, they are not kept."""
+        name, counts = key[0], VersionCounts(version)
+        if self._instance_count >= MAX_PENDING * (1 + self._is_released(name)):
+            self._dropped_of_instances += calls
+            return counts
+        if (pending := self._instances.get(name)) is None:
+            pending = self._instances[name] = _Pending(self._round_s, {})
+        pending.has_several_versions |= self._versions[name].has_several_versions
+        pending.counts[key, version] = counts
+        self._instance_count += 1
+        return counts
+
+    def _is_released(self, name: str) -> bool:
+        release = self._catalog.release(name)
+        return release is not None and release.phase is ReleasePhase.RUNNING
+
+    async def run(self) -> None:
+        """Report until cancelled."""
+        while True:
+            left_s = self._round_s + ROUND_S - self._clock.now_s()
+            if left_s > RELEASE_ROUND_S:
+                await self._sleep(RELEASE_ROUND_S)
+                await self.report_releases()
+            else:
+                await self._sleep(max(0.0, left_s))
+                await self.report()
+
+    async def report(self) -> None:
+        """Write the counts of this round."""
+        await self._add_successes()
+        self._round_s = self._releases_s = self._clock.now_s()
+        if not self._catalog.rules.version_traffic:
+            self._versions, self._instances, self._instance_count = {}, {}, 0
+            return
+        spreader = Spreader(self._lane, self._sleep, RESTS_S)
+        if await self._send():
+            versions = self._taken(self._versions, self._take_versions, VERSIONS_BYTES)
+            rows = self._taken(self._instances, self._take_instances, INSTANCES_BYTES)
+            for commands in (versions, rows):
+                async for _ in commands:
+                    if not await self._send():
+                        return
+                    await spreader.rest(COMMAND_STEPS)
+            await self._send()
+
+    async def report_releases(self) -> None:
+        """Write the counts of the versions of the services with a running release."""
+        await self._add_successes()
+        self._releases_s = self._clock.now_s()
+        releases = self._catalog.policy_history.releases
+        names = filter(self._is_released, releases.keys() & self._versions.keys())
+        waiting = sorted((self._versions[name].since_s, name) for name in names)
+        if await self._send():
+            async for _, name in self._lane.paced(waiting):
+                if name in self._versions:
+                    self._keep(self._take_versions(name))
+                if self._batch.size_bytes >= COMMAND_BYTES:
+                    break
+            await self._send()
+
+    async def _taken(
+        self,
+        waiting: dict[ServiceName, _Pending[K]],
+        take: Callable[[ServiceName], Iterator[_Item]],
+        left_bytes: int,
+    ) -> AsyncIterator[None]:
+        """Move counts into the open command, and yield whenever that is full."""
+        ranked: list[tuple[float, ServiceName]] = []
+        async for part in self._lane.slices(list(waiting.items())):
+            ranked += [(self._rank_s(name, pending), name) for name, pending in part]
+        async for _, name in self._lane.paced(sorted(ranked, key=itemgetter(0))):
+            if name not in waiting:  # The memory budget has evicted it.
+                continue
+            if left_bytes <= 0:
+                waiting[name].is_late = True
+                continue
+            async for item in self._lane.paced(take(name)):
+                left_bytes -= self._keep([item])
+            if self._batch.size_bytes >= COMMAND_BYTES:
+                yield
+
+    def _rank_s(self, name: str, pending: _Pending[K]) -> float:
+        if self._is_released(name):
+            return pending.since_s - RELEASE_LEAD_S
+        return pending.since_s - SEVERAL_LEAD_S * pending.has_several_versions
+
+    def _keep(self, items: Iterable[_Item]) -> int:
+        at_ms = self._clock.wall_ms()
+        return sum(self._batch.add(item, calls, at_ms) for item, calls in items)
+
+    async def _send(self) -> bool:
+        """Propose the open command. False: it is kept, as there is no leader."""
+        batch = self._batch
+        if not self._context.proposals.has_leader():
+            return False
+        if not batch.size_bytes:
+            return True
+        command = NoteVersions(
+            versions=tuple(batch.versions),
+            instances=tuple(batch.instances),
+            at_ms=batch.at_ms,
+        )
+        try:
+            await self._context.propose(command)
+        except NotReplicated:
+            return False
+        except RegistryError:  # The log may have taken it, and no call may count twice.
+            self._dropped_of_versions += batch.version_calls
+            self._dropped_of_instances += batch.instance_calls
+        self._batch = _Batch()
+        return True
+
+    def _take_versions(self, name: ServiceName) -> Iterator[_Item]:
+        """Keep the canary, and the versions with the most calls."""
+        pending = self._versions.pop(name)
+        kept = list(pending.counts.values())
+        all_calls = pending.calls()
+        if self._is_too_old(pending):
+            kept = []
+        elif len(kept) > MAX_VERSIONS:
+            catalog = self._catalog
+            canary = canary_of(catalog.policy_in_force(name), catalog.release(name))
+            kept = nlargest(
+                MAX_VERSIONS, kept, lambda v: (v.version == canary, v.calls)
+            )
+        calls = sum([one.calls for one in kept])
+        self._dropped_of_versions += all_calls - calls
+        for one in kept:  # Whole numbers take a fraction of the bytes.
+            one.latencies = in_whole_calls(one.latencies)
+            one.squares = round(one.squares)
+        if kept:
+            span_ms, late_ms = self._times_ms(pending)
+            step_ms = pending.step_ms
+            yield ServiceCounts(name, span_ms, step_ms, tuple(kept), late_ms), calls
+
+    def _take_instances(self, name: ServiceName) -> Iterator[_Item]:
+        """Keep the instances with the most errors, and then with the most calls."""
+        pending = self._instances.pop(name)
+        self._instance_count -= len(pending.counts)
+        kept = list(pending.counts.items())
+        limit = 0 if self._is_too_old(pending) else MAX_INSTANCES
+        if len(kept) > limit:
+            kept.sort(key=lambda one: (one[1].errors, one[1].calls), reverse=True)
+            self._dropped_of_instances += sum([one.calls for _, one in kept[limit:]])
+        by_version = defaultdict(list)
+        for ((_, host, port), version), counts in kept[:limit]:
+            by_version[version].append((host_port(host, port), counts))
+        span_ms, late_ms = self._times_ms(pending)
+        for version, rows in by_version.items():
+            for first in range(0, len(rows), ROWS_AT_ONCE):
+                part = rows[first : first + ROWS_AT_ONCE]
+                item = InstanceCounts(name, span_ms, packed(version, part), late_ms)
+                yield item, sum([counts.calls for _, counts in part])
+
+    def _is_too_old(self, pending: _Pending[K]) -> bool:
+        return self._clock.now_s() - pending.since_s > MAX_WAIT_S
+
+    def _times_ms(self, pending: _Pending[K]) -> tuple[int, int]:
+        """Return the fields ``span_ms`` and ``late_ms``."""
+        span_ms = max(1, int((self._clock.now_s() - pending.since_s) * 1000))
+        return span_ms, max(0, span_ms - int(ROUND_S * 1000)) * pending.is_late

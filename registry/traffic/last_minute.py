@@ -1,0 +1,223 @@
+"""The calls of each version and instance in the last minute, from all replicas.
+
+Few of them are ever asked for, so they are kept encoded. Counts that were written late
+are moved forward by that time: the next ones may be as late, and until those arrive the
+rate must not fall.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+import msgspec
+
+from registry.budgets.memory_budget import Worth
+from registry.catalog.commands import (
+    CallCounts,
+    InstanceCounts,
+    NoteVersions,
+    ServiceCounts,
+)
+from registry.catalog.machine import Listener
+from registry.replication.context import ReplicaContext
+from registry.traffic.instance_rows import (
+    InstanceRows,
+    addresses_in,
+    latencies_in,
+    unpacked,
+)
+from registry.traffic.latencies import Latencies, add_latencies
+from registry.traffic.meter import (
+    WINDOW_MS,
+    Counted,
+    Traffic,
+    recent_ms,
+    traffic_of,
+    weights_of,
+)
+
+_NO_KEY = ("", "", "")
+_TIME_BYTES = 8
+# A round takes about so much memory beside its bytes.
+_ROUND_BYTES = 150
+
+_encode = msgspec.msgpack.Encoder().encode
+_versions_in = msgspec.msgpack.Decoder(ServiceCounts).decode
+_instances_in = msgspec.msgpack.Decoder(InstanceCounts).decode
+
+
+class InstanceTraffic(msgspec.Struct):
+    """The calls of one instance in the last minute. It may have gone since."""
+
+    address: str
+    version: str
+    calls: int
+    errors: int
+    traffic: Traffic
+
+
+class Instances(NamedTuple):
+    """Some instances with calls, and the number of the others."""
+
+    shown: list[InstanceTraffic]
+    left_out: int
+
+
+class _Rounds:
+    """By service: the time of each round, followed by its encoded counts."""
+
+    def __init__(self) -> None:
+        self.entries: dict[str, list[bytes]] = {}
+        self.memory_bytes = 0
+
+    def add(self, at_ms: int, items: Iterable[ServiceCounts | InstanceCounts]) -> None:
+        entries = self.entries
+        for item in items:
+            entry = (at_ms + item.late_ms).to_bytes(_TIME_BYTES) + _encode(item)
+            entries.setdefault(item.service, []).append(entry)
+            self.memory_bytes += _ROUND_BYTES + len(entry)
+
+    def since(self, name: str, since_ms: int) -> list[tuple[int, bytes]]:
+        first = since_ms.to_bytes(_TIME_BYTES)
+        return [
+            (int.from_bytes(entry[:_TIME_BYTES]), entry[_TIME_BYTES:])
+            for entry in self.entries.get(name, ())
+            if entry >= first
+        ]
+
+    def forget(self, names: list[str], before_ms: int) -> None:
+        first = before_ms.to_bytes(_TIME_BYTES)
+        for name in names:
+            self.keep(name, [e for e in self.entries.get(name, ()) if e >= first])
+
+    def keep(self, name: str, kept: list[bytes]) -> None:
+        self.memory_bytes += _memory_of(kept) - _memory_of(self.entries.get(name, []))
+        if kept:
+            self.entries[name] = kept
+        else:
+            self.entries.pop(name, None)
+
+
+def _memory_of(rounds: list[bytes]) -> int:
+    return _ROUND_BYTES * len(rounds) + sum(map(len, rounds))
+
+
+class LastMinute(Listener):
+    """Runs on every replica. The budget of each replica's round bounds its size."""
+
+    # If evicted, a running service would seem to have had no calls.
+    evictable_up_to = Worth.DOWN
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._clock = context.clock
+        self._pacer = context.pacer
+        self._versions, self._instances = _Rounds(), _Rounds()
+
+    def restored(self) -> None:
+        """Counts may have been skipped, so the rates begin again."""
+        self._versions, self._instances = _Rounds(), _Rounds()
+
+    def versions_counted(self, command: NoteVersions) -> None:
+        if command.at_ms in recent_ms(self._clock.wall_ms()):
+            self._versions.add(command.at_ms, command.versions)
+            self._instances.add(command.at_ms, command.instances)
+
+    @property
+    def memory_bytes(self) -> int:
+        return self._versions.memory_bytes + self._instances.memory_bytes
+
+    def names(self) -> list[str]:
+        return list(self._versions.entries | self._instances.entries)
+
+    def forget(self, name: str) -> None:
+        self._versions.keep(name, [])
+        self._instances.keep(name, [])
+
+    async def forget_old(self) -> None:
+        """Free the rounds that no longer count."""
+        for rounds in (self._versions, self._instances):
+            async for names in self._pacer.lane("callers").slices(list(rounds.entries)):
+                rounds.forget(names, self._since_ms())
+
+    def _since_ms(self) -> int:
+        return recent_ms(self._clock.wall_ms()).start
+
+    def has_calls(self, service: str) -> bool:
+        """True if calls to a version of this service were reported lately."""
+        return bool(self._versions.since(service, self._since_ms()))
+
+    def of_versions(self, service: str) -> dict[str, list[Counted]]:
+        """Return the rounds of each version."""
+        found = defaultdict(list)
+        for at_ms, encoded in self._versions.since(service, self._since_ms()):
+            item = _versions_in(encoded)
+            for one in item.versions:
+                known = (item.span_ms, one.calls, one.errors, one.latencies)
+                found[one.version].append(Counted(at_ms, CallCounts(_NO_KEY, *known)))
+        return dict(found)
+
+    async def of_instances(self, service: str, limit: int) -> Instances:
+        """Return the instances with the most errors, and then by their address."""
+        if not limit:
+            return Instances([], await self._count_instances(service))
+        lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
+        # All by version; the errors also by address.
+        parts: dict[str, list[InstanceRows]] = defaultdict(list)
+        rounds: dict[str, list[Counted]] = defaultdict(list)
+        errors: dict[str, dict[str, int]] = defaultdict(dict)
+        kept = self._instances.since(service, self._since_ms())
+        async for at_ms, encoded in lane.paced(kept):
+            item = _instances_in(encoded)
+            rows = unpacked(item.rows)
+            parts[rows.version].append(rows)
+            rounds[rows.version].append(
+                Counted(at_ms, CallCounts(_NO_KEY, item.span_ms))
+            )
+            failed = errors[rows.version]
+            for address, count in zip(rows.addresses, rows.errors, strict=True):
+                failed[address] = failed.get(address, 0) + count
+        ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
+        sums = {(a, v): _Sum(-minus_n, {}) for minus_n, a, v in sorted(ranked)[:limit]}
+        # The window is that of the version, as an instance may be called seldom.
+        weighted = (
+            each
+            for version, found in rounds.items()
+            for each in zip(parts[version], weights_of(found, now_ms), strict=True)
+        )
+        async for rows, weight in lane.paced(weighted):
+            _add_rows(sums, rows, weight)
+        shown = [_shown(*key, own) async for key, own in lane.paced(sums.items())]
+        return Instances(shown, len(ranked) - len(shown))
+
+    async def _count_instances(self, service: str) -> int:
+        by_version: dict[str, set[str]] = defaultdict(set)
+        kept = self._instances.since(service, self._since_ms())
+        async for _, encoded in self._pacer.lane("traffic").paced(kept):
+            found = addresses_in(_instances_in(encoded).rows)
+            by_version[found.version].update(found.addresses)
+        return sum(map(len, by_version.values()))
+
+
+class _Sum(msgspec.Struct, gc=False):
+    errors: int
+    latencies: Latencies
+    calls: int = 0
+    per_second: float = 0.0
+
+
+def _add_rows(
+    sums: dict[tuple[str, str], _Sum], rows: InstanceRows, weight: float
+) -> None:
+    each = zip(rows.addresses, rows.calls, rows.latencies, strict=True)
+    for address, calls, latencies in each:
+        if (own := sums.get((address, rows.version))) is not None:
+            own.calls += calls
+            own.per_second += calls * weight
+            add_latencies(own.latencies, latencies_in(latencies))
+
+
+def _shown(address: str, version: str, own: _Sum) -> InstanceTraffic:
+    # Its first calls may all be newer than the window.
+    rate = own.per_second or 1000 * own.calls / WINDOW_MS
+    traffic = traffic_of(rate, own.errors / own.calls, own.latencies)
+    return InstanceTraffic(address, version, own.calls, own.errors, traffic)

@@ -1,0 +1,294 @@
+"""Rate, errors and latency of the calls that clients report, for the whole cluster.
+
+Each replica writes its counts into the log once a round, and keeps those of all
+replicas for a minute. Nothing is stored, and counts that miss the log are lost. So are
+those of a replica whose wall clock is more than a minute off.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+import msgspec
+
+from registry.budgets.memory_budget import Worth
+from registry.callers.naming import Client, Naming
+from registry.callers.reporter import MAX_BYTES, ROUND_S
+from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
+from registry.canaries.verdicts.comparisons import Comparisons
+from registry.catalog.commands import CallCounts, DependencyKey, NoteTraffic
+from registry.catalog.limits import MAX_DEPENDENCIES
+from registry.catalog.machine import Listener
+from registry.catalog.outages.outages import ServiceState
+from registry.errors import RegistryError
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import encode
+from registry.traffic.latencies import (
+    Latencies,
+    add_latencies,
+    add_sample,
+    percentile_ms,
+    short,
+)
+
+WINDOW_MS = 60_000
+# The counts of all replicas have arrived after this time.
+COMPLETE_MS = int(ROUND_S * 1000) + 1_000
+# What the rests of a round may take of that last second.
+RESTS_S = 0.5
+# The commands of one replica in a round, and those of all replicas that are kept.
+MAX_COMMANDS, MAX_KEPT = 4, 250
+# A service, and the counts of one caller in one round, take about so much memory.
+SERVICE_BYTES, COUNTED_BYTES = 350, 800
+
+
+class Traffic(msgspec.Struct, frozen=True):
+    """The reported calls of the last minute. Latencies are null if none was given."""
+
+    calls_per_second: float
+    error_ratio: float
+    p50_ms: float | None
+    p95_ms: float | None
+    p99_ms: float | None
+
+
+class Calls(NamedTuple):
+    """How many calls were reported in about the last minute, and how many failed."""
+
+    total: int = 0
+    errors: int = 0
+
+
+class Counted(NamedTuple):
+    """The calls of one round of one replica, and the time at which it ended."""
+
+    at_ms: int
+    counts: CallCounts
+
+
+class TrafficMeter(Listener):
+    """Runs on every replica."""
+
+    # Alerts need the calls of failing services.
+    evictable_up_to = Worth.RUNNING
+
+    def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
+        self._context = context
+        self._sleep = sleep
+        self._clock = context.clock
+        self._lane = context.pacer.lane("callers")
+        self._pending: dict[tuple[str, Client], CallCounts] = {}
+        self._since_s = self._clock.now_s()
+        # What did not fit into the last round, oldest first.
+        self._unsent: dict[DependencyKey, CallCounts] = {}
+        # The time of each command, and the lists in ``_heard`` to which it has added.
+        self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
+        self._kept_counts = 0
+        self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
+        # The errors in ``_heard``, by service; only of those that have any.
+        self._errors: dict[str, int] = {}
+        self.comparisons = Comparisons(context.catalog, context.clock)
+        context.listen(self)
+        context.listen(self.comparisons)
+
+    def add(
+        self,
+        service: str,
+        client: Client,
+        *,
+        calls: int,
+        errors: int,
+        latencies_ms: Sequence[float] = (),
+    ) -> None:
+        """Count calls that have just ended. ``latencies_ms`` is a sample of them."""
+        if (counts := self._pending.get((service, client))) is None:
+            if not calls or len(self._pending) >= MAX_DEPENDENCIES:
+                return
+            counts = self._pending[service, client] = CallCounts((service, "", ""))
+        counts.calls += calls
+        counts.errors += errors
+        add_sample(counts.latencies, calls, latencies_ms)
+
+    async def run(self) -> None:
+        """Report until cancelled."""
+        while True:
+            await self._sleep(ROUND_S)
+            await self.report()
+
+    async def report(self) -> None:
+        """Write the counts of this round."""
+        context, now_s = self._context, self._clock.now_s()
+        pending, self._pending = self._pending, {}
+        span_ms, self._since_s = max(1, int((now_s - self._since_s) * 1000)), now_s
+        if not context.catalog.rules.outages or not context.proposals.has_leader():
+            return
+        naming = Naming(context.catalog)
+        spreader = Spreader(self._lane, self._sleep, RESTS_S)
+        async for part in spreader.steps(list(pending)):
+            for service, client in part:
+                counts = pending.pop((service, client))  # Freeing them takes time, too.
+                if context.catalog.state_of(service) is ServiceState.UNKNOWN:
+                    continue
+                key = naming.key(service, client, is_direct=True)
+                if key in self._unsent or len(self._unsent) < MAX_DEPENDENCIES:
+                    _add_to(self._unsent.setdefault(key, CallCounts(key)), counts)
+        for counts in self._unsent.values():
+            counts.span_ms += span_ms
+        with suppress(RegistryError):
+            for _ in range(MAX_COMMANDS):
+                if items := self._take_unsent():
+                    at_ms = self._clock.wall_ms()
+                    await context.propose(NoteTraffic(items=items, at_ms=at_ms))
+                if self._unsent:
+                    await spreader.rest(COMMAND_STEPS)
+
+    def _take_unsent(self) -> tuple[CallCounts, ...]:
+        items, size_bytes = [], 0
+        for counts in self._unsent.values():
+            if size_bytes > MAX_BYTES:
+                break
+            items.append(counts)
+            size_bytes += len(encode(counts))
+        return tuple([self._unsent.pop(counts.key) for counts in items])
+
+    def restored(self) -> None:
+        """Counts may have been skipped, so the rates begin again."""
+        self._kept.clear()
+        self._kept_counts = 0
+        self._heard.clear()
+        self._errors.clear()
+
+    def counted(self, command: NoteTraffic) -> None:
+        recent = recent_ms(self._clock.wall_ms())
+        if command.at_ms not in recent:
+            return
+        added = []
+        for counts in command.items:
+            callers = self._heard.setdefault(counts.key[0], {})
+            added.append(rounds := callers.setdefault(counts.key, []))
+            rounds.append(Counted(command.at_ms, counts))
+            if counts.errors:
+                self._add_errors(counts.key[0], counts.errors)
+        self._kept.append((command.at_ms, added))
+        self._kept_counts += len(added)
+        while len(self._kept) > MAX_KEPT or self._kept[0][0] not in recent:
+            for rounds in filter(None, self._kept.popleft()[1]):
+                self._drop_oldest(rounds)
+
+    def _drop_oldest(self, rounds: list[Counted]) -> None:
+        counts = rounds.pop(0).counts
+        service = counts.key[0]
+        self._kept_counts -= 1
+        if counts.errors:
+            self._add_errors(service, -counts.errors)
+        if not rounds:
+            del self._heard[service][counts.key]
+            if not self._heard[service]:
+                del self._heard[service]
+
+    @property
+    def memory_bytes(self) -> int:
+        return SERVICE_BYTES * len(self._heard) + COUNTED_BYTES * self._kept_counts
+
+    def names(self) -> list[str]:
+        return list(self._heard)
+
+    def forget(self, name: str) -> None:
+        self._errors.pop(name, None)
+        for rounds in self._heard.pop(name, {}).values():
+            self._kept_counts -= len(rounds)
+            rounds.clear()
+
+    def has_errors(self, service: str) -> bool:
+        """True if a call of this service may have failed lately."""
+        return service in self._errors
+
+    def _add_errors(self, service: str, errors: int) -> None:
+        if total := self._errors.pop(service, 0) + errors:
+            self._errors[service] = total
+
+    def with_errors(self) -> list[str]:
+        """Return the services of which a call may have failed lately; a copy."""
+        return list(self._errors)
+
+    def worse(self, service: str) -> tuple[tuple[str, str], ...]:
+        """Return the versions that do worse than the others, with the reasons."""
+        return self.comparisons.worse(service)
+
+    def failed(
+        self, service: str, keys: Iterable[DependencyKey] | None = None
+    ) -> Calls:
+        """Count the calls of a service, or of some callers; none if none has failed."""
+        if service not in self._errors:
+            return Calls()
+        found = [one.counts for one in self._found(service, keys)]
+        return Calls(sum([c.calls for c in found]), sum([c.errors for c in found]))
+
+    def _found(
+        self, service: str, keys: Iterable[DependencyKey] | None
+    ) -> list[Counted]:
+        callers, recent = self._heard.get(service, {}), recent_ms(self._clock.wall_ms())
+        return [
+            one
+            for key in (callers if keys is None else keys)
+            for one in callers.get(key, ())
+            if one.at_ms in recent
+        ]
+
+    def of(
+        self, service: str, keys: Iterable[DependencyKey] | None = None
+    ) -> Traffic | None:
+        """Return the traffic of a service, or of some of its callers; None: unknown."""
+        return summed(self._found(service, keys), self._clock.wall_ms())
+
+
+def recent_ms(now_ms: int) -> range:
+    """Return the times at which a round may have ended if it is to count."""
+    return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
+
+
+def summed(found: list[Counted], now_ms: int) -> Traffic | None:
+    """Return the traffic of these rounds; None if there are none."""
+    if not found:
+        return None
+    total = CallCounts(("", "", ""))
+    for one in found:
+        _add_to(total, one.counts)
+    rate = per_second(found, now_ms)
+    return traffic_of(rate, total.errors / total.calls, total.latencies)
+
+
+def traffic_of(rate: float, error_ratio: float, latencies: Latencies) -> Traffic:
+    """Return these figures rounded, with the percentiles of the latencies."""
+    percentiles = (percentile_ms(latencies, share) for share in (0.5, 0.95, 0.99))
+    return Traffic(short(rate), short(error_ratio), *percentiles)
+
+
+def _add_to(total: CallCounts, counts: CallCounts) -> None:
+    total.calls += counts.calls
+    total.errors += counts.errors
+    add_latencies(total.latencies, counts.latencies)
+
+
+def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) -> float:
+    """Return the rate in the last window for which all rounds have arrived."""
+    weights = weights_of(found, now_ms, window_ms)
+    return sum([one.counts.calls * w for one, w in zip(found, weights, strict=True)])
+
+
+def weights_of(
+    found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS
+) -> list[float]:
+    """Return what one call of each round adds to ``per_second``.
+
+    The rounds of replicas overlap, so each counts by its part of the window.
+    """
+    end_ms = max(now_ms - COMPLETE_MS, min(at_ms for at_ms, _ in found))
+    begin_ms = max(end_ms - window_ms, min(at_ms - c.span_ms for at_ms, c in found))
+    weights = []
+    for at_ms, counts in found:
+        inside_ms = min(at_ms, end_ms) - max(at_ms - counts.span_ms, begin_ms)
+        weights.append(1000 * max(0, inside_ms) / counts.span_ms / (end_ms - begin_ms))
+    return weights

@@ -1,0 +1,1 @@
+"""Puts things into words for people: times, lists, and hidden secrets."""

@@ -1,1 +1,0 @@
-"""The HTTP surface through a real server on loopback, over a fake consensus."""

@@ -1,0 +1,428 @@
+"""`registry canary` against a server."""
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import Future
+
+import pytest
+from structlog.testing import capture_logs
+
+from bench.fakes.clock import FakeClock
+from bench.launchers.http import ask
+from bench.launchers.replica import environment
+from bench.launchers.waiting import PATIENCE_S
+from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
+from registry.commands.change.canary.asking import Service
+from registry.commands.change.canary.rollout import Schedule
+from registry.commands.change.canary.steps import Steps
+from registry.commands.failures import Unavailable
+from tests.support.api.harness import running
+from tests.support.command_line import run, unused_url
+from tests.support.fakes.web_server import web_server
+from tests.support.processes.signals import NUMBERS, heard
+
+# Each step is old enough at once.
+SCHEDULE = Schedule("v2", (5.0, 25.0), every_s=1e-9, timeout_s=1.0)
+POLICY = "/services/shop/policy"
+
+
+class Shop:
+    """A service with two instances of v1 and one of v2, at a server in a thread."""
+
+    def __init__(self, harness, loop):
+        self._harness, self._loop, self.url = harness, loop, harness.url
+        for number, version in enumerate(("v1", "v1", "v2"), 1):
+            self.add(number, version)
+
+    def add(self, number, version):
+        self._do(self._harness.add("shop", number, version=version))
+
+    def lose(self, version):
+        for one in ask(self.url, "/services/shop")["instances"]:
+            if one["version"] == version:
+                ask(self.url, f"/deregister/{one['service_id']}", method="DELETE")
+
+    def _do(self, work):
+        return asyncio.run_coroutine_threadsafe(work, self._loop).result(PATIENCE_S)
+
+    def run(self, line):
+        return run(self.url, "canary", *line.split())
+
+    def called(self, errors=0):
+        """Count 200 calls of each version; ``errors`` are those of v2."""
+
+        async def note():
+            release = self._harness.context.catalog.release("shop")
+            counts = [
+                VersionCounts(version, 200, failed, {13: 200.0}, 200.0)
+                for version, failed in (("v1", 0), ("v2", errors))
+            ]
+            step_ms = release.step_ms if release else 0
+            item = ServiceCounts("shop", 2_000, step_ms, tuple(counts))
+            now_ms = self._harness.cases.clock.wall_ms()
+            noted = NoteVersions(versions=(item,), instances=(), at_ms=now_ms)
+            await self._harness.cases.propose(noted)
+            # A step is old enough once its age in milliseconds is above 0.
+            while self._harness.cases.clock.wall_ms() <= max(now_ms, step_ms):
+                await asyncio.sleep(0)
+
+        self._do(note())
+
+    def put(self, path, body):
+        assert ask(self.url, path, method="PUT", body=body).status == 200
+
+    def tune(self):
+        """Change the policy, but not the release."""
+        policy = ask(self.url, POLICY).json
+        attempts = 5 - policy["retry"]["attempts"] % 2
+        self.put(POLICY, {"routes": policy["routes"], "retry": {"attempts": attempts}})
+
+    @property
+    def release(self):
+        canary = ask(self.url, "/services/shop/traffic")["canary"]
+        return canary and (canary["phase"], canary["pct"])
+
+    def steps(self, meanwhile, service=None):
+        """Release v2 in virtual time; call ``meanwhile`` in each wait."""
+        clock = FakeClock()
+
+        def sleep(seconds):
+            clock.advance(seconds)
+            meanwhile()
+
+        service = service or Service([self.url], "shop")
+        return Steps(
+            service, SCHEDULE, as_json=False, now_s=clock.now_s, sleep=sleep
+        ).run()
+
+
+@pytest.fixture
+def shop(request):
+    started, over = Future(), threading.Event()
+
+    async def serve():
+        async with running(**getattr(request, "param", {})) as harness:
+            started.set_result((harness, asyncio.get_running_loop()))
+            await asyncio.to_thread(over.wait)
+
+    thread = threading.Thread(target=lambda: asyncio.run(serve()))
+    with capture_logs():
+        thread.start()
+        try:
+            yield Shop(*started.result(PATIENCE_S))
+        finally:
+            over.set()
+            thread.join()
+
+
+def rows(done):
+    return [line.split() for line in done.stdout.splitlines()]
+
+
+def test_a_share_is_set_shown_and_ended_and_the_rest_of_the_policy_stays(shop):
+    shop.put(POLICY, {"retry": {"attempts": 4}})
+    begun = shop.run("shop v2 10%")
+    assert begun.stdout == "shop v2 gets 10 % of the calls\n"
+    assert "no caller has reported a call" in begun.stderr
+
+    shop.called(errors=50)
+    shown = shop.run("shop")
+    assert rows(shown) == [
+        ["version", "instances", "share", "calls", "errors", "p95", "verdict"],
+        ["v1", "2", "90%", "200", "0.0%", "10.7ms", "good"],
+        ["v2", "1", "10%", "200", "25.0%", "10.7ms", "worse"],
+    ]
+    assert "v2: 25" in shown.stderr
+    assert "to roll back: registry canary shop v2 --abort" in shown.stderr
+    assert json.loads(shop.run("shop --output json").stdout)["canary"]["pct"] == 10
+
+    assert shop.run("shop --abort").stdout == "shop v2 is rolled back\n"
+    assert shop.run("shop --promote").exit_code == 1
+    assert shop.run("shop v2 --promote").stdout == "shop v2 is promoted\n"
+    assert [row[2] for row in rows(shop.run("shop"))[1:]] == ["0%", "100%"]
+    assert ask(shop.url, POLICY)["retry"]["attempts"] == 4
+
+
+def test_a_rollback_is_no_success_while_the_canary_has_to_take_the_calls(shop):
+    shop.run("shop v2 10")
+    shop.lose("v1")
+
+    done = shop.run("shop --abort")
+
+    assert (done.exit_code, done.stdout) == (1, "")
+    assert "v2 is retired, but still gets 100 % of the calls" in done.stderr
+    shop.add(4, "v1")
+    assert shop.run("shop --abort").exit_code == 0
+
+
+def test_steps_do_not_call_a_canary_rolled_back_that_still_gets_calls(shop, capsys):
+    def fail():
+        shop.called(errors=50)
+        shop.lose("v1")
+
+    assert shop.steps(fail) == 1
+    said = capsys.readouterr().err
+    assert "still gets 100 % of the calls" in said
+    assert "it was retired, as it does worse" in said
+
+
+def test_a_rollback_names_a_route_that_still_leads_to_the_version(shop):
+    route = {"match": {"header.x-canary": "1"}, "subset": {"version": "v2"}}
+    shop.put(POLICY, {"routes": [route]})
+    assert "routes with a match" not in shop.run("shop v2 10").stderr
+
+    assert "still send calls to v2" in shop.run("shop --abort").stderr
+
+
+def test_a_rollback_says_where_calls_go_and_a_refusal_says_the_way_back(shop):
+    shop.run("shop v2 10")
+    assert "calls go to v1 (100 %)" in shop.run("shop --abort").stderr
+    assert "registry canary shop v2 --promote" in shop.run("shop --promote").stderr
+
+    shop.run("shop v2 --promote")
+    shop.add(4, "v3")
+    shop.run("shop v3 --abort")
+    refused = shop.run("shop v2 --abort")
+    assert refused.exit_code == 1
+    assert refused.stderr.splitlines()[1:] == [
+        "  to give the retired v1 all calls: registry canary shop v1 --promote"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "words"),
+    [
+        ("shp", 1, "did you mean shop?"),
+        ("shp v2 10", 1, "did you mean shop?"),
+        ("shp v2 --steps 5", 1, "did you mean shop?"),
+        ("shop V2 10", 1, "did you mean v2?"),
+        ("shop V2 --steps 5", 1, "did you mean v2?"),
+        ("shop V2 --abort", 1, "did you mean v2?"),
+        ("shop --promote", 1, "has no canary"),
+        ("shop v2 0", 2, "registry canary shop v2 --abort"),
+        ("shop v2 100%", 2, "registry canary shop v2 --promote"),
+        ("shop v2 nan", 2, "from 0.1 to 99.9"),
+        ("shop 10", 2, "VERSION needs a PCT"),
+        ("shop 25", 2, "registry canary shop VERSION 25"),
+        ("shop v7", 2, "registry canary shop v7 10"),
+        ("shop v2 --steps 5 --every 5x", 2, "not a time such as 90, 30s or 5m"),
+        ("shop rollback", 2, "registry canary shop --abort"),
+        ("shop --promote --abort", 2, "only one of"),
+        ("shop --steps 5", 2, "needs a VERSION"),
+        ("shop v2 10 --every 5m", 2, "are for --steps"),
+        ("shop v2 --steps 5,25,25", 2, "must rise"),
+        ("shop v2 --steps 100", 2, "must be shares"),
+        ("shop v2 --steps 5,,25", 2, "must be shares"),
+        ("shop v2 --steps 5 --timeout 1m", 2, "shorter than --every"),
+    ],
+)
+def test_a_mistake_is_refused_with_advice(shop, line, code, words):
+    done = shop.run(line)
+    assert (done.exit_code, shop.release) == (code, None)
+    assert words in done.stderr
+
+
+@pytest.mark.parametrize("shop", [{"schema": 11}], indirect=True)
+@pytest.mark.parametrize("line", ["shop", "shop v2 10", "shop v2 --steps 5"])
+def test_replicas_that_know_no_canaries_say_so(shop, line):
+    assert "`registry upgrade finalize`" in shop.run(line).stderr
+    with web_server(lambda *_: (404, '{"code": "not_found"}')) as url:
+        assert "too old" in run(url, "canary", *line.split()).stderr
+
+
+def answer(calls=0, **fields):
+    traffic = {"calls_per_second": 1, "error_ratio": 0, "p95_ms": 12}
+    versions = [
+        {"version": "v1", "listed": 1, "share_pct": 100, "calls": calls},
+        {"version": "v2", "listed": 1, "traffic": traffic},
+    ]
+    instance = {"address": "a:1", "version": "v2", "calls": 8, "errors": 2}
+    usual = {"service_name": "shop", "policy_etag": "e", "versions": versions}
+    usual["instances"] = [instance | {"traffic": traffic}]
+    return 200, json.dumps(usual | fields)
+
+
+def test_instances_have_rows_of_their_own():
+    with web_server(lambda *_: answer()) as url:
+        done = run(url, "canary", "shop", "--instances")
+    assert rows(done)[1:] == [["a:1", "v2", "8", "25.0%", "12ms"]]
+
+
+def test_a_version_that_takes_calls_after_a_promotion_is_named():
+    versions = [
+        {"version": version, "listed": 1, "share_pct": pct}
+        for version, pct in (("v1", 0), ("v2", 50), ("v3", 50))
+    ]
+    canary = {"version": "v2", "phase": "promoted", "pct": 50}
+    with web_server(lambda *_: answer(versions=versions, canary=canary)) as url:
+        _, warning = run(url, "canary", "shop").stderr.splitlines()
+    assert warning.startswith("v3 came later, and gets 50 % of the calls")
+    assert warning.endswith("registry canary shop v3 10")
+
+
+def test_rows_that_are_left_out_are_counted():
+    with web_server(
+        lambda *_: answer(versions_left_out=2, instances_left_out=3)
+    ) as url:
+        assert "2 more versions" in run(url, "canary", "shop").stderr
+        assert "3 instances" in run(url, "canary", "shop", "--instances").stderr
+
+
+@pytest.mark.parametrize(
+    ("phase", "line", "effect"),
+    [
+        ("running", "", "get each version at its share of the instances"),
+        ("running", "v2 5", "get each version at its share of the instances"),
+        ("rolled_back", "--abort", "reach v2 until you stop those instances"),
+        ("promoted", "v2 --steps 5", "reach v2 until you stop those instances"),
+    ],
+)
+def test_callers_that_ignore_policies_are_named(phase, line, effect):
+    fields = {
+        "canary": {"version": "v2", "phase": phase, "pct": 5},
+        "callers_without_policies": [
+            {"name": "cart\x1b", "protocol": "dns"},
+            {"name": "web", "protocol": "eureka", "fetches_everything": True},
+        ],
+        "callers_without_policies_count": 3,
+    }
+    with web_server(lambda *_: answer(**fields)) as url:
+        done = run(url, "canary", "shop", *line.split())
+    named = "cart\\x1b (DNS), web (Eureka, if it calls this service) and 1 more"
+    assert f"{effect}: {named}" in done.stderr
+
+
+def test_the_replica_that_knows_most_calls_is_kept():
+    calls = {"a": 500, "b": 500}
+    with (
+        web_server(lambda *_: answer(calls["a"])) as a,
+        web_server(lambda *_: answer(calls["b"])) as b,
+    ):
+        service = Service([unused_url(), a, b], "shop")
+        assert service.read().calls == 500
+        calls.update(a=3, b=600)  # A restart.
+        assert service.read().calls == 600
+        calls.update(a=700, b=610)
+        assert service.read().calls == 610
+        calls.update(a=3, b=590)  # Old calls are forgotten.
+        assert service.read().calls == 590
+
+
+@pytest.fixture
+def before_write(monkeypatch):
+    """Run one of these between each read and write of the command."""
+    changes, write = [], Service._write
+
+    def late(*arguments):
+        if changes:
+            changes.pop(0)()
+        return write(*arguments)
+
+    monkeypatch.setattr(Service, "_write", late)
+    return changes
+
+
+@pytest.mark.parametrize(
+    ("pct", "code", "end"), [(None, 0, 10), (10, 0, 10), (40, 1, 40)]
+)
+def test_a_change_gives_way_only_to_another_release(shop, before_write, pct, code, end):
+    def other():
+        shop.put("/services/shop/canary", {"version": "v2", "pct": pct})
+
+    before_write.append(other if pct else shop.tune)
+    assert shop.run("shop v2 10").exit_code == code
+    assert shop.release == ("running", end)
+
+
+def test_steps_end_in_a_promotion_although_the_policy_changes(
+    shop, before_write, capsys
+):
+    before_write += [shop.tune, lambda: None] * 3
+    assert shop.steps(shop.called) == 0
+    lines = capsys.readouterr().out.splitlines()
+    passed = [line.split(":")[1][4:] for line in lines if line.endswith("passed")]
+    assert passed == ["step 1 of 2, 5 %", "step 2 of 2, 25 %"]
+    assert lines[-1] == "shop v2 is promoted"
+
+    again = shop.run("shop v2 --steps 5,25,100")
+    assert (again.exit_code, shop.release) == (0, ("promoted", 100))
+    assert "earlier" in again.stdout
+
+
+class LosesAnswers(Service):
+    def _write(self, *arguments):
+        super()._write(*arguments)
+        raise Unavailable("no replica could answer")
+
+
+@pytest.mark.parametrize(
+    ("errors", "code", "end"), [(0, 0, ("promoted", 100)), (20, 1, ("rolled_back", 0))]
+)
+def test_lost_answers_change_no_result(shop, capsys, errors, code, end):
+    service = LosesAnswers([shop.url], "shop")
+    assert shop.steps(lambda: shop.called(errors), service) == code
+    assert shop.release == end
+    assert "somebody" not in "".join(capsys.readouterr())
+
+
+def test_a_share_that_a_person_has_set_stays(shop, capsys):
+    body = {"version": "v2", "pct": 40}
+    assert shop.steps(lambda: shop.put("/services/shop/canary", body)) == 1
+    assert shop.release == ("running", 40)
+    assert "somebody has set its share to 40 %" in capsys.readouterr().err
+
+
+def test_without_calls_it_rolls_back_and_says_why_in_json(shop):
+    done = shop.run("shop v2 --steps 5 --every 0.1 --timeout 0.1 --output json")
+    problem = json.loads(done.stderr)
+    assert (done.exit_code, done.stdout, problem["code"]) == (1, "", "rolled_back")
+    assert "no caller has reported a call" in problem["detail"]
+    assert problem["traffic"]["canary"]["phase"] == "rolled_back"
+
+
+@pytest.mark.parametrize("number", NUMBERS)
+def test_a_signal_rolls_back_and_a_second_one_does_not_stop_that(
+    shop, before_write, capsys, number
+):
+    def interrupt():
+        shop.called()
+        signal.raise_signal(number)
+
+    before_write += [lambda: None, shop.tune, interrupt]
+    with heard():
+        assert shop.steps(interrupt) == 1
+    assert shop.release == ("rolled_back", 0)
+    assert f"rolled back: the command got {number.name}" in capsys.readouterr().err
+
+
+def test_a_rollback_that_fails_says_what_is_in_force(shop, capsys):
+    class WithoutLeader(Service):
+        def roll_back(self, version):
+            raise Unavailable("no leader")
+
+    service = WithoutLeader([shop.url], "shop")
+    assert shop.steps(lambda: shop.called(errors=50), service) == 3
+    progress, said = capsys.readouterr()
+    assert progress.count("cannot roll back yet") in (2, 3)
+    assert "shop v2 is NOT rolled back, and may get 5 % of the calls" in said
+    assert said.endswith("registry canary shop v2 --abort\n")
+
+
+def test_closed_output_rolls_back_with_exit_code_1(shop):
+    reading, writing = os.pipe()
+    os.close(reading)
+    with open(writing, "wb") as closed:
+        done = subprocess.run(
+            [sys.executable, "-m", "registry", "canary", "shop", "v2", "--steps", "5"],
+            env=environment({"SERVICE_REGISTRY_URL": shop.url}),
+            stdout=closed,
+            stderr=closed,
+            timeout=PATIENCE_S,
+            check=False,
+        )
+    assert (done.returncode, shop.release) == (1, ("rolled_back", 0))

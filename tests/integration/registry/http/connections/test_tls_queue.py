@@ -1,0 +1,93 @@
+"""TLS handshakes on real sockets: disconnects, and the stop."""
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+
+import pytest
+import uvloop
+
+from bench.fakes.clock import LoopClock
+from bench.launchers.certificates import Authority
+from registry.http.access.certificates import Certificates
+from registry.http.connections.tls_queue import QueuedHandshake
+from registry.http.connections.turn_queue import Share, TurnQueue
+from tests.support.api.harness import LOOPBACK
+from tests.support.api.http_bytes import register
+from tests.support.api.surface import context_of, server_of
+from tests.support.api.tls import files_of
+from tests.support.api.use_cases import UseCases
+from tests.support.until import STEP_DEADLINE_S
+
+CROWD = 20
+NEVER = Share(1, 10**9, 60.0)
+Run = Callable[[Coroutine[object, object, None]], None]
+on_both_loops = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+
+
+def _nobody(_tcp: asyncio.Transport) -> asyncio.BufferedProtocol:
+    raise AssertionError("no handshake may begin")
+
+
+@on_both_loops
+def test_disconnected_clients_leave_the_tls_queue(run: Run) -> None:
+    async def scenario() -> None:
+        queue = TurnQueue(NEVER, LoopClock(), lambda: None)
+        assert queue.enter()
+        server = await asyncio.get_running_loop().create_server(
+            lambda: QueuedHandshake(queue, _nobody, within_s=60.0), LOOPBACK, 0
+        )
+        port = server.sockets[0].getsockname()[1]
+        clients = [await asyncio.open_connection(LOOPBACK, port) for _ in range(CROWD)]
+        for _, writer in clients:
+            writer.write(b"hello")
+        async with asyncio.timeout(STEP_DEADLINE_S):
+            while len(queue) < CROWD:
+                await asyncio.sleep(0.001)
+            for _, writer in clients:
+                writer.close()
+            while len(queue):
+                await asyncio.sleep(0.001)
+        server.close()
+
+    run(scenario())
+
+
+@on_both_loops
+def test_a_handshake_during_the_stop_does_not_delay_it(
+    run: Run, tmp_path: Path
+) -> None:
+    authority = Authority(tmp_path)
+    trust = ssl.create_default_context(cafile=str(authority.ca_file))
+    certificates = Certificates(files_of(authority), are_clients_known_otherwise=True)
+
+    async def scenario() -> None:
+        cases = UseCases(clock=LoopClock())
+        server = server_of(
+            context_of(cases),
+            host=LOOPBACK,
+            port=0,
+            stop_within_s=60.0,
+            tls=certificates.context,
+        )
+        await server.start()
+        cases.consensus.hold()
+        _, busy = await asyncio.open_connection("localhost", server.port, ssl=trust)
+        busy.write(register())
+        reader, late = await asyncio.open_connection(LOOPBACK, server.port)
+        async with asyncio.timeout(10.0):
+            while not cases.consensus.proposed:
+                await asyncio.sleep(0.001)
+            stop = asyncio.create_task(server.stop())
+            await asyncio.sleep(0)
+            with contextlib.suppress(ConnectionError):
+                await late.start_tls(trust, server_hostname="localhost")
+                assert await reader.read() == b""
+            cases.consensus.release()
+            await stop
+        busy.close()
+        late.close()
+
+    run(scenario())

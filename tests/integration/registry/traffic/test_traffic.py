@@ -1,0 +1,108 @@
+"""The figures of versions and instances over HTTP, and the callers without policies."""
+
+from registry.callers.lookups import DNS
+from registry.protocols.consul.frontend import ConsulFrontend
+from registry.protocols.eureka.frontend import EurekaFrontend
+from tests.support.api.harness import running
+from tests.support.api.outages import Bed, bed
+from tests.support.api.protocols import running_protocol
+from tests.support.api.tokens import by
+
+TRAFFIC = "/services/shop/traffic"
+ODD = 'v2 "β"\\'
+
+
+def ignoring(answer):
+    return [(*one.values(),) for one in answer["callers_without_policies"]]
+
+
+async def test_reported_calls_show_by_version_and_instance_in_all_answers():
+    async with bed() as at:
+        await at.start("shop", "10.0.0.1", version="v1")
+        await at.crash("shop", "fd00::2", version=ODD)
+        # As the library of 0.3.0 writes them.
+        good = {
+            "service": "shop",
+            "instance": "10.0.0.1:80",
+            "ok": 9,
+            "sample_ms": [10],
+        }
+        bad = {"service": "shop", "instance": "fd00::2:80", "connect_error": 3}
+        await at.send("POST", "/report", {"reports": [good, bad]})
+        await at.api.cases.routing.counter.report()
+
+        found, short = await at.get(TRAFFIC), await at.get(f"{TRAFFIC}?instances=0")
+        hour = await at.get(f"{TRAFFIC}/history")
+        metrics = (await at.send("GET", "/metrics")).body.decode()
+
+        ratios = {v["version"]: v["traffic"]["error_ratio"] for v in found["versions"]}
+        assert ratios == {"v1": 0, ODD: 1}
+        assert [(i["address"], i["calls"]) for i in found["instances"]] == [
+            ("[fd00::2]:80", 3),
+            ("10.0.0.1:80", 9),
+        ]
+        assert (short["instances"], short["instances_left_out"]) == ([], 2)
+        assert [v["version"] for v in hour["versions"]] == ["v1", ODD]
+        labels = r'service_name="shop",version="v2 \"β\"\\"'
+        assert f"registry_version_error_ratio{{{labels}}} 1.0" in metrics
+
+
+async def test_before_the_upgrade_is_finalized_nothing_is_written_and_answers_say_why():
+    async with running(schema=11) as api:
+        at = Bed(api, {})
+        await at.start("shop", version="v1")
+        api.context.lookups.note(("shop", DNS, "", ""), "10.0.9.9")
+        await at.report()
+        await at.send(
+            "POST", "/report", {"service": "shop", "instance": "10.0.0.1:80", "ok": 1}
+        )
+        index = api.context.catalog.index
+        await api.cases.routing.counter.report()
+
+        assert api.context.catalog.index == index
+        assert [d.ways for d in api.context.catalog.callers.entries.values()] == [
+            (DNS,)
+        ]
+        for path in (TRAFFIC, f"{TRAFFIC}/history"):
+            assert (await api.get(path)).code == "upgrade_pending"
+
+
+async def test_callers_by_consul_eureka_and_dns_are_named_and_keep_their_ways():
+    async with running_protocol(ConsulFrontend, EurekaFrontend) as api:
+        at = Bed(api, {})
+        await at.start("shop")
+        for caller, path in {
+            "ours": "/services/shop",
+            "billing": "/v1/health/service/shop",
+            "unrelated": "/v1/health/service/other",
+            "legacy": "/eureka/apps",
+        }.items():
+            await api.get(path, {"X-Registry-Caller": caller})
+        api.context.lookups.note(("shop", DNS, "", ""), "10.0.9.9")
+        await at.report()
+
+        found, callers = await at.get(TRAFFIC), await at.get("/services/shop/callers")
+
+        assert ignoring(found) == [
+            ("billing", "consul", False),
+            ("10.0.9.9", "dns", False),
+            ("legacy", "eureka", True),
+        ]
+        assert [c["ways"] for c in callers["callers"]] == [["read"], ["read"], ["dns"]]
+        (called,) = (await at.get("/services/billing/callers"))["calls"]
+        assert called["ways"] == ["read"]
+
+
+async def test_the_list_of_callers_is_short_and_has_only_permitted_names():
+    async with bed("ops", "guest") as at:
+        await at.start("cafe")
+        for caller in ("cafe", *(f"secret-{number}" for number in range(11))):
+            at.api.context.lookups.note(("cafe", "read/consul", caller, ""), "10.0.9.9")
+        await at.report()
+
+        everything = await at.get("/services/cafe/traffic")
+        narrow = await at.get("/services/cafe/traffic", **by("guest"))
+
+        assert len(ignoring(everything)) == 10
+        assert ignoring(narrow) == [("cafe", "consul", False)]
+        assert narrow["callers_without_policies_count"] == 12

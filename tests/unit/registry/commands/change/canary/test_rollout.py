@@ -1,0 +1,176 @@
+"""What a release by steps decides, given what the registry answers."""
+
+import pytest
+
+from registry.commands.change.canary import command
+from registry.commands.change.canary.rollout import (
+    MAX_SILENCE_S,
+    ROLLBACK_S,
+    Action,
+    End,
+    Rollout,
+    Schedule,
+    default_timeout_s,
+    duration,
+)
+from registry.commands.change.canary.traffic import Canary, ServiceTraffic, Version
+from registry.commands.look.outages import Traffic
+from registry.protocols.native.messages import orders
+
+SCHEDULE = Schedule("v2", (5.0, 25.0), every_s=60.0, timeout_s=120.0)
+CALLED = Traffic(10.0, 0.0)
+FEW = {"verdict": "too_few_calls", "reason": "it has 12 of the 100 calls"}
+
+
+def seen(pct=None, age_s=0.0, phase="running", *, since="then", **own):
+    usual = {"listed": 1, "instances": 1, "traffic": CALLED, "verdict": "good"}
+    canary = None if pct is None else Canary("v2", phase, pct, since, age_s)
+    versions = Version("v1", **usual), Version("v2", **usual | own)
+    return ServiceTraffic("shop", versions, "etag", canary)
+
+
+class Run:
+    def __init__(self, first):
+        self.now_s = 0.0
+        self.rollout = Rollout(SCHEDULE, first, 0.0)
+        self.first = self.rollout.decide(first, 0.0)
+
+    def look(self, traffic, after_s=2.0):
+        self.now_s += after_s
+        return self.rollout.decide(traffic, self.now_s)
+
+    def waits(self, traffic):
+        """Return the first decision that is not to wait, and how long it took."""
+        began_s = self.now_s
+        while (decision := self.look(traffic)).what is Action.WAIT:
+            assert self.now_s < 1_000
+        return decision, self.now_s - began_s
+
+
+def test_a_step_needs_its_time_and_a_good_verdict():
+    run = Run(seen())
+    assert (run.first.what, run.first.pct) == (Action.SHARE, 5)
+    assert run.look(seen(5, 59)).what is Action.WAIT
+    assert run.look(seen(5, 61, **FEW)).what is Action.WAIT
+    assert run.look(seen(5, 63)).pct == 25
+    assert run.look(seen(25, 0)).what is Action.WAIT
+    assert run.look(seen(25, 60)).what is Action.PROMOTE
+    assert run.look(seen(100, 0, "promoted")) == (End.PROMOTED, "", 0)
+
+
+@pytest.mark.parametrize(
+    "own", [{"verdict": "worse"}, {"listed": 0}, {"listed": 0, "instances": 0}]
+)
+def test_a_worse_or_unlisted_canary_is_rolled_back_at_once_and_for_good(own):
+    run = Run(seen(5))
+    decision = run.look(seen(5, 2, **own))
+    assert decision.what is Action.ROLL_BACK
+    assert run.look(seen(5, 100)) == decision
+    assert run.look(seen(0, 0, "rolled_back"))[:2] == (End.ROLLED_BACK, decision.reason)
+
+
+@pytest.mark.parametrize(
+    ("own", "words"),
+    [
+        (FEW, "12 of the 100 calls); use larger steps, or a longer --timeout"),
+        ({"verdict": "alone"}, "alone"),
+        ({"verdict": "failing", "calls": 200, "errors": 150}, "so many calls fail"),
+        ({"verdict": "of_a_later_version"}, "of a later version"),
+        ({"traffic": None}, "no call in the last minute"),
+        ({"listed": 0}, "none of its instances is listed yet"),
+    ],
+)
+def test_a_canary_that_cannot_be_judged_in_time_is_rolled_back(own, words):
+    # However old the step is, a command that goes on gives it the whole time.
+    traffic = seen(5, 3_000, **own)
+    decision, took_s = Run(traffic).waits(traffic)
+    assert (decision.what, took_s) == (Action.ROLL_BACK, 120)
+    assert words in decision.reason
+
+
+def test_the_first_step_begins_when_the_canary_has_come_up():
+    run = Run(seen(listed=0))
+    for age_s in range(0, 102, 2):
+        assert run.look(seen(5, age_s, listed=0)).what is Action.WAIT
+    for age_s in range(102, 160, 2):
+        assert run.look(seen(5, age_s, **FEW)).what is Action.WAIT
+    assert run.look(seen(5, 159)).what is Action.WAIT
+    assert run.look(seen(5, 160)).pct == 25
+
+
+def test_time_without_an_answer_does_not_count():
+    run = Run(seen(5, **FEW))
+    assert {run.look(None).what for _ in range(100)} == {Action.WAIT}
+    assert run.waits(seen(5, 200, **FEW))[1] > 120
+
+
+def test_the_first_figures_after_an_interruption_promote_nothing():
+    run = Run(seen(25, 30))
+    assert run.look(seen(25, 90), after_s=60).what is Action.WAIT
+    assert run.look(seen(25, 92)).what is Action.WAIT
+    assert run.waits(seen(25, 94))[0].what is Action.PROMOTE
+
+
+@pytest.mark.parametrize("traffic", [None, seen(5, 100)], ids=["reads", "writes"])
+def test_a_release_ends_if_the_registry_keeps_failing(traffic):
+    run = Run(seen(5))
+    while run.look(traffic).what is not Action.ROLL_BACK:
+        assert run.now_s <= MAX_SILENCE_S
+    while run.look(traffic).what is not End.NOT_ROLLED_BACK:
+        assert run.now_s <= MAX_SILENCE_S + ROLLBACK_S + 2
+    assert run.now_s > MAX_SILENCE_S + ROLLBACK_S
+
+
+@pytest.mark.parametrize(
+    ("first", "what", "pct"),
+    [
+        (seen(25, 10), Action.WAIT, 0),
+        (seen(5, 70), Action.SHARE, 25),
+        (seen(10, 70), Action.SHARE, 25),
+        (seen(1, 0, **FEW), Action.SHARE, 5),
+        (seen(80, 70), Action.PROMOTE, 100),
+        (seen(25, 10, listed=0), Action.ROLL_BACK, 0),
+        (seen(100, 10, "promoted"), End.PROMOTED, 0),
+        (seen(0, 10, "rolled_back", verdict="worse"), Action.SHARE, 5),
+        (seen(30, None, since=None), Action.SHARE, 5),
+    ],
+)
+def test_a_second_run_goes_on_from_what_it_finds(first, what, pct):
+    decision = Run(first).first
+    assert (decision.what, decision.pct) == (what, pct)
+
+
+@pytest.mark.parametrize(("others", "what"), [(0, End.PROMOTED), (1, Action.SHARE)])
+def test_the_only_version_is_promoted_already(others, what):
+    versions = Version("v1", 0, others), Version("v2", 1, 1, 100.0)
+    assert Run(ServiceTraffic("shop", versions, "etag")).first.what is what
+
+
+@pytest.mark.parametrize(
+    ("traffic", "end"),
+    [
+        (seen(100, 0, "promoted"), End.PROMOTED),
+        (seen(0, 0, "rolled_back"), End.ROLLED_BACK),
+        (seen(25), End.TAKEN_OVER),
+        (seen(5, None, since=None), End.TAKEN_OVER),
+        (seen(), End.TAKEN_OVER),
+    ],
+)
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_change_by_a_person_ends_the_run(traffic, end, is_stopped):
+    run = Run(seen(5))
+    if is_stopped:
+        run.rollout.give_up("ctrl-C", 0.0)
+    assert run.look(traffic).what is end
+
+
+def test_a_stop_takes_back_a_first_step_that_may_still_arrive():
+    assert Run(seen()).rollout.give_up("ctrl-C", 0).what is Action.ROLL_BACK
+    assert Rollout(SCHEDULE, seen(), 0).give_up("ctrl-C", 0).what is End.NOT_BEGUN
+
+
+def test_times_and_bounds():
+    assert [default_timeout_s(s) for s in (5, 300)] == [60, 600]
+    assert [duration(s) for s in (0.2, 59.6, 90, 7_200)] == ["1s", "1m", "1m30s", "2h"]
+    bounds = orders.MIN_CANARY_PCT, orders.MAX_CANARY_PCT
+    assert bounds == (command.MIN_PCT, command.MAX_PCT)

@@ -1,0 +1,124 @@
+"""`registry docs` shows and searches the manual."""
+
+from pathlib import Path
+
+import click
+import pytest
+from click.testing import CliRunner, Result
+
+from registry.commands.failures import CommandFailed
+from registry.commands.get_started.manual.pages import Manual, Page
+from registry.commands.get_started.manual.search import Search
+from registry.commands.get_started.manual.terminal import laid_out
+from registry.commands.root import root
+from tests.docs.questions import QUESTIONS, unanswered
+
+RUNBOOK = "docs/operations/on-call.md#no-replica-leads"
+
+
+def docs(*words: str) -> Result:
+    return CliRunner().invoke(root, ["docs", *words])
+
+
+@pytest.mark.parametrize(
+    "citation",
+    [
+        RUNBOOK,
+        f"({RUNBOOK}).",
+        f"./{RUNBOOK}",
+        "On-Call#No-Replica-Leads",
+        "docs/operations.md#no-replica-leads",
+    ],
+)
+def test_a_citation_shows_only_its_section(citation: str) -> None:
+    shown = docs(citation).stdout
+
+    assert shown.splitlines()[0].endswith("# No replica leads")
+    assert "# A replica is down" not in shown
+
+
+def test_without_an_argument_each_page_is_listed_by_a_path_that_works() -> None:
+    contents = docs().stdout
+
+    for path in Manual().contents:
+        assert f"]({path})" in contents
+        assert docs(path).stdout.startswith("# ")
+
+
+def test_a_shared_name_shows_the_guide_and_names_the_other_pages() -> None:
+    done = docs("health")
+
+    assert done.stdout == docs("docs/guides/health.md").stdout
+    assert "docs/reference/health.md" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("citation", "advice"),
+    [
+        ("docs/backup.md", "Did you mean docs/operations/backups.md?"),
+        ("on-call#nothing", RUNBOOK),
+        ("../../pyproject.toml.md", "has no page"),
+    ],
+)
+def test_a_wrong_citation_gets_advice(citation: str, advice: str) -> None:
+    done = docs(citation)
+
+    assert done.exit_code == 2
+    assert advice in done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("question", "found"),
+    [
+        ("restoring snapshots", "#restore-a-snapshot"),
+        ("RegistryHasNoLeader", "docs/operations/on-call.md"),
+        ("--search canary", "docs/guides/canary.md"),
+    ],
+)
+def test_other_words_are_searched_for(question: str, found: str) -> None:
+    best_three = docs(*question.split()).stdout.splitlines()[:6]
+
+    assert found in "\n".join(best_three)
+
+
+@pytest.mark.slow
+def test_the_questions_of_readers_find_their_answers() -> None:
+    search = Search(Manual())
+
+    def best_three(question: str) -> list[str]:
+        return [hit.citation for hit in search.hits(question)[:3]]
+
+    assert unanswered({one: best_three(one) for one in QUESTIONS}) == {}
+
+
+def test_a_search_without_a_result_fails() -> None:
+    done = docs("xyzzy", "[*")
+
+    assert done.exit_code == 1
+    assert "nothing on 'xyzzy [*'" in done.stderr
+
+
+def test_a_comment_in_code_is_no_heading() -> None:
+    text = "## Run\n\n```bash\n# first\n```\n\n### More\n\n"
+
+    assert Page("docs/a/b.md", f"# B\n\n{text}## Next\n").part("run") == text
+
+
+def test_a_narrow_terminal_breaks_no_command_and_cuts_no_name() -> None:
+    command = (
+        "registry snapshot restore --data-dir /var/lib/service-registry x.snapshot"
+    )
+    name = "Q" * 60
+    table = f"| a | b |\n| --- | --- |\n| `{name}` | long |\n"
+    shown = click.unstyle(
+        laid_out(f"1. Do:\n\n    ```sh\n    {command}\n    ```\n\n{table}", 40)
+    )
+
+    assert command in shown.splitlines()
+    assert shown.count("Q") == len(name)
+
+
+def test_an_installation_without_the_pages_says_so(tmp_path: Path) -> None:
+    with pytest.raises(CommandFailed, match="built without the folder docs/"):
+        Manual(tmp_path).find("concepts")

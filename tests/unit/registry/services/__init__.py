@@ -1,1 +1,0 @@
-"""The use cases, over the real catalog and a fake consensus."""
