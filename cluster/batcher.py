@@ -48,7 +48,7 @@ MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 RETRY_S = 0.01
 
 
-class Verdict(Enum):
+class AttemptOutcome(Enum):
     """How one attempt to propose a batch ended."""
 
     DONE = auto()
@@ -59,7 +59,7 @@ class Verdict(Enum):
     UNKNOWN = auto()
 
 
-OnVerdict = Callable[[Verdict, BatchResult | None], None]
+OnOutcome = Callable[[AttemptOutcome, BatchResult | None], None]
 
 
 class Waiter(msgspec.Struct):
@@ -244,7 +244,7 @@ class Batcher:
         self,
         node_id: str,
         incarnation: bytes,
-        submit: Callable[[bytes, OnVerdict], Callable[[], None]],
+        submit: Callable[[bytes, OnOutcome], Callable[[], None]],
         *,
         timing: Timing,
         limits: Limits,
@@ -380,7 +380,7 @@ class Batcher:
         self.attempts += 1
         attempt = flight.attempt
 
-        def answer(verdict: Verdict, result: BatchResult | None) -> None:
+        def answer(verdict: AttemptOutcome, result: BatchResult | None) -> None:
             if self._flight is flight and flight.attempt == attempt:
                 self._on_answer(flight, verdict, result)
 
@@ -393,17 +393,17 @@ class Batcher:
             self._attempt()
 
     def _on_answer(
-        self, flight: BatchInFlight, verdict: Verdict, result: BatchResult | None
+        self, flight: BatchInFlight, verdict: AttemptOutcome, result: BatchResult | None
     ) -> None:
         flight.open = False
-        if verdict is Verdict.DONE and result is not None:
+        if verdict is AttemptOutcome.DONE and result is not None:
             flight.resolve(result)
             self._land()
             return
-        if verdict is Verdict.UNKNOWN or verdict is Verdict.DONE:
+        if verdict is AttemptOutcome.UNKNOWN or verdict is AttemptOutcome.DONE:
             flight.maybe_logged = True
         elif not flight.maybe_logged:
-            if verdict is Verdict.OVERLOADED:
+            if verdict is AttemptOutcome.OVERLOADED:
                 flight.fail(Overloaded("the leader's queue is full"))
                 self._land()
             else:

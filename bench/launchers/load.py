@@ -15,7 +15,7 @@ from types import TracebackType
 import aiohttp
 
 from bench.launchers.http import instances
-from bench.launchers.waiting import PATIENCE_S, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_until
 
 REQUEST_S = 30.0
 # Examples named when something is wrong.
@@ -66,7 +66,7 @@ class Load:
         self._thread.join(REQUEST_S + 5.0)
         assert not self._thread.is_alive()
 
-    def wait_acknowledged(self, count: int, *, deadline_s: float = PATIENCE_S) -> None:
+    def wait_acknowledged(self, count: int, *, deadline_s: float = MAX_WAIT_S) -> None:
         """Wait for ``count`` more acknowledged writes."""
         wanted = len(self.acknowledged_s) + count
         wait_until(

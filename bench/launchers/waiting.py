@@ -6,7 +6,7 @@ from typing import TypeVar
 
 LOOK_EVERY_S = 0.02
 # Only what will never come is not there by then, on a machine with much else to do.
-PATIENCE_S = 60.0
+MAX_WAIT_S = 60.0
 # A time counts as the best of so many measurements. Each must give the right result.
 TRIES = 3
 
@@ -14,14 +14,14 @@ Found = TypeVar("Found")
 
 
 def wait_until(
-    condition: Callable[[], bool], what: str, *, deadline_s: float = PATIENCE_S
+    condition: Callable[[], bool], what: str, *, deadline_s: float = MAX_WAIT_S
 ) -> None:
     """Return once ``condition`` holds; AssertionError names ``what`` did not come."""
     wait_for(lambda: condition() or None, what, deadline_s=deadline_s)
 
 
 def wait_for(
-    look: Callable[[], Found | None], what: str, *, deadline_s: float = PATIENCE_S
+    look: Callable[[], Found | None], what: str, *, deadline_s: float = MAX_WAIT_S
 ) -> Found:
     """Return what ``look`` finds at last: to look again might find nothing.
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
-from cluster.batcher import OnVerdict, Verdict
+from cluster.batcher import AttemptOutcome, OnOutcome
 from cluster.identity import Standing
 from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON
@@ -12,28 +12,30 @@ from cluster.raft.node import RaftNode
 # Measured: a refused entry was never in the log; about 6 % of the entries with an
 # unknown outcome were.
 _VERDICTS = {
-    FAIL_REASON.SUCCESS: Verdict.DONE,
-    FAIL_REASON.QUEUE_FULL: Verdict.OVERLOADED,
-    FAIL_REASON.MISSING_LEADER: Verdict.REFUSED,
-    FAIL_REASON.NOT_LEADER: Verdict.REFUSED,
-    FAIL_REASON.REQUEST_DENIED: Verdict.REFUSED,
-    FAIL_REASON.DISCARDED: Verdict.REFUSED,
-    FAIL_REASON.LEADER_CHANGED: Verdict.UNKNOWN,
-    FAIL_REASON.UNKNOWN_OUTCOME: Verdict.UNKNOWN,
+    FAIL_REASON.SUCCESS: AttemptOutcome.DONE,
+    FAIL_REASON.QUEUE_FULL: AttemptOutcome.OVERLOADED,
+    FAIL_REASON.MISSING_LEADER: AttemptOutcome.REFUSED,
+    FAIL_REASON.NOT_LEADER: AttemptOutcome.REFUSED,
+    FAIL_REASON.REQUEST_DENIED: AttemptOutcome.REFUSED,
+    FAIL_REASON.DISCARDED: AttemptOutcome.REFUSED,
+    FAIL_REASON.LEADER_CHANGED: AttemptOutcome.UNKNOWN,
+    FAIL_REASON.UNKNOWN_OUTCOME: AttemptOutcome.UNKNOWN,
 }
 
 
-def submit(node: RaftNode, payload: bytes, answer: OnVerdict) -> Callable[[], None]:
+def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], None]:
     """Propose once. ``answer`` may never be called; the returned function cancels the
     call.
     """
     core = node.core
     if node.identity.standing is Standing.EMPTY:  # no cluster yet, and no ticks
-        refusal = asyncio.get_running_loop().call_soon(answer, Verdict.REFUSED, None)
+        refusal = asyncio.get_running_loop().call_soon(
+            answer, AttemptOutcome.REFUSED, None
+        )
         return refusal.cancel
 
     def on_library(result: BatchResult | None, reason: int) -> None:
-        answer(_VERDICTS.get(reason, Verdict.UNKNOWN), result)
+        answer(_VERDICTS.get(reason, AttemptOutcome.UNKNOWN), result)
 
     core.propose(payload, on_library)
     return lambda: core.forget(on_library)

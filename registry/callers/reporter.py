@@ -178,7 +178,7 @@ class CallerReporter:
                 if outage and way == WATCH:
                     began_by = self._watch_indexes[0]
                     outage = self._catalog.missed_outage(service, began_by)
-                # Any caller keeps the outage of a lost service from lapsing.
+                # Any caller keeps the outage of a lost service from expiring.
                 if outage and (
                     outage.reason is Reason.ENDED or not way.startswith(FOUND)
                 ):

@@ -264,7 +264,7 @@ class Suspect(Command, frozen=True, gc=False, tag="suspect", kw_only=True):
     at_ms: int
 
 
-class Verdict(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class ProbeOpinion(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """What one probe of one suspected instance came to."""
 
     service_id: ServiceId
@@ -279,7 +279,7 @@ class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
     """A replica's answer to a Suspect. Changes nothing."""
 
     schema: int = OWN_CHECKS
-    items: tuple[Verdict, ...]
+    items: tuple[ProbeOpinion, ...]
     # The replica that answers.
     replica: str
     # Position of the Suspect that is answered.
@@ -632,7 +632,7 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
 
 
 class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
-    """End the records of one term that are older than a position; see ``lapsing``."""
+    """End the records of one term that are older than a position; see ``expiring``."""
 
     schema: int = SERVICE_STATES
     term_seconds: int

@@ -12,7 +12,7 @@ from typing import Generic, Protocol, TypeVar
 from registry.model import ServiceName
 
 
-class Term(IntEnum):
+class Retention(IntEnum):
     """How long a record lasts, in seconds of lease time. ``Lapse`` stores these."""
 
     # It does not lapse.
@@ -30,13 +30,13 @@ class Timed(Protocol):
     def position(self) -> int: ...
 
     @property
-    def term(self) -> Term: ...
+    def term(self) -> Retention: ...
 
 
 Record = TypeVar("Record", bound=Timed)
 
 
-class Lapsing(Generic[Record]):
+class ExpiringMap(Generic[Record]):
     """One record for each service at most. A full term drops its oldest record.
 
     Invariant: the records of each term but HELD are in the order of their positions.
@@ -44,8 +44,8 @@ class Lapsing(Generic[Record]):
 
     def __init__(self, max_of_term: int) -> None:
         self._max_of_term = max_of_term
-        self._by_term: dict[Term, OrderedDict[ServiceName, Record]] = {
-            term: OrderedDict() for term in Term
+        self._by_term: dict[Retention, OrderedDict[ServiceName, Record]] = {
+            term: OrderedDict() for term in Retention
         }
         self.entries: dict[ServiceName, Record] = {}
         self.get = self.entries.get
@@ -70,12 +70,12 @@ class Lapsing(Generic[Record]):
         if (former := self.entries.pop(name, None)) is not None:
             del self._by_term[former.term][name]
 
-    def oldest(self, term: Term) -> int:
+    def oldest(self, term: Retention) -> int:
         """Return the position that ``take_before`` looks at first; 0: none."""
         return next((record.position for record in self._by_term[term].values()), 0)
 
     def take_before(
-        self, term: Term, position: int, count: int
+        self, term: Retention, position: int, count: int
     ) -> list[tuple[ServiceName, Record]]:
         """Remove up to ``count`` records of a term from before a position."""
         taken: list[tuple[ServiceName, Record]] = []

@@ -128,7 +128,7 @@ class Crowd:
         self.healthy -= instance.status is Status.HEALTHY
         return instance
 
-    def speaker(self) -> tuple[Slot, Instance]:
+    def representative(self) -> tuple[Slot, Instance]:
         """Return the instance that represents this address in lists."""
         while True:
             rank = self._ranks[0]
@@ -147,7 +147,7 @@ def _rank(key: InstanceKey, instance: Instance) -> _Rank:
 class ServiceView(msgspec.Struct, frozen=True, gc=False):
     """One service at one moment. It has at least one instance.
 
-    Its tuples have each address once: the speaker, where there are several instances
+    Its tuples have each address once: the representative, if it has several instances
     (see ``Crowd``). A reader with a filter calls ``preferring`` or ``listed_of``, and a
     reader that goes by ids calls ``every``.
     """
@@ -173,8 +173,10 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
             return iter(self.instances)
         return (
             instance
-            for speaker in self.instances
-            for instance in self.crowds.get(key_of(speaker.registration), (speaker,))
+            for representative in self.instances
+            for instance in self.crowds.get(
+                key_of(representative.registration), (representative,)
+            )
         )
 
     def preferring(self, matches: Callable[[Instance], bool]) -> "ServiceView":
@@ -258,7 +260,7 @@ class Service(msgspec.Struct, gc=False):
 
     name: ServiceName
     index: int
-    # The speaker of each address.
+    # The representative of each address.
     shown: dict[Key, Instance]
     # How many of ``shown`` are healthy.
     healthy: int = 0
@@ -282,9 +284,9 @@ class Service(msgspec.Struct, gc=False):
 
     def every(self) -> Iterator[Instance]:
         """Yield all instances, also those that do not speak for their address."""
-        for key, speaker in self.shown.items():
+        for key, representative in self.shown.items():
             if (crowd := self.crowds.get(key)) is None:
-                yield speaker
+                yield representative
             else:
                 yield from (instance for _, instance in crowd.members.values())
 

@@ -66,7 +66,7 @@ from registry.catalog.commands import (
     Key,
 )
 from registry.catalog.event_log import DEREGISTERED, STATUS, EventLog
-from registry.catalog.expiring import Lapsing
+from registry.catalog.expiring import ExpiringMap
 from registry.catalog.failovers.failovers import Failovers
 from registry.catalog.indexes import (
     Addresses,
@@ -260,7 +260,7 @@ class State:
         return service.shown[slot.key] if crowd is None else crowd.members[key][1]
 
     def shown(self, service: Service, key: Key) -> Instance | None:
-        """Return the speaker of an address, with the time of its last renewal."""
+        """Return an address's representative, with the time of its last renewal."""
         if service.renewed and (slot := self.slots.get(key)) is not None:
             self._show_renewals_of(service, slot)
         return service.shown.get(key)
@@ -310,7 +310,7 @@ class State:
         if crowd is not None:
             slot, member = crowd.members[instance_key(lease.registration)]
             crowd.put(slot, self._renewed(member, lease.heartbeat_ms))
-            service.shown[key] = crowd.speaker()[1]
+            service.shown[key] = crowd.representative()[1]
         # The id may belong to another service by now.
         elif (former := service.shown.get(key)) is not None:
             service.shown[key] = self._renewed(former, lease.heartbeat_ms)
@@ -729,21 +729,21 @@ class State:
         key, instance = slot.key, self._derived(slot)
         if is_machine(key):
             return self.machines.put(slot, instance), instance
-        service, speaker = self.services[key[0]], self.slots.get(key)
+        service, representative = self.services[key[0]], self.slots.get(key)
         crowd = service.crowds.get(key) if service.crowds else None
-        if speaker is None:
+        if representative is None:
             if MARK in key[0]:
                 self.remote_addresses += 1
             else:
                 self.addresses.add_all((key,))
-        elif crowd is None and speaker.instance_key != slot.instance_key:
+        elif crowd is None and representative.instance_key != slot.instance_key:
             crowd = service.crowds[key] = Crowd()
-            crowd.put(speaker, service.shown[key])
+            crowd.put(representative, service.shown[key])
         if crowd is None:
             former = self._speak(service, slot, instance)
         else:
             former = crowd.put(slot, instance)
-            self._speak(service, *crowd.speaker())
+            self._speak(service, *crowd.representative())
         if former is None or former.registration is not instance.registration:
             self.machines.follow(former, instance)
         return former, instance
@@ -780,7 +780,7 @@ class State:
         )  # fmt: skip
 
     def _speak(self, service: Service, slot: Slot, shown: Instance) -> Instance | None:
-        """Let an instance speak for its address; return the former speaker."""
+        """Let an instance speak for its address; return the former representative."""
         key = slot.key
         former = service.shown.get(key)
         was_healthy = former is not None and former.status is Status.HEALTHY
@@ -885,7 +885,7 @@ class State:
         expectation = self.expectations.of(name, self.services.get(name))
         return expectation is not None and not expectation.instances
 
-    def lapsing(self) -> tuple[Lapsing[Any], ...]:
+    def expiring(self) -> tuple[ExpiringMap[Any], ...]:
         """Return the maps whose records ``Lapse`` ends."""
         return (*self.setbacks.maps, self.expectations.left)
 
@@ -960,7 +960,7 @@ class State:
             shown = self._vacate(service, key, when)
         else:
             shown = crowd.pop(slot.instance_key)
-            self._speak(service, *crowd.speaker())
+            self._speak(service, *crowd.representative())
             if len(crowd.members) == 1:
                 del service.crowds[key]
         self.machines.follow(shown, None)

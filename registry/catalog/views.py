@@ -23,7 +23,7 @@ from heapq import nlargest
 from itertools import islice, takewhile
 
 from registry.catalog.commands import InstanceKey, Key, Register
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.failovers.failovers import Failover
 from registry.catalog.indexes import host_value
 from registry.catalog.instances.elections import Election
@@ -110,7 +110,7 @@ def build(service: Service, state: State) -> ServiceView:
     }
     if (failover := state.failovers.entries.get(service.name)) is not None:
         source = state.services[failover.source]
-        instances += tuple(failover.speakers(source))
+        instances += tuple(failover.representatives(source))
         crowds |= failover.crowds(source)
     view = view_of(
         service.name,
@@ -250,7 +250,7 @@ class Catalog:
         return failover.at(self._state.services[failover.source], key)
 
     def _stand_in(self, key: InstanceKey) -> Instance | None:
-        """The key of an address names its speaker."""
+        """The key of an address names its representative."""
         state = self._state
         failover = state.failovers.entries.get(key[0])
         if failover is None or key[:3] not in failover.addresses:
@@ -600,9 +600,9 @@ class Catalog:
         """Return why a service lists nothing; None if it does list, or is unknown."""
         return outage_of(self._state, ServiceName(name))
 
-    def oldest_of(self, term: Term) -> int:
+    def oldest_of(self, term: Retention) -> int:
         """Return the position of the oldest record with this term; 0: none."""
-        oldest = [records.oldest(term) for records in self._state.lapsing()]
+        oldest = [records.oldest(term) for records in self._state.expiring()]
         return min(filter(None, oldest), default=0)
 
     @property

@@ -206,13 +206,18 @@ class Discovery:
 
     def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
         """Like ``candidates``, with all instances of each address, and unfiltered."""
-        view, speakers = self._catalog.service(name), self.candidates(name, wanted)
+        view, representatives = (
+            self._catalog.service(name),
+            self.candidates(name, wanted),
+        )
         if view is None or not view.crowds:
-            return speakers.instances
+            return representatives.instances
         return (
             instance
-            for speaker in speakers.instances
-            for instance in view.crowds.get(key_of(speaker.registration), (speaker,))
+            for representative in representatives.instances
+            for instance in view.crowds.get(
+                key_of(representative.registration), (representative,)
+            )
         )
 
     def name_of(self, service_id: str) -> str | None:

@@ -17,9 +17,9 @@ from registry.catalog.state import Bodies
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
 from registry.health.running_check import (
+    CheckStatus,
     Failing,
     RunningCheck,
-    Verdict,
     combined,
     stored_verdict,
 )
@@ -107,7 +107,7 @@ class StatusChanges:
     def put(self, checked: RunningCheck, status: Status, cause: str) -> None:
         """Propose a verdict soon, unless one of this check is in flight."""
         if not checked.is_in_flight:
-            checked.verdict = Verdict(status, cause[:MAX_CAUSE_LENGTH])
+            checked.verdict = CheckStatus(status, cause[:MAX_CAUSE_LENGTH])
             self._queue.put(checked.key, checked.key)
 
     def withdraw(self, checked: RunningCheck, *, but: Status | None = None) -> None:

@@ -50,8 +50,8 @@ from registry.health.check_writes import (
 from registry.health.lenient_checks import LenientChecks
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.health.running_check import (
+    CheckStatus,
     RunningCheck,
-    Verdict,
     stored_verdict,
 )
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
@@ -416,7 +416,7 @@ class Leadership:
         if has_changed:
             self._verdicts.put(checked, status, cause)
 
-    def _stored(self, checked: RunningCheck, slot: Slot) -> Verdict:
+    def _stored(self, checked: RunningCheck, slot: Slot) -> CheckStatus:
         """Read the verdict from the catalog; the monitor's copy can lag."""
         own = self._catalog.newest_lease(slot).registration
         failing = failing_of(self._catalog, own)

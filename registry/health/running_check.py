@@ -24,7 +24,7 @@ from registry.ports import ProbeResult
 Failing = Mapping[str, CheckResult]
 
 
-class Verdict(NamedTuple):
+class CheckStatus(NamedTuple):
     """The status of one check, and the cause that it would give to its instance."""
 
     status: Status
@@ -45,7 +45,7 @@ class RunningCheck:
     # The cause to store if the other replicas agree that the check fails.
     unhealthy_cause: str = ""
     # A verdict that waits to be proposed, and whether one is on its way.
-    verdict: Verdict | None = None
+    verdict: CheckStatus | None = None
     is_in_flight: bool = False
     # From this time on, another body of its answer is put into the log.
     body_after_s: float = 0.0
@@ -84,19 +84,21 @@ class RunningCheck:
         return CheckFinding(check_id, CheckState.FAILING, output)
 
 
-def stored_verdict(check_id: str, slot: Slot, failing: Failing) -> Verdict:
+def stored_verdict(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
     """Return the status of one check and its cause, as the catalog shows them."""
     if not check_id or slot.status is Status.HEALTHY:
-        return Verdict(slot.status, slot.cause)
+        return CheckStatus(slot.status, slot.cause)
     verdict = _stored(check_id, slot, failing)
     # The cause names the check only if there are several.
     is_only = verdict.status is slot.status and len(failing) == 1
-    return Verdict(slot.status, slot.cause) if is_only else verdict
+    return CheckStatus(slot.status, slot.cause) if is_only else verdict
 
 
-def combined(checks: Sequence[RunningCheck], slot: Slot, failing: Failing) -> Verdict:
+def combined(
+    checks: Sequence[RunningCheck], slot: Slot, failing: Failing
+) -> CheckStatus:
     """Return the status of an instance, after the verdicts that wait in its checks."""
-    now = Verdict(slot.status, slot.cause)
+    now = CheckStatus(slot.status, slot.cause)
     if kind_of(slot.cause) in SAID_UNHEALTHY:
         return now  # The service's own report outranks its checks.
     new = [check.verdict for check in checks if check.verdict is not None]
@@ -109,26 +111,26 @@ def combined(checks: Sequence[RunningCheck], slot: Slot, failing: Failing) -> Ve
     return now
 
 
-def _unchanged(check: RunningCheck, slot: Slot, failing: Failing) -> Verdict:
+def _unchanged(check: RunningCheck, slot: Slot, failing: Failing) -> CheckStatus:
     if check_id := check.plan.check_id:
         return _stored(check_id, slot, failing)
     # Without a stored result, only this leader's own probes can tell.
     judgement, result = check.judgement, check.result
     if judgement.passes >= check.plan.successes:
-        return Verdict(Status.HEALTHY, cause_texts.CHECK_PASSED)
+        return CheckStatus(Status.HEALTHY, cause_texts.CHECK_PASSED)
     is_of_other = any(names_check(slot.cause, other) for other in failing)
     if is_of_other and result is not None:
-        return Verdict(slot.status, cause_texts.check_failed(result.cause))
-    return Verdict(slot.status, slot.cause)
+        return CheckStatus(slot.status, cause_texts.check_failed(result.cause))
+    return CheckStatus(slot.status, slot.cause)
 
 
-def _stored(check_id: str, slot: Slot, failing: Failing) -> Verdict:
+def _stored(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
     result = failing.get(check_id)
     if result is None:
-        return Verdict(Status.HEALTHY, cause_texts.CHECK_PASSED)
+        return CheckStatus(Status.HEALTHY, cause_texts.CHECK_PASSED)
     if awaits_probe(result):
-        return Verdict(Status.STARTING, cause_texts.REGISTERED)
+        return CheckStatus(Status.STARTING, cause_texts.REGISTERED)
     if names_check(slot.cause, check_id):
-        return Verdict(Status.UNHEALTHY, slot.cause)
+        return CheckStatus(Status.UNHEALTHY, slot.cause)
     cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
-    return Verdict(Status.UNHEALTHY, cause)
+    return CheckStatus(Status.UNHEALTHY, cause)

@@ -33,7 +33,7 @@ from typing import Protocol
 
 import structlog
 
-from registry.catalog.commands import Opinion, Suspect, Suspicion, Verdict
+from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from registry.catalog.machine import Listener
 from registry.errors import RegistryError
 from registry.health.guarded_prober import GuardedProber
@@ -314,7 +314,7 @@ class OpinionGiver(Listener):
         self._of_checks: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
         self._of_ports: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
         # The verdicts to send, each with the position of its Suspect.
-        self._verdicts: WorkQueue[_AskedId, tuple[int, Verdict]] = WorkQueue()
+        self._verdicts: WorkQueue[_AskedId, tuple[int, ProbeOpinion]] = WorkQueue()
         context.listen(self)
 
     def restored(self) -> None:
@@ -350,7 +350,7 @@ class OpinionGiver(Listener):
         if result is None or result.is_inconclusive:
             return  # The probe says nothing about the instance.
         suspicion = asked.suspicion
-        verdict = Verdict(
+        verdict = ProbeOpinion(
             suspicion.service_id,
             suspicion.generation,
             result.passed,
@@ -380,16 +380,16 @@ class OpinionGiver(Listener):
             if asked.suspicion.check_id in (None, plan.check_id)
         ]
 
-    async def _send(self, verdicts: list[tuple[int, Verdict]]) -> None:
+    async def _send(self, verdicts: list[tuple[int, ProbeOpinion]]) -> None:
         """Propose one Opinion for each Suspect, which has at most ``MAX_ITEMS``."""
-        by_question: dict[int, list[Verdict]] = {}
+        by_question: dict[int, list[ProbeOpinion]] = {}
         for position, verdict in verdicts:
             by_question.setdefault(position, []).append(verdict)
         async with asyncio.TaskGroup() as group:
             for position, items in by_question.items():
                 group.create_task(self._propose(position, tuple(items)))
 
-    async def _propose(self, position: int, items: tuple[Verdict, ...]) -> None:
+    async def _propose(self, position: int, items: tuple[ProbeOpinion, ...]) -> None:
         command = Opinion(
             items=items,
             replica=self._node_id,

@@ -120,7 +120,7 @@ class Sender(msgspec.Struct, gc=False):
 IN_A_ROW = Sender("", Pace(in_row_until_s=inf), is_in_row=True)
 
 
-class Patience:
+class BatchDelay:
     """Knows the clients of one replica."""
 
     def __init__(self) -> None:

@@ -27,7 +27,7 @@ AT_RISK_SHARE = 1 / 3
 LEAST_AT_RISK = 5
 
 
-class Term(NamedTuple):
+class Countdown(NamedTuple):
     """A time that runs for a registration: its lease, or that of a named check."""
 
     # The position at which the time began.
@@ -104,18 +104,18 @@ class ExpiryQueue:
             return self._settings.deregister_after_s or None
         return lease_s(lease.registration, self._settings) or None
 
-    def term(self, lease: Lease) -> Term | None:
+    def term(self, lease: Lease) -> Countdown | None:
         """Return the registration's time that ends first; None if none ever does."""
         if not lease.registration.checks:
             return self._own_term(lease)
         return min(self.terms(lease), key=self._ends_s, default=None)
 
-    def terms(self, lease: Lease) -> Iterable[Term]:
+    def terms(self, lease: Lease) -> Iterable[Countdown]:
         """Return all times of a registration that can end."""
         others = self._terms_of_checks(lease) if lease.registration.checks else ()
         return filter(None, (self._own_term(lease), *others))
 
-    def _own_term(self, lease: Lease) -> Term | None:
+    def _own_term(self, lease: Lease) -> Countdown | None:
         registration = lease.registration
         has_check = lease.expired or registration.is_probed
         lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
@@ -123,16 +123,16 @@ class ExpiryQueue:
         may_be_held = not lease.expired and (
             not has_check or registration.has_lenient_check
         )
-        return Term(lease.renewed_at, lasts_s, may_be_held) if lasts_s else None
+        return Countdown(lease.renewed_at, lasts_s, may_be_held) if lasts_s else None
 
-    def _terms_of_checks(self, lease: Lease) -> Iterator[Term]:
+    def _terms_of_checks(self, lease: Lease) -> Iterator[Countdown]:
         registration = lease.registration
         results = self._catalog.results(registration.service_id)
         for check, result in zip(registration.checks, results, strict=True):
             is_failing = result.state is CheckState.FAILING
             lasts_s = check.remove_after_seconds if is_failing else check.ttl_seconds
             if lasts_s:
-                yield Term(result.position, lasts_s, not is_failing, check.id)
+                yield Countdown(result.position, lasts_s, not is_failing, check.id)
 
     def is_heartbeat_only(self, service_id: ServiceId) -> bool:
         return service_id in self._heartbeat_only
@@ -171,7 +171,7 @@ class ExpiryQueue:
                 soon_s = now_s
             self._deadlines.put(service_id, min(soon_s, held_until_s))
 
-    def _ends_s(self, term: Term) -> float:
+    def _ends_s(self, term: Countdown) -> float:
         return self._apply_times.at(term.position >> POSITION_BITS) + term.lasts_s
 
     def _examine(self, service_id: ServiceId, now_s: float) -> bool:

@@ -2,8 +2,8 @@
 
 An entry costs about the same whatever it holds, so proofs wait for each other:
 heartbeats, reports of checks that change nothing, and the leader's renewals after
-checks. All leave when the first one may wait no longer (`patience.py`), or ahead of any
-other command of this replica. Each is answered after its commit.
+checks. All leave when the first one may wait no longer (`batch_delay.py`), or ahead of
+any other command of this replica. Each is answered after its commit.
 
 A heartbeat with the short wait leaves 20 ms after the first heartbeat that waits, or
 when as many ids are there as can be expected. Expected are the ids that were just
@@ -29,7 +29,7 @@ from registry.leases.batch_delay import (
     AT_ONCE,
     LONG_WAIT_S,
     SHORT_WAIT_S,
-    Patience,
+    BatchDelay,
     Sender,
 )
 from registry.model import ServiceId
@@ -107,7 +107,7 @@ class HeartbeatBatcher(Listener):
         self._now_s = context.clock.now_s
         self._lease = context.catalog.lease
         self._spare_s = spare_s
-        self._patience = Patience()
+        self._batch_delay = BatchDelay()
         self._count_replicas_s = -inf
         self._is_stopping = False
         self._gathering = _Gathering(self._loop)
@@ -133,8 +133,8 @@ class HeartbeatBatcher(Listener):
         now_s = self._now_s()
         if now_s >= self._count_replicas_s:  # Not for each proof: the view is costly.
             self._count_replicas_s = now_s + COUNT_REPLICAS_EACH_S
-            self._patience.replicas = max(1, len(self._context.view().voters))
-        wait_s = self._patience.arrived(sender, service_id, now_s)
+            self._batch_delay.replicas = max(1, len(self._context.view().voters))
+        wait_s = self._batch_delay.arrived(sender, service_id, now_s)
         lease = self._lease(service_id)
         if lease is None or lease.expired or self._is_stopping:
             return AT_ONCE

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from registry.catalog.commands import Lapse
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.leases.apply_times import ApplyTimes
@@ -17,7 +17,7 @@ from registry.replication.context import ReplicaContext
 EACH_S = 10.0
 
 
-class Lapses:
+class RecordExpiry:
     """``now_s`` returns the lease time."""
 
     def __init__(
@@ -40,7 +40,7 @@ class Lapses:
     async def end_old(self) -> None:
         """End all records whose term is over now."""
         context = self._context
-        for term in filter(None, Term):
+        for term in filter(None, Retention):
             index = self._apply_times.last_before(self._now_s() - term)
             before, ended = (index + 1) << POSITION_BITS, 0
             while (

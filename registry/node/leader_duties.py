@@ -26,7 +26,7 @@ from registry.leases.clock import LeaseClock
 from registry.leases.clock_feed import EACH_S, LeaseClockFeed
 from registry.leases.expiry import LeaseExpiry
 from registry.leases.heartbeats import HeartbeatBatcher
-from registry.leases.record_expiry import Lapses
+from registry.leases.record_expiry import RecordExpiry
 from registry.leases.sessions.expiry import SessionExpiry
 from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.ports import Prober
@@ -60,7 +60,9 @@ class Duties(Listener):
         self._apply_times = ApplyTimes()
         self._clock_feed = LeaseClockFeed(lease_clock, context.clock, context.view)
         self._expiry = LeaseExpiry(context, lease_clock, self._apply_times, settings)
-        self._lapses = Lapses(context, self._apply_times, self._lease_time_s)
+        self._record_expiry = RecordExpiry(
+            context, self._apply_times, self._lease_time_s
+        )
         self.sessions = SessionExpiry(context, self._apply_times, self._sure_time_s)
         self._locks = LockExpiry(context, self._apply_times, self._sure_time_s)
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
@@ -100,7 +102,7 @@ class Duties(Listener):
     def add_to(self, add_duty: AddDuty) -> None:
         """Register the duties that run while this replica leads."""
         add_duty("leases", self._end_leases)
-        add_duty("lapses", self._lapses.run)
+        add_duty("lapses", self._record_expiry.run)
         add_duty("sessions", partial(_end_sessions, self.sessions))
         add_duty("locks", partial(_end_sessions, self._locks))
         add_duty("health", self.monitor.run)

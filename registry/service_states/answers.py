@@ -20,7 +20,7 @@ from registry.service_states.verdict import (
     HealthState,
     Problem,
     ProblemCode,
-    Verdict,
+    ServiceVerdict,
     verdict_of,
 )
 from registry.traffic.meter import Traffic, TrafficMeter
@@ -137,7 +137,7 @@ class States:
         now_ms = self._context.clock.wall_ms()
         return self._described(verdict_of(self._catalog, self._traffic, name, now_ms))
 
-    def _described(self, verdict: Verdict) -> ServiceHealth:
+    def _described(self, verdict: ServiceVerdict) -> ServiceHealth:
         catalog, name = self._catalog, verdict.name
         tally, expectation = verdict.tally, verdict.expectation
         losses, contact = catalog.setbacks.losses.get(name), catalog.contact(name)
@@ -169,7 +169,7 @@ class States:
             failed_over_to=verdict.failed_over_to or None,
         )
 
-    def _problem(self, problem: Problem, verdict: Verdict) -> ServiceProblem:
+    def _problem(self, problem: Problem, verdict: ServiceVerdict) -> ServiceProblem:
         return ServiceProblem(
             problem.code,
             wording.text_of(problem, verdict, self._catalog),
@@ -180,7 +180,7 @@ class States:
             wording.advice_of(problem, verdict),
         )
 
-    def _last_change(self, verdict: Verdict) -> LastChange | None:
+    def _last_change(self, verdict: ServiceVerdict) -> LastChange | None:
         outage = verdict.outage
         is_told = verdict.health is HealthState.DOWN or verdict.runs_elsewhere
         if outage is None or not outage.cause or is_told:
@@ -199,14 +199,14 @@ class States:
         return [f"the metadata {EXPECT}={value[:40]!r} is ignored: {rule}"]
 
 
-def can_dismiss(verdict: Verdict) -> bool:
+def can_dismiss(verdict: ServiceVerdict) -> bool:
     """True if a dismissal would end a problem of the service."""
     if not verdict.tally.listed:
         return bool(verdict.problems)
     return verdict.lacks_leader or _has_setbacks(verdict)
 
 
-def ends_elections(verdict: Verdict) -> bool:
+def ends_elections(verdict: ServiceVerdict) -> bool:
     """True if a missing leader is all that a dismissal could end.
 
     A lost leader is both a loss and a missing leader. An operator who accepts the loss
@@ -216,7 +216,7 @@ def ends_elections(verdict: Verdict) -> bool:
     return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)
 
 
-def _has_setbacks(verdict: Verdict) -> bool:
+def _has_setbacks(verdict: ServiceVerdict) -> bool:
     setbacks = (ProblemCode.LOST, ProblemCode.CRASHING)
     return any(problem.code in setbacks for problem in verdict.problems)
 

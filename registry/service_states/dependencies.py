@@ -36,7 +36,7 @@ from registry.service_states.survey import Together, down_of, together
 from registry.service_states.verdict import (
     HealthState,
     ProblemCode,
-    Verdict,
+    ServiceVerdict,
     problem_of,
     verdict_of,
 )
@@ -290,7 +290,7 @@ class Dependencies:
             return finding("asked_for", text, service=name)
         return None
 
-    def affected(self, verdict: Verdict) -> tuple[list[Caller], int]:
+    def affected(self, verdict: ServiceVerdict) -> tuple[list[Caller], int]:
         """Return the first callers of a service with problems, and the number of all.
 
         If its calls fail, those with the most errors come first.
@@ -304,7 +304,7 @@ class Dependencies:
             name, lambda one: -self._traffic.failed(name, [one.key]).errors
         )
 
-    def _advice(self, verdict: Verdict) -> str:
+    def _advice(self, verdict: ServiceVerdict) -> str:
         catalog, name = self._catalog, verdict.name
         own = (ProblemCode.CRASHING, ProblemCode.UNROUTED, ProblemCode.FAILED_OVER)
         if verdict.problems[0].code in own:
@@ -330,7 +330,7 @@ class Dependencies:
         """A clock that was ahead may have stored a time in the future."""
         return min(self._now_ms, self._catalog.callers.seen_ms(one))
 
-    def _down(self, verdict: Verdict) -> DownService | None:
+    def _down(self, verdict: ServiceVerdict) -> DownService | None:
         """Describe an outage, also one that is dismissed."""
         name, outage = verdict.name, verdict.outage
         if verdict.health is HealthState.DOWN:

@@ -30,7 +30,7 @@ from registry.service_states.survey import (
 from registry.service_states.verdict import (
     HealthState,
     ProblemCode,
-    Verdict,
+    ServiceVerdict,
     verdict_of,
 )
 from registry.traffic.meter import Traffic, TrafficMeter
@@ -94,7 +94,7 @@ class ServiceSeries:
         down = await self._first(survey, HealthState.DOWN, MAX_DOWN)
         degraded = await self._first(survey, HealthState.DEGRADED, self._max_others)
         back = await self._back(survey)
-        shown: dict[str, Verdict] = {one.name: one for one in (*down, *degraded)}
+        shown: dict[str, ServiceVerdict] = {one.name: one for one in (*down, *degraded)}
         free = self._max_others - len(degraded) if with_details else 0
         rest = await self._rest(back, shown, free)
         verdicts = [*shown.values(), *rest]
@@ -114,7 +114,7 @@ class ServiceSeries:
                 found.setdefault(metric, {})[verdict.name, *labels] = value
         return found | await self._of_versions(verdicts) if with_details else found
 
-    async def _of_versions(self, verdicts: list[Verdict]) -> Samples:
+    async def _of_versions(self, verdicts: list[ServiceVerdict]) -> Samples:
         """Only services with calls have these. Those with several versions go first."""
         several, single, count = [], [], 0
         called = filter(
@@ -143,14 +143,14 @@ class ServiceSeries:
 
     async def _first(
         self, survey: Survey, health: HealthState, limit: int
-    ) -> list[Verdict]:
+    ) -> list[ServiceVerdict]:
         """Choose those with callers, then those that had series, then the oldest.
 
         Of the degraded ones, those without a leader go first, as only they page. Those
         that are failed over go last, as many of them share one ticket.
         """
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
-        ranked: list[tuple[bool, bool, bool, bool, int, str, Verdict]] = []
+        ranked: list[tuple[bool, bool, bool, bool, int, str, ServiceVerdict]] = []
         async for part in self._lane.slices(survey.unwell):
             ranked += [
                 (
@@ -181,15 +181,15 @@ class ServiceSeries:
         return [name for *_, name in nsmallest(MAX_DOWN, ranked)]
 
     async def _rest(
-        self, back: list[str], shown: dict[str, Verdict], limit: int
-    ) -> list[Verdict]:
+        self, back: list[str], shown: dict[str, ServiceVerdict], limit: int
+    ) -> list[ServiceVerdict]:
         """Fill the free places: ``back``, several versions, callers, then by name."""
         catalog, names = self._catalog, self._catalog.names()
         called: list[str] = []
         async for part in self._lane.slices(names):
             called += filter(catalog.callers.of_service.__contains__, part)
         compared = sorted(self._traffic.comparisons.names())
-        rest: dict[str, Verdict] = {}
+        rest: dict[str, ServiceVerdict] = {}
         now_ms = self._context.clock.wall_ms()
         async for name in self._lane.paced(chain(back, compared, called, names)):
             if len(rest) >= limit:
@@ -201,7 +201,7 @@ class ServiceSeries:
                     rest[name] = verdict
         return list(rest.values())
 
-    async def _totals(self, survey: Survey, shown: list[Verdict]) -> Samples:
+    async def _totals(self, survey: Survey, shown: list[ServiceVerdict]) -> Samples:
         reasons: Counter[Reason] = Counter()
         async for part in self._lane.slices(survey.down):
             reasons.update(one.reason for one in part)
@@ -259,7 +259,7 @@ class ServiceSeries:
             yield "registry_service_contact", labels, 1
 
 
-def _of_verdict(verdict: Verdict) -> Iterable[_Sample]:
+def _of_verdict(verdict: ServiceVerdict) -> Iterable[_Sample]:
     state = verdict.health.value
     yield "registry_service_state", (state,), 1
     for problem in verdict.problems:
@@ -293,7 +293,9 @@ def _of_calls(
             yield latency, (percentile,), round(ms / 1000, 7)
 
 
-def _together(survey: Survey, shown: list[Verdict]) -> dict[tuple[str, ...], float]:
+def _together(
+    survey: Survey, shown: list[ServiceVerdict]
+) -> dict[tuple[str, ...], float]:
     if (group := together(survey.down)) is None:
         return {}
     # The time of the group is cut to whole seconds.

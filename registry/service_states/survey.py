@@ -13,7 +13,12 @@ from registry.machines.records import Sees
 from registry.names.addresses import split_host_port
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
-from registry.service_states.verdict import HealthState, Verdict, is_plain, verdict_of
+from registry.service_states.verdict import (
+    HealthState,
+    ServiceVerdict,
+    is_plain,
+    verdict_of,
+)
 from registry.traffic.meter import TrafficMeter
 from registry.wording.enumerations import listed
 
@@ -39,7 +44,7 @@ class Survey:
 
     # The services that have a problem, or that list none of their instances. The
     # worst come first, and among equals those with callers, then the newest.
-    unwell: list[Verdict]
+    unwell: list[ServiceVerdict]
     # All that are in ``unwell`` or have an instance.
     counts: Counter[HealthState]
     # Instances that are lost or unhealthy, unless their service may be empty or is
@@ -47,7 +52,7 @@ class Survey:
     failed: int
 
     @property
-    def down(self) -> list[Verdict]:
+    def down(self) -> list[ServiceVerdict]:
         """The first of ``unwell``."""
         return self.unwell[: self.counts[HealthState.DOWN]]
 
@@ -92,7 +97,7 @@ async def survey_of(
 
 async def down_of(
     context: ReplicaContext, traffic: TrafficMeter, sees: Sees
-) -> list[Verdict]:
+) -> list[ServiceVerdict]:
     """Return the services that are down, newest first, without judging all others."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     names = lane.paced(filter(sees, _may_be_down(catalog)))
@@ -102,7 +107,7 @@ async def down_of(
     return sorted(down, key=lambda one: (since_ms(one), one.name), reverse=True)
 
 
-def together(down: Iterable[Verdict]) -> Together | None:
+def together(down: Iterable[ServiceVerdict]) -> Together | None:
     """Return the largest group of these services; None if there are only a few."""
     in_order = sorted(down, key=lambda one: (since_ms(one), one.name))
     times = list(map(since_ms, in_order))
@@ -125,7 +130,7 @@ def together(down: Iterable[Verdict]) -> Together | None:
     )
 
 
-def _common_link(group: list[Verdict]) -> str:
+def _common_link(group: list[ServiceVerdict]) -> str:
     """Name the broken link that most of these services depend on; empty: none."""
     links = Counter(one.failed_over_to for one in group if one.is_outdated)
     for there, count in links.most_common(1):
@@ -144,7 +149,7 @@ def _common_host(addresses: list[str]) -> str:
     return ""
 
 
-def since_ms(verdict: Verdict) -> int:
+def since_ms(verdict: ServiceVerdict) -> int:
     """Return when the outage or the oldest problem began; 0 if that is not known."""
     if verdict.health is HealthState.DOWN:
         return verdict.problems[0].since_ms
@@ -158,6 +163,6 @@ def _may_be_down(catalog: Catalog) -> set[str]:
     return {*catalog.outages.down, *crashing, *routed, *called}
 
 
-def _rank(catalog: Catalog, verdict: Verdict) -> tuple[int, bool, int, str]:
+def _rank(catalog: Catalog, verdict: ServiceVerdict) -> tuple[int, bool, int, str]:
     is_called = verdict.name in catalog.callers.of_service
     return _ORDER[verdict.health], not is_called, -since_ms(verdict), verdict.name

@@ -108,7 +108,7 @@ class Tally(Struct, frozen=True, gc=False):
     lost: int = 0
 
 
-class Verdict(Struct, frozen=True, gc=False):
+class ServiceVerdict(Struct, frozen=True, gc=False):
     """The state of one service. If it is down, the first problem says why."""
 
     name: ServiceName
@@ -170,7 +170,7 @@ _LAST_LEADER = {
 
 def verdict_of(
     catalog: Catalog, traffic: TrafficMeter, name: str, now_ms: int
-) -> Verdict:
+) -> ServiceVerdict:
     """Judge one service. It reads each instance only if some are not listed."""
     worse = [
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
@@ -214,18 +214,18 @@ class _Judge:
         self._cut_off: list[Instance] = []
         self._tally = self._count()
 
-    def verdict(self) -> Verdict:
+    def verdict(self) -> ServiceVerdict:
         known = (self._tally, self._expectation, self._outage, self._calls)
         if (failover := self._catalog.failover(self._name)) is not None:
             there, count = failover.datacenter, len(failover.addresses)
             outdated_ms = outdated_since_ms(self._catalog, there, self._now_ms)
             health, problems = self._failed_over(failover, outdated_ms)
             elsewhere = (there, count, outdated_ms is not None)
-            return Verdict(self._name, health, problems, *known, *elsewhere)
+            return ServiceVerdict(self._name, health, problems, *known, *elsewhere)
         health, problems = self._health()
         if health is HealthState.DOWN:  # So that a page for the missing leader stays.
             problems += tuple(self._of_election())
-        return Verdict(self._name, health, problems, *known)
+        return ServiceVerdict(self._name, health, problems, *known)
 
     def _failed_over(
         self, failover: Failover, outdated_ms: int | None

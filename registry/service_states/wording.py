@@ -8,7 +8,12 @@ from registry.catalog.policies.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE
 from registry.selection.steps import subsets_of
-from registry.service_states.verdict import HealthState, Problem, ProblemCode, Verdict
+from registry.service_states.verdict import (
+    HealthState,
+    Problem,
+    ProblemCode,
+    ServiceVerdict,
+)
 from registry.wording.phrases import age
 
 # Without this, the cause "lease expired" suggests a fault of the network.
@@ -17,7 +22,7 @@ _RESTARTED = (
 )
 
 
-def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
+def summary_of(verdict: ServiceVerdict, lost_ago_ms: int) -> str:
     """Count the instances, as in "1 listed, 1 lost 3 min ago"."""
     tally, expectation = verdict.tally, verdict.expectation
     parts = [f"{tally.listed or 'none'} listed"]
@@ -43,7 +48,7 @@ def summary_of(verdict: Verdict, lost_ago_ms: int) -> str:
     return ", ".join(parts)
 
 
-def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
+def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
     """Say what is wrong, without the cause and the address."""
     count, is_down = problem.count, verdict.health is HealthState.DOWN
     some = "1 instance is" if count == 1 else f"{count} instances are"
@@ -87,7 +92,7 @@ def text_of(problem: Problem, verdict: Verdict, catalog: Catalog) -> str:
             return text + risk * verdict.is_outdated
 
 
-def _trouble_here(verdict: Verdict) -> str:
+def _trouble_here(verdict: ServiceVerdict) -> str:
     outage = verdict.outage
     if outage is None:
         return "it has no instance here"
@@ -98,7 +103,7 @@ def _trouble_here(verdict: Verdict) -> str:
     return "no instance here is healthy"
 
 
-def advice_of(problem: Problem, verdict: Verdict) -> str:
+def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
     """Say what to try."""
     is_gone = problem.code in (ProblemCode.LOST, ProblemCode.MISSED)
     key = (
@@ -111,7 +116,7 @@ def advice_of(problem: Problem, verdict: Verdict) -> str:
     return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
 
 
-def _is_restarted(problem: Problem, verdict: Verdict, catalog: Catalog) -> bool:
+def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> bool:
     """True if leases have expired, and no late heartbeat has brought one back."""
     if kind_of(problem.cause) is not CauseKind.LEASE_EXPIRED:
         return False

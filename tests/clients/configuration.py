@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 import orjson
 
 from bench.launchers.http import ask
-from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, TRIES
+from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, TRIES
 from registry.http.access import token_file
 from tests.clients.site import PROMISED_S, Site
 from tests.support.pages import replaced, steps
@@ -68,7 +68,7 @@ def stored(site: Site, prefix: str = "") -> dict[str, bytes]:
     return {pair["Key"]: b64decode(pair["Value"] or "") for pair in pairs}
 
 
-def expect(look: Look, expected: object, within_s: float = PATIENCE_S) -> float:
+def expect(look: Look, expected: object, within_s: float = MAX_WAIT_S) -> float:
     """Wait until a program shows something; return how long that took."""
     began_s = time.monotonic()
     while (found := look()) != expected:
@@ -92,7 +92,7 @@ def slowest_change_s(
     The last change undoes the others. So the cycle can be repeated if a busy machine
     has delayed one of them.
     """
-    best_s = [PATIENCE_S] * len(cycle)
+    best_s = [MAX_WAIT_S] * len(cycle)
     for _ in range(TRIES):
         for place, (changes, expected) in enumerate(cycle):
             write(site, changes)

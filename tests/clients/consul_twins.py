@@ -20,7 +20,7 @@ import pytest
 from bench.launchers.certificates import Authority
 from bench.launchers.cluster import ALONE, process_cluster
 from bench.launchers.ports import ReservedPorts
-from bench.launchers.waiting import PATIENCE_S
+from bench.launchers.waiting import MAX_WAIT_S
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.consul_server import start_consul
@@ -76,9 +76,9 @@ class Line:
         self.url, self.token, self._tls = url, token, tls
         address = urlsplit(url).netloc
         self._connection = (
-            HTTPConnection(address, timeout=PATIENCE_S)
+            HTTPConnection(address, timeout=MAX_WAIT_S)
             if tls is None
-            else HTTPSConnection(address, timeout=PATIENCE_S, context=tls)
+            else HTTPSConnection(address, timeout=MAX_WAIT_S, context=tls)
         )
         self._headers = {"X-Consul-Token": token} if token else {}
         self.close = self._connection.close

@@ -23,7 +23,7 @@ from bench.launchers.deadlines import expect_within
 from bench.launchers.http import Reply, ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import ReplicaProcess
-from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, at_best_s, wait_until
+from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, at_best_s, wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.clients.running import Program
@@ -224,7 +224,7 @@ class Site:
 
     def expect(self, uses: Uses, ports: set[int]) -> None:
         """Wait until both the registry and the client have exactly these instances."""
-        end_s = time.monotonic() + PATIENCE_S
+        end_s = time.monotonic() + MAX_WAIT_S
         for name, look in (("the registry lists", self.listed), ("it uses", uses)):
             while (found := look()) != ports:
                 assert time.monotonic() < end_s, f"{name} {found}, not {ports}"

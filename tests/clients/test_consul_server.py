@@ -25,7 +25,7 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts, reserved_port
-from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
+from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, wait_until
 from registry.protocols.consul.durations import duration
 from tests.clients.consul_server import start_consul
 from tests.clients.running import END_S, installed
@@ -94,7 +94,7 @@ class Server:
 
     def addresses(self, name: str, kind: str = "service") -> list[str]:
         query = dns.message.make_query(f"{name}.{kind}.consul", "A")
-        answer = dns.query.udp(query, LOOPBACK, PATIENCE_S, self.dns_port)
+        answer = dns.query.udp(query, LOOPBACK, MAX_WAIT_S, self.dns_port)
         return [str(record) for records in answer.answer for record in records]
 
     def command(self, *words: str) -> str:

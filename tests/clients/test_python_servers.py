@@ -13,7 +13,7 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, reserved_port
-from bench.launchers.waiting import PATIENCE_S, wait_for, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_for, wait_until
 from registry.client import Registry
 from tests.clients.running import Program, installed
 from tests.support.pages import TOP
@@ -158,7 +158,7 @@ def test_uwsgi_serves_an_application_that_uses_the_library_at_import(
             assert wait_for(answer, "a new worker")["ports"] == [1]
 
         server.process.terminate()
-        server.process.wait(PATIENCE_S)
+        server.process.wait(MAX_WAIT_S)
         wait_until(lambda: causes()[-1] == "deregistered", "the deregistration")
 
 

@@ -20,7 +20,7 @@ from bench.launchers.cluster import process_cluster
 from bench.launchers.http import TIMEOUT_S, metric
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import ReplicaProcess
-from bench.launchers.waiting import LOOK_EVERY_S, PATIENCE_S, wait_until
+from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, wait_until
 from tests.clients.running import SHOWN_CHARACTERS
 from tests.clients.xds_callers import (
     CALLER_HEADER,
@@ -331,7 +331,7 @@ class XdsSite:
             if is_done(caller):
                 took_s[caller.name] = time.monotonic() - start_s
                 continue
-            assert time.monotonic() - start_s < PATIENCE_S, (
+            assert time.monotonic() - start_s < MAX_WAIT_S, (
                 f"{caller.name} does not {what}. It calls {caller.calls(CALLS)}; last"
                 f" failure: {caller.last_failure}\n"
                 + caller.log.read_text()[-SHOWN_CHARACTERS:]

@@ -14,7 +14,7 @@ import pytest
 
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
-from bench.launchers.waiting import PATIENCE_S
+from bench.launchers.waiting import MAX_WAIT_S
 from registry.client import AsyncRegistry, ClientClosed, LockHeld, LockLost, Registry
 from tests.support.programs import line, program
 from tests.support.until import until
@@ -191,7 +191,7 @@ def test_thread_learns_of_a_break(url: str, name: str) -> None:
             with pytest.raises(LockHeld, match="by me"), registry.lock(name, wait_s=0):
                 pass
             ask(url, f"/locks/{name}?fence={lock.fence}", method="DELETE")
-            assert lock.lost.wait(PATIENCE_S)
+            assert lock.lost.wait(MAX_WAIT_S)
 
     with Registry(url) as registry, pytest.raises(LockLost) as caught:
         work(registry)
@@ -210,7 +210,7 @@ def test_close_ends_the_locks_and_waits_of_threads(url: str, name: str) -> None:
 
     with ThreadPoolExecutor() as pool, registry:
         threads = [pool.submit(work) for _ in range(2)]
-        assert is_held.wait(PATIENCE_S)
+        assert is_held.wait(MAX_WAIT_S)
 
     assert {type(one.exception()) for one in threads} == {LockLost, ClientClosed}
     assert state(url, name) == "free"

@@ -7,7 +7,7 @@ import pytest
 from bench.launchers.cluster import ALONE, process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import ReservedPorts
-from bench.launchers.waiting import PATIENCE_S, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from tests.support.pages import Shell, blocks, replaced
 
 pytestmark = pytest.mark.e2e
@@ -26,7 +26,7 @@ def test_the_east_finds_the_shop_of_the_west(tmp_path):
         for name, script in (("west", serve), ("link", link)):
             log = tmp_path / f"{name}.log"
             process = shell.begin(f"exec env {script}", log, SERVICE_REGISTRY_URL=east)
-            stack.callback(process.wait, PATIENCE_S)
+            stack.callback(process.wait, MAX_WAIT_S)
             stack.callback(process.terminate)
 
         def states():

@@ -12,7 +12,7 @@ import pytest
 from bench.launchers.cluster import ALONE, process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
-from bench.launchers.waiting import PATIENCE_S, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from registry.http.access import token_file
 from tests.support.machine.lan import lan
 
@@ -54,7 +54,7 @@ def test_i10_servfail_without_a_quorum_and_a_warning_beside_tokens(
         wait_until(lambda: bool(replica.logged("Listening")), "its ports")
 
         for send in (dns.query.udp, dns.query.tcp):
-            answer = send(query, LOOPBACK, PATIENCE_S, port)
+            answer = send(query, LOOPBACK, MAX_WAIT_S, port)
             assert answer.rcode() == dns.rcode.SERVFAIL
 
         metrics = ask(replica.url, "/metrics").body

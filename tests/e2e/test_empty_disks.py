@@ -10,7 +10,7 @@ import pytest
 from bench.launchers.cluster import ProcessCluster
 from bench.launchers.http import ask, metric
 from bench.launchers.replica import environment
-from bench.launchers.waiting import PATIENCE_S
+from bench.launchers.waiting import MAX_WAIT_S
 from tests.e2e.disks import lose_disk
 from tests.support.processes.doctor import problems
 
@@ -23,7 +23,7 @@ def found(cluster: ProcessCluster) -> dict[str, str]:
         env=environment({"SERVICE_REGISTRY_URL": ",".join(cluster.urls)}),
         capture_output=True,
         check=False,
-        timeout=PATIENCE_S,
+        timeout=MAX_WAIT_S,
     )
     return problems(done.stdout)
 

@@ -16,7 +16,7 @@ from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, reserved_port
 from bench.launchers.replica import environment
-from bench.launchers.waiting import PATIENCE_S, wait_for, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_for, wait_until
 from registry.client import Registry
 from registry.names.addresses import host_port
 from tests.support.fakes.web_server import HANG_UP, web_server
@@ -86,7 +86,7 @@ class Site:
 
     def run(self, command: str, *, code: int = 0) -> None:
         with self.running(command) as process:
-            assert process.wait(PATIENCE_S) == code
+            assert process.wait(MAX_WAIT_S) == code
 
     def log(self) -> str:
         return (self.folder / "log").read_text()
@@ -161,7 +161,7 @@ def test_one_instance_is_listed_while_workers_come_and_go(
         )
 
         master.terminate()
-        assert master.wait(PATIENCE_S) == 0
+        assert master.wait(MAX_WAIT_S) == 0
         assert site.causes() == ["registered", "deregistered"]
         assert "Traceback" not in site.log()
 
@@ -196,7 +196,7 @@ def test_a_stop_drains_even_if_the_registration_has_no_answer_yet(site: Site) ->
     def answer(method: str, path: str, body: bytes) -> tuple[int, str]:
         if path == "/register":
             registered.set()
-            left.wait(PATIENCE_S)
+            left.wait(MAX_WAIT_S)
             return HANG_UP
         if method == "DELETE":
             left.set()
@@ -205,9 +205,9 @@ def test_a_stop_drains_even_if_the_registration_has_no_answer_yet(site: Site) ->
     with web_server(answer) as url:
         site.add_option(f"urls={url!r}, host={LOOPBACK!r}, drain_s=600")
         with site.running(gunicorn(FLASK, "--workers 1 --max-requests 1")) as master:
-            assert registered.wait(PATIENCE_S)
+            assert registered.wait(MAX_WAIT_S)
             master.terminate()
-            assert left.wait(PATIENCE_S)
+            assert left.wait(MAX_WAIT_S)
 
             # Each call needs a new worker, and so a turn of the master's loop.
             assert [ask(site.url, "/health").status for _ in range(4)] == [200] * 4
@@ -233,7 +233,7 @@ def test_a_killed_helper_is_replaced_and_leaves_no_registration(site: Site) -> N
         os.kill(helper, signal.SIGKILL)
         wait_until(lambda: site.log().count("is registered") == 2, "a new helper")
         master.terminate()
-        master.wait(PATIENCE_S)
+        master.wait(MAX_WAIT_S)
 
         assert site.causes() == ["registered", "deregistered"]
 
@@ -269,7 +269,7 @@ def test_a_program_with_its_own_server_is_listed_until_it_ends(site: Site) -> No
         site.wait_listed()
         assert ask(site.url, "/stock").status == 200
         process.terminate()
-        process.wait(PATIENCE_S)
+        process.wait(MAX_WAIT_S)
 
         assert site.causes()[-1] == "deregistered"
 

@@ -11,7 +11,7 @@ import pytest
 
 from bench.launchers.cluster import ALONE, process_cluster
 from bench.launchers.ports import LOOPBACK, ReservedPorts
-from bench.launchers.waiting import PATIENCE_S, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from tests.support.pages import TOP, Shell, block_with, blocks, replaced
 
 pytestmark = pytest.mark.e2e
@@ -36,7 +36,7 @@ class Site:
             yield process
         finally:
             process.terminate()
-            process.wait(PATIENCE_S)
+            process.wait(MAX_WAIT_S)
 
     def python(self, words):
         """Return the command that runs the page's program with these words."""
@@ -46,7 +46,7 @@ class Site:
 
     def leading_ports(self, service):
         query = dns.message.make_query(f"leader.{service}.service.consul", "SRV")
-        answer = dns.query.udp(query, LOOPBACK, PATIENCE_S, self.dns_port).answer
+        answer = dns.query.udp(query, LOOPBACK, MAX_WAIT_S, self.dns_port).answer
         return [record.port for records in answer for record in records]
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from bench.launchers.cluster import process_cluster
 from bench.launchers.ports import LOOPBACK, ReservedPorts
-from bench.launchers.waiting import PATIENCE_S, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from tests.support.api.tokens import bearer
@@ -28,7 +28,7 @@ def claim(url, name):
 
 def addresses(port):
     query = dns.message.make_query("shop.service.consul", "A")
-    answer = dns.query.tcp(query, LOOPBACK, PATIENCE_S, port)
+    answer = dns.query.tcp(query, LOOPBACK, MAX_WAIT_S, port)
     return [record.to_text() for records in answer.answer for record in records]
 
 

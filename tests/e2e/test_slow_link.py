@@ -18,7 +18,7 @@ from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import ReplicaProcess, environment
-from bench.launchers.waiting import PATIENCE_S, wait_until
+from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from cluster.config import KIB
 from tests.programs.chaos.beds.relay import Relays
 from tests.support.processes.doctor import problems
@@ -94,7 +94,7 @@ class Site:
         """Return the follower's status codes, in all protocols."""
         url = self.follower.url
         query = dns.message.make_query("shop.service.consul", "A")
-        answer = dns.query.udp(query, LOOPBACK, PATIENCE_S, self._dns_port)
+        answer = dns.query.udp(query, LOOPBACK, MAX_WAIT_S, self._dns_port)
         return {
             *(ask(url, path).status for path in ("/ready", *READS)),
             ask(url, "/v3/discovery:clusters", method="POST", body={}).status,
@@ -176,7 +176,7 @@ def test_i10_a_ready_replica_that_falls_behind_says_so(site: Site) -> None:
         env=environment({"SERVICE_REGISTRY_URL": site.leader.url}),
         capture_output=True,
         check=False,
-        timeout=PATIENCE_S,
+        timeout=MAX_WAIT_S,
     )
     assert problems(doctor.stdout)["lagging"].startswith(f"{follower.node_id}: ")
     assert b'registry_degraded{code="lagging"} 1' in ask(url, "/metrics").body

@@ -10,7 +10,7 @@ from typing import get_args
 import msgspec
 
 from registry.catalog import commands, outcomes
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.failovers.failovers import StoredFailover
 from registry.catalog.outages.declarations import Contact
 from registry.catalog.outcomes import Code
@@ -387,18 +387,18 @@ def test_the_stored_setbacks_and_expectations_keep_their_meaning():
         setbacks.relapses.get("flapping"),
     )
 
-    assert (losses.count, losses.level, losses.term) == (1, 0, Term.HOUR)
+    assert (losses.count, losses.level, losses.term) == (1, 0, Retention.HOUR)
     assert (losses.address, losses.cause) == (relapses.last.address, CRASH)
     assert setbacks.failures.get("flapping").addresses == (losses.address,) * 3
-    assert (relapses.count, relapses.term) == (2, Term.MINUTES)
-    assert setbacks.relapses.get("held").term is Term.HELD
+    assert (relapses.count, relapses.term) == (2, Retention.MINUTES)
+    assert setbacks.relapses.get("held").term is Retention.HELD
     assert setbacks.failures.get("held") is None
     assert (hopping.count, hopping.since_ms, hopping.cause) == (1, AT_MS, CRASH)
     assert setbacks.looks.get("gone").count == 1
     assert catalog.contact("flapping") == Contact("shop", "wiki/shop")
     db, nightly = map(catalog.expectation, ("db", "nightly"))
     assert (db.instances, db.is_by_operator) == (3, True)
-    assert (nightly.instances, nightly.term) == (0, Term.WEEK)
+    assert (nightly.instances, nightly.term) == (0, Retention.WEEK)
     assert (catalog.state_of("nightly"), catalog.state_of("held")) == ("idle", "down")
 
 

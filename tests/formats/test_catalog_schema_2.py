@@ -19,13 +19,13 @@ from registry.catalog.commands import (
     Expiry,
     Forget,
     Opinion,
+    ProbeOpinion,
     Register,
     Renew,
     SetStatus,
     Suspect,
     Suspicion,
     Undrain,
-    Verdict,
     needing,
 )
 from registry.catalog.machine import CatalogMachine
@@ -65,7 +65,7 @@ COMMANDS: dict[str, AnyCommand] = {
     "expire": Expire(items=(Expiry(A, 256, 512, 300.0),), at_ms=AT_MS),
     "suspect": Suspect(items=(Suspicion(A, 256),), replica="a", at_ms=AT_MS),
     "opinion": Opinion(
-        items=(Verdict(A, 256, passed=False, cause="connect refused"),),
+        items=(ProbeOpinion(A, 256, passed=False, cause="connect refused"),),
         replica="b",
         suspect=768,
         at_ms=AT_MS,

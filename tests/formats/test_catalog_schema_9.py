@@ -62,7 +62,7 @@ COMMANDS = (
         items=(commands.Suspicion("replica", 1, "role"),), replica="a", at_ms=AT_MS
     ),
     commands.Opinion(
-        items=(commands.Verdict("replica", 1, False, "503", "role"),),
+        items=(commands.ProbeOpinion("replica", 1, False, "503", "role"),),
         replica="b",
         suspect=1,
         at_ms=AT_MS,

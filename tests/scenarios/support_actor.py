@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 from cluster import members
-from cluster.batcher import Verdict
+from cluster.batcher import AttemptOutcome
 from cluster.config import ClusterConfig
 from cluster.entry import MEMBERS
 from cluster.fail_stop import FailStopWorker
@@ -68,18 +68,18 @@ class Attempt:
     def __init__(self, command: bytes, payload: bytes) -> None:
         self.command = command
         self.payload = payload
-        self.verdict: Verdict | None = None
+        self.verdict: AttemptOutcome | None = None
         self.result: BatchResult | None = None
         self.answers = 0
 
-    def answer(self, verdict: Verdict, result: BatchResult | None) -> None:
+    def answer(self, verdict: AttemptOutcome, result: BatchResult | None) -> None:
         """Take the library's answer."""
         self.answers += 1
         self.verdict, self.result = verdict, result
 
     def acknowledged(self) -> bool:
         """Whether the client was told that it is done."""
-        return self.verdict is Verdict.DONE
+        return self.verdict is AttemptOutcome.DONE
 
 
 class Listener:

@@ -4,7 +4,7 @@ The library answers before it moves its index. After an exception in the callbac
 replica alone applies the entry again.
 """
 
-from cluster.batcher import Verdict
+from cluster.batcher import AttemptOutcome
 from cluster.ledger import BatchResult
 from cluster.raft.core import RaftCore
 from tests.scenarios.support_actor import Attempt, HandNode
@@ -39,7 +39,7 @@ class GoesOn(HandNode):
 class Breaking(Attempt):
     """A proposal with a callback that raises."""
 
-    def answer(self, verdict: Verdict, result: BatchResult | None) -> None:
+    def answer(self, verdict: AttemptOutcome, result: BatchResult | None) -> None:
         """Take the answer, then raise."""
         super().answer(verdict, result)
         raise LookupError("the listener's mistake")

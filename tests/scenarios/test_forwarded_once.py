@@ -4,7 +4,7 @@ B forwards to A, which no longer leads and refuses. A copy of the same frame arr
 when A leads again.
 """
 
-from cluster.batcher import Verdict
+from cluster.batcher import AttemptOutcome
 from cluster.raft import wire
 from cluster.raft.transport import RaftTransport
 from tests.scenarios.support_actor import Attempt
@@ -35,7 +35,7 @@ async def _play(*lacking: type) -> tuple[Stage, Attempt]:
     stage.step_down("a")
     stage.deliver("b", "a")
     stage.deliver("a", "b")
-    assert attempt.verdict is Verdict.REFUSED
+    assert attempt.verdict is AttemptOutcome.REFUSED
     stage.elect("a", "b", "c")
     for frame in copies:
         stage["a"].receive("b", frame)
@@ -52,5 +52,5 @@ async def test_a_copy_of_a_refused_proposal_is_dropped() -> None:
 async def test_without_the_repair_a_refused_proposal_takes_effect() -> None:
     stage, attempt = await _play(TakesCopies)
 
-    assert attempt.verdict is Verdict.REFUSED
+    assert attempt.verdict is AttemptOutcome.REFUSED
     assert stage.states() == {"a": [b"x"], "b": [b"x"], "c": [b"x"]}

@@ -1,6 +1,6 @@
 """A removed member learns what became of its last proposals before it is left alone."""
 
-from cluster.batcher import Verdict
+from cluster.batcher import AttemptOutcome
 from cluster.members import Members
 from cluster.raft.library import NodeId
 from cluster.raft.quorum import Quorum
@@ -45,7 +45,7 @@ async def test_removed_member_learns_the_outcome_of_its_last_proposals() -> None
     stage, before, after = await _removed(leaves_at_once=False)
 
     assert before.acknowledged()
-    assert after.verdict is Verdict.REFUSED
+    assert after.verdict is AttemptOutcome.REFUSED
     assert stage["a"].machine.commands == [b"x"]
     assert stage["c"].node.removal.is_removed
     assert stage["a"].core.quorum.followers == ("b",)

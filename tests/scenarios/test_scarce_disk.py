@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from cluster.batcher import Verdict
+from cluster.batcher import AttemptOutcome
 from cluster.describe import describe
 from cluster.raft.appends import WINDOW_BYTES
 from cluster.raft.core import COMMANDS_QUEUE
@@ -83,7 +83,7 @@ async def test_a_full_queue_refuses_at_once() -> None:
     assert verdicts == []
     late = stage["a"].propose(b"late")
 
-    assert late.verdict is Verdict.OVERLOADED
+    assert late.verdict is AttemptOutcome.OVERLOADED
 
 
 async def test_a_disk_that_fails_ends_the_replica_and_nothing_leaves() -> None:

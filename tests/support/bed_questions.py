@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from bench.launchers.http import Reply, ask
 from bench.launchers.load import Load
-from bench.launchers.waiting import PATIENCE_S, wait_for
+from bench.launchers.waiting import MAX_WAIT_S, wait_for
 from tests.programs.chaos.bed import Bed
 
 TRIED = "10.9.9.9"
@@ -50,7 +50,7 @@ def hears(bed: Bed, node_id: str, leader: str) -> bool:
     return ask(bed.url(node_id), path).status == 200
 
 
-def judge(load: Load, bed: Bed, *, ready_s: float = PATIENCE_S) -> None:
+def judge(load: Load, bed: Bed, *, ready_s: float = MAX_WAIT_S) -> None:
     """All come back, and all that the load was told is true there."""
     bed.wait_ready(deadline_s=ready_s)
     for node_id in bed.node_ids:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from registry.catalog import commands
 from registry.catalog.commands import AnyCommand, Key, needing
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.policies.policy import Policy, Route, Subset
@@ -293,7 +293,7 @@ class RandomCommands:
         if self._chance(0.5):
             suspicion = commands.Suspicion(service_id, 1, check_id)
             return commands.Suspect(items=(suspicion,), replica="a", at_ms=0)
-        verdict = commands.Verdict(service_id, 1, False, "503", check_id)
+        verdict = commands.ProbeOpinion(service_id, 1, False, "503", check_id)
         return commands.Opinion(items=(verdict,), replica="b", suspect=1, at_ms=0)
 
     def _note_callers(self) -> AnyCommand:
@@ -332,7 +332,7 @@ class RandomCommands:
         return commands.Expect(name=name, instances=instances, at_ms=0)
 
     def _lapse(self) -> AnyCommand:
-        term = self._pick([term.value for term in Term if term])
+        term = self._pick([term.value for term in Retention if term])
         before = self._machine.state.index * self._pick((200, 256))
         return commands.Lapse(term_seconds=term, before=before, at_ms=0)
 

@@ -23,7 +23,7 @@ from registry.catalog.commands import (
     SyncReport,
     VersionCounts,
 )
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.model import Copy
 from registry.service_states.series import ServiceSeries
 from registry.telemetry.metrics import services_text
@@ -65,7 +65,7 @@ class Platform(CatalogDriver):
         """End old records meanwhile, as the leader does."""
         self._positions.append((self.clock.now_s(), self.position))
         self.clock.advance(seconds)
-        for term in filter(None, Term):
+        for term in filter(None, Retention):
             then_s = self.clock.now_s() - term
             last = max((p for at_s, p in self._positions if at_s <= then_s), default=0)
             if 0 < self.catalog.oldest_of(term) <= last:

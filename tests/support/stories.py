@@ -14,7 +14,7 @@ from registry.catalog.commands import (
     NoteLooks,
     SetMaintenance,
 )
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.model import BreakerState, Status
 from registry.service_states.verdict import verdict_of
@@ -133,9 +133,9 @@ class Story(CatalogDriver):
         self.apply(self.dismissal())
 
     def _after(self, length):
-        self.now_ms += 1000 * Term[length.upper()]
-        for term in Term:
-            if 0 < term <= Term[length.upper()]:
+        self.now_ms += 1000 * Retention[length.upper()]
+        for term in Retention:
+            if 0 < term <= Retention[length.upper()]:
                 self.apply(Lapse(term_seconds=term, before=self.position + 1, at_ms=1))
 
     def _errors(self, errors, total):

@@ -120,8 +120,10 @@ def _has_listing_spelling(state: State, name: ServiceName) -> bool:
 def _is_free(state: State, source_name: ServiceName, here: Key) -> bool:
     """True if a remote service has a stand-in at an address of the plain one."""
     source = state.services.get(source_name)
-    speaker = source.shown.get((source_name, here[1], here[2])) if source else None
-    is_healthy = speaker is not None and speaker.status is Status.HEALTHY
+    representative = (
+        source.shown.get((source_name, here[1], here[2])) if source else None
+    )
+    is_healthy = representative is not None and representative.status is Status.HEALTHY
     return is_healthy and here not in state.slots
 
 

@@ -116,7 +116,7 @@ class Failover:
         copies = copies_at(source, key)
         return [self.stand_in(one) for one in copies if one.status is Status.HEALTHY]
 
-    def speakers(self, source: Service) -> list[Instance]:
+    def representatives(self, source: Service) -> list[Instance]:
         """Return one stand-in for each address, oldest first."""
         name, addresses = self.empty.name, self.addresses
         return [

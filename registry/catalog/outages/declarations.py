@@ -10,7 +10,7 @@ from itertools import islice
 
 import msgspec
 
-from registry.catalog.expiring import Lapsing, Term
+from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH
 from registry.catalog.records import Service
 from registry.model import Instance, MetadataValue, ServiceName
@@ -34,13 +34,13 @@ class Expectation(
     position: int = 0
 
     @property
-    def term(self) -> Term:
+    def term(self) -> Retention:
         """How long one from metadata outlives the last instance.
 
         A service that may be empty must get through a long weekend. One that wants
         instances is soon taken as retired.
         """
-        return Term.HOUR if self.instances else Term.WEEK
+        return Retention.HOUR if self.instances else Retention.WEEK
 
 
 class Contact(
@@ -61,7 +61,7 @@ class Expectations:
     def __init__(self, max_of_term: int) -> None:
         self.by_operator: dict[ServiceName, Expectation] = {}
         # From the metadata of services that have no instance any more.
-        self.left = Lapsing[Expectation](max_of_term)
+        self.left = ExpiringMap[Expectation](max_of_term)
 
     def of(self, name: ServiceName, service: Service | None) -> Expectation | None:
         """Return the one that holds. ``service`` has this name, if there is one."""

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import EXPIRIES, LOSSES, CauseKind, kind_of
 from registry.catalog.commands import Key
-from registry.catalog.expiring import Lapsing, Term
+from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.instances.history import History
 from registry.catalog.outages.outages import Outage, Reason, ServiceState, fails
 from registry.catalog.records import Service, When
@@ -27,7 +27,7 @@ from registry.names.addresses import host_port
 # A deployment starts the new instance first, and may then kill the old one. So a lost
 # instance counts as replaced by one that came in the last fifth of its life, but at
 # most so long before it failed.
-SUCCESSOR_WITHIN_MS, LAST_PART = Term.TEN_MINUTES * 1_000, 5
+SUCCESSOR_WITHIN_MS, LAST_PART = Retention.TEN_MINUTES * 1_000, 5
 # Instances that begin within this time were started together, however soon one fails.
 SIBLINGS_WITHIN_MS = 2_000
 MAX_ADDRESSES = 16
@@ -56,9 +56,9 @@ class Losses(_Stored, frozen=True, gc=False):
     old_ms: int
 
     @property
-    def term(self) -> Term:
+    def term(self) -> Retention:
         """The level outlasts the losses, so that a successor replaces only one."""
-        return Term.HOUR if self.count else Term.TEN_MINUTES
+        return Retention.HOUR if self.count else Retention.TEN_MINUTES
 
 
 class Failures(_Stored, frozen=True, gc=False):
@@ -69,9 +69,9 @@ class Failures(_Stored, frozen=True, gc=False):
     cause: str
 
     @property
-    def term(self) -> Term:
+    def term(self) -> Retention:
         """Each failure begins it again."""
-        return Term.MINUTES
+        return Retention.MINUTES
 
 
 class Crashes(_Stored, frozen=True, gc=False):
@@ -88,9 +88,9 @@ class Crashes(_Stored, frozen=True, gc=False):
     cause: str
 
     @property
-    def term(self) -> Term:
+    def term(self) -> Retention:
         """Each one that counts begins it again."""
-        return Term.MINUTES
+        return Retention.MINUTES
 
 
 class Relapses(_Stored, frozen=True, gc=False):
@@ -104,9 +104,9 @@ class Relapses(_Stored, frozen=True, gc=False):
     is_held: bool = False
 
     @property
-    def term(self) -> Term:
+    def term(self) -> Retention:
         """It begins when an instance is listed."""
-        return Term.HELD if self.is_held else Term.MINUTES
+        return Retention.HELD if self.is_held else Retention.MINUTES
 
 
 class Looks(_Stored, frozen=True, gc=False):
@@ -116,9 +116,9 @@ class Looks(_Stored, frozen=True, gc=False):
     since_ms: int
 
     @property
-    def term(self) -> Term:
+    def term(self) -> Retention:
         """Each look-up begins it again."""
-        return Term.HOUR
+        return Retention.HOUR
 
 
 class Setbacks:
@@ -126,19 +126,19 @@ class Setbacks:
 
     def __init__(self, max_of_term: int, history: History) -> None:
         self._history = history
-        self.losses = Lapsing[Losses](max_of_term)
-        self.failures = Lapsing[Failures](max_of_term)
-        self.crashes = Lapsing[Crashes](max_of_term)
-        self.relapses = Lapsing[Relapses](max_of_term)
-        self.looks = Lapsing[Looks](max_of_term)
+        self.losses = ExpiringMap[Losses](max_of_term)
+        self.failures = ExpiringMap[Failures](max_of_term)
+        self.crashes = ExpiringMap[Crashes](max_of_term)
+        self.relapses = ExpiringMap[Relapses](max_of_term)
+        self.looks = ExpiringMap[Looks](max_of_term)
         # What a dismissal ends.
-        self._failed: tuple[Lapsing[Any], ...] = (
+        self._failed: tuple[ExpiringMap[Any], ...] = (
             self.losses,
             self.failures,
             self.crashes,
             self.relapses,
         )
-        self.maps: tuple[Lapsing[Any], ...] = (*self._failed, self.looks)
+        self.maps: tuple[ExpiringMap[Any], ...] = (*self._failed, self.looks)
 
     def follow_instance(
         self, service: Service, line: Transition, before: Instance, alive_ms: int,
@@ -165,7 +165,7 @@ class Setbacks:
         if not was_failing and (is_lost or fails(line.after, line.cause)):
             self._fail(name, line.position, _address(line), line.cause)
         elif not line.after and not is_lost:
-            self._pardon(name, _address(line))
+            self._clear_failures(name, _address(line))
 
     def follow_restart(
         self, service: Service, killed: Registration, when: When, cause: str
@@ -223,7 +223,7 @@ class Setbacks:
             service.name, Losses(line.position, count + 1, level, *last, old, old_ms)
         )
 
-    def _pardon(self, name: ServiceName, address: str) -> None:
+    def _clear_failures(self, name: ServiceName, address: str) -> None:
         """Forget the failures of an address: many programs fail as they shut down."""
         if (former := self.failures.get(name)) is None:
             return
@@ -282,7 +282,7 @@ def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
     loses and replaces an instance twice an hour would keep them for ever.
     """
     count, old = former.count, min(former.old, former.count)
-    if old and at_ms - former.old_ms < Term.HOUR * 1_000:
+    if old and at_ms - former.old_ms < Retention.HOUR * 1_000:
         return count, old, former.old_ms
     return count - old, count - old, former.at_ms
 

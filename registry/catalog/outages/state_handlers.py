@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from registry.catalog.commands import Expect, Lapse, NoteLooks
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.outages.caller_handlers import miss, missed_outage
 from registry.catalog.outages.declarations import Expectation
 from registry.catalog.outages.setbacks import Looks
@@ -15,7 +15,7 @@ from registry.names.remote_names import is_remote
 # So many look-ups that get nothing are a miss. A person who has a look makes fewer.
 LOOKS_OF_A_MISS = 4
 # How many records of each map one Lapse ends: a millisecond or two.
-LAPSED_AT_ONCE = 500
+EXPIRED_AT_ONCE = 500
 
 
 def expect(state: State, position: int, command: Expect) -> Outcome:
@@ -58,9 +58,9 @@ def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
 
 def lapse(state: State, position: int, command: Lapse) -> Outcome:
     """End the records of a term that are older than a position: a bounded number."""
-    term, relapses = Term(command.term_seconds), state.setbacks.relapses
-    for records in state.lapsing():
-        for name, record in records.take_before(term, command.before, LAPSED_AT_ONCE):
+    term, relapses = Retention(command.term_seconds), state.setbacks.relapses
+    for records in state.expiring():
+        for name, record in records.take_before(term, command.before, EXPIRED_AT_ONCE):
             # A restart that is delayed more and more is still one series of crashes.
             if records is relapses and name in state.outages.down:
                 relapses.put(name, replace(record, is_held=True))

@@ -30,7 +30,7 @@ from registry.catalog.commands import (
     Key,
 )
 from registry.catalog.event_log import CatalogEvent
-from registry.catalog.expiring import Lapsing
+from registry.catalog.expiring import ExpiringMap
 from registry.catalog.failovers import failing_over
 from registry.catalog.failovers.failovers import StoredFailover
 from registry.catalog.instances.elections import Election
@@ -103,8 +103,8 @@ def _each(load: Callable[[State, T], object]) -> Callable[[State, list[T]], None
     return load_all
 
 
-def _lapsing(
-    tag: str, item: type[T], records: Callable[[State], Lapsing[Any]]
+def _expiring(
+    tag: str, item: type[T], records: Callable[[State], ExpiringMap[Any]]
 ) -> Section[Any]:
     """Make the section of a map whose records lapse."""
 
@@ -374,12 +374,12 @@ SECTIONS: tuple[Section[Any], ...] = (
         items=lambda state: state.claims.since.items(),
         load=_each(lambda state, item: state.claims.note_later(*item)),
     ),
-    _lapsing("losses", tuple[ServiceName, Losses], lambda s: s.setbacks.losses),
-    _lapsing("failures", tuple[ServiceName, Failures], lambda s: s.setbacks.failures),
-    _lapsing("crashes", tuple[ServiceName, Crashes], lambda s: s.setbacks.crashes),
-    _lapsing("relapses", tuple[ServiceName, Relapses], lambda s: s.setbacks.relapses),
-    _lapsing("looks", tuple[ServiceName, Looks], lambda s: s.setbacks.looks),
-    _lapsing(
+    _expiring("losses", tuple[ServiceName, Losses], lambda s: s.setbacks.losses),
+    _expiring("failures", tuple[ServiceName, Failures], lambda s: s.setbacks.failures),
+    _expiring("crashes", tuple[ServiceName, Crashes], lambda s: s.setbacks.crashes),
+    _expiring("relapses", tuple[ServiceName, Relapses], lambda s: s.setbacks.relapses),
+    _expiring("looks", tuple[ServiceName, Looks], lambda s: s.setbacks.looks),
+    _expiring(
         "left_expectations",
         tuple[ServiceName, Expectation],
         lambda state: state.expectations.left,

@@ -355,15 +355,15 @@ class Router:
 
     def _service(self) -> ServiceView:
         """Return the service in the form that a replica has."""
-        self._instances, speakers, crowds = [], [], {}
+        self._instances, representatives, crowds = [], [], {}
         for entry in self._routing.entries:
-            # The speaker comes last, so it counts as the newest.
+            # The representative comes last, so it counts as the newest.
             first = entry.instance
             crowd = [self._model(one, entry) for one in (*entry.others[::-1], first)]
-            speakers.append(crowd[-1])
+            representatives.append(crowd[-1])
             if entry.others:
                 crowds[self._name, first.host, first.port] = tuple(crowd)
-        return view_of(self._name, 0, tuple(speakers), crowds)
+        return view_of(self._name, 0, tuple(representatives), crowds)
 
     def _registration(self, instance: Instance, generation: int) -> model.Registration:
         return model.Registration(

@@ -262,7 +262,7 @@ class Feed:
         self._is_outdated = False
         try:
             async with (
-                asyncio.timeout(FIRST_S) as patience,
+                asyncio.timeout(FIRST_S) as deadline,
                 self._transport.stream(
                     url, self._path(), self._headers(), silence_s=SILENCE_S
                 ) as response,
@@ -272,7 +272,7 @@ class Feed:
                 async for data in response.content.iter_any():
                     if self._is_outdated:
                         return
-                    patience.reschedule(None)
+                    deadline.reschedule(None)
                     for event in parser.feed(data):
                         if not self._take(event, url):
                             return
@@ -283,10 +283,10 @@ class Feed:
                         self._on_events(url, lasted_s=now_s() - began_s)
                 raise ConnectionError("the stream ended")
         except FAILURES as error:
-            if is_open and patience.expired():
+            if is_open and deadline.expired():
                 raise NoEvents(f"only the headers arrived; {_HELD_BACK}") from error
             is_held = is_open and not is_heard and now_s() - began_s >= HELD_BACK_S
-            if (is_held or patience.expired()) and await self._is_alive(url):
+            if (is_held or deadline.expired()) and await self._is_alive(url):
                 raise NoEvents(f"other requests work; {_HELD_BACK}") from error
             raise
 

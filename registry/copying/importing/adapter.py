@@ -22,7 +22,7 @@ ANSWER_S = 10.0
 CONCURRENT_QUESTIONS = 8
 CONCURRENT_REQUESTS = 32
 # How long a side may be silent, or an instance be missing at the source.
-PATIENCE_S = 600.0
+MAX_WAIT_S = 600.0
 NOT_FOUND = 404
 
 # Identifies an instance on both sides.
@@ -114,13 +114,13 @@ class SourceAdapter(Protocol[D]):
     # True if a record's stamp shows a restart of the source. Otherwise only a second
     # list shows that there was none, so the loop reads that list at once.
     has_stamps: bool = True
-    # True: the loop gives up when this registry has failed for PATIENCE_S. False: it
+    # True: the loop gives up when this registry has failed for MAX_WAIT_S. False: it
     # never does, and it applies new lists even while renewals fail.
     gives_up_here: bool = True
     # True if SIGTERM ends the loop as ctrl-C does, and not at once.
     handles_sigterm: bool = True
-    # The error after PATIENCE_S without an answer from the source.
-    silence: str = f"the source has not answered for {PATIENCE_S / 60:.0f} minutes"
+    # The error after MAX_WAIT_S without an answer from the source.
+    silence: str = f"the source has not answered for {MAX_WAIT_S / 60:.0f} minutes"
     # Why the source does not list all instances, and what the user can do.
     why_hidden: str = (
         "they are probably unhealthy there now. Without --follow, run this again"

@@ -21,8 +21,8 @@ from registry.copying.importing.adapter import (
     ANSWER_S,
     CONCURRENT_QUESTIONS,
     FIRST_ANSWER_S,
+    MAX_WAIT_S,
     NOT_FOUND,
-    PATIENCE_S,
     InstanceList,
     Registrant,
     SourceAdapter,
@@ -88,7 +88,7 @@ class Earlier(SourceAdapter[Details]):
     gives_up_here = False
     handles_sigterm = False
     silence = (
-        f"the earlier registry has not answered for {PATIENCE_S / 60:.0f} minutes;"
+        f"the earlier registry has not answered for {MAX_WAIT_S / 60:.0f} minutes;"
         " copied services now depend on their own heartbeats and checks"
     )
 

@@ -15,8 +15,8 @@ import msgspec
 
 from registry.client import Refused, RegistryError
 from registry.copying.importing.adapter import (
+    MAX_WAIT_S,
     NOT_FOUND,
-    PATIENCE_S,
     InstanceList,
     Key,
     Registrant,
@@ -157,7 +157,7 @@ class Eureka(ApiAdapter[Details]):
         alive = []
         for record in sorted(listing.records.values(), key=lambda one: int(one.stamp)):
             silent_s = time_s - record.heartbeat / 1000 if record.heartbeat else 0.0
-            if record.export_mark or silent_s < record.lease_s + PATIENCE_S:
+            if record.export_mark or silent_s < record.lease_s + MAX_WAIT_S:
                 alive.append(record)
         listing.records = {record.key: record for record in alive}
         newest = {one.address: one.key for one in alive if not one.export_mark}

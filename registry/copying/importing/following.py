@@ -15,7 +15,7 @@ from typing import Generic
 
 from registry.client import Refused, RegistryError, Unavailable
 from registry.copying.importing.adapter import (
-    PATIENCE_S,
+    MAX_WAIT_S,
     Clock,
     D,
     InstanceList,
@@ -151,7 +151,7 @@ class Run(Generic[D]):
 
     async def _keep_reading(self) -> None:
         pause_s = LOOK_EVERY_S if self._adapter.has_stamps else 0.0
-        while self._now_s() - self._read_s < PATIENCE_S:
+        while self._now_s() - self._read_s < MAX_WAIT_S:
             await asyncio.sleep(pause_s)
             began_s = self._now_s()
             await self._try("the source", self.read)
@@ -161,12 +161,12 @@ class Run(Generic[D]):
 
     async def _keep_copying(self) -> None:
         # This registry is read only after the source has answered.
-        while self._read_s - self._read_here_s < PATIENCE_S:
+        while self._read_s - self._read_here_s < MAX_WAIT_S:
             await asyncio.sleep(TICK_S)
             if not await self._try("this registry", self.copy):
                 await asyncio.sleep(LOOK_EVERY_S)
         raise Unavailable(
-            f"this registry has not answered for {PATIENCE_S / 60:.0f} minutes"
+            f"this registry has not answered for {MAX_WAIT_S / 60:.0f} minutes"
         )
 
     async def _keep_exporting(self) -> None:

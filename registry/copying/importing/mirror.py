@@ -14,7 +14,7 @@ from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.client import Refused
 from registry.copying.importing import losses
 from registry.copying.importing.adapter import (
-    PATIENCE_S,
+    MAX_WAIT_S,
     Clock,
     D,
     ImportEvent,
@@ -346,7 +346,7 @@ class MarkedMirror(Mirror[D]):
             if tracked.record.is_elected or tracked.record.name in electing:
                 tracked.record = self._adapter.as_follower(tracked.record)
             missing_s = time_s - tracked.seen_s
-            if _sighted(tracked.record) in left or missing_s >= PATIENCE_S:
+            if _sighted(tracked.record) in left or missing_s >= MAX_WAIT_S:
                 tracked.has_left = True
             if tracked.has_left and tracked.written is None:
                 del self._tracked[key]
@@ -363,7 +363,7 @@ class MarkedMirror(Mirror[D]):
                     *(copy, self._now_s(), State.COPIED),
                     has_left=True,
                     written=copy,
-                    spared_until_s=self._now_s() + PATIENCE_S,
+                    spared_until_s=self._now_s() + MAX_WAIT_S,
                 )
 
     def _needs_work(self, tracked: Tracked[D], local: Registrant[D] | None) -> bool:

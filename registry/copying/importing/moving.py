@@ -25,7 +25,7 @@ from registry.copying.importing import losses
 from registry.copying.importing.adapter import (
     ANSWER_S,
     CONCURRENT_QUESTIONS,
-    PATIENCE_S,
+    MAX_WAIT_S,
     Clock,
     InstanceList,
     Key,
@@ -217,7 +217,7 @@ class EarlierMirror(Mirror[Details]):
     async def _renew(self, tracked: Tracked[Details]) -> None:
         """Stop for good once the service has proved its life here, or has ended."""
         record, index = tracked.record, 0
-        if self._now_s() >= tracked.seen_s + PATIENCE_S:
+        if self._now_s() >= tracked.seen_s + MAX_WAIT_S:
             return
         state = await self._state(record)
         if state is not None and kind_of(state.cause) is CauseKind.REPLACED:

@@ -11,7 +11,7 @@ from registry.catalog.policies.policy import Subset, ZoneUse
 from registry.catalog.records import key_of
 from registry.discovery.reads import EVERY
 from registry.model import Instance, Status
-from registry.routing.picks.request import PickRequest, Verdict
+from registry.routing.picks.request import Candidacy, PickRequest
 from registry.selection.choosing import Choice
 from registry.selection.pools import ServicePools, address_of
 from registry.selection.routes import Parts, subset_of
@@ -42,7 +42,7 @@ def verdicts(
     wanted: PickRequest,
     excluded: Collection[str],
     is_skipped: Callable[[Key], bool],
-) -> tuple[Verdict, ...]:
+) -> tuple[Candidacy, ...]:
     """Return a verdict on each instance; of a large service on the first 1,000 only.
 
     The chosen instance is always among them.
@@ -61,16 +61,16 @@ def verdicts(
             continue
         place = places.get(key)
         if key == chosen:
-            found.append(Verdict(instance, "", choice.weight))
+            found.append(Candidacy(instance, "", choice.weight))
         elif instance.status is Status.HEALTHY and address_of(key) in excluded:
-            found.append(Verdict(instance, EXCLUDED))
+            found.append(Candidacy(instance, EXCLUDED))
         elif place is None or weights is None:
             reason = reason_in(service, (subset,), instance, wanted)
-            found.append(Verdict(instance, reason or ZONE))
+            found.append(Candidacy(instance, reason or ZONE))
         elif is_skipped(key) and not took_skipped:
-            found.append(Verdict(instance, SKIPPED))
+            found.append(Candidacy(instance, SKIPPED))
         else:
-            found.append(Verdict(instance, "", weights[place].weight))
+            found.append(Candidacy(instance, "", weights[place].weight))
     return tuple(found)
 
 

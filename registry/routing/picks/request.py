@@ -41,7 +41,7 @@ class PickRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class Candidacy:
     """Whether one instance could have been picked."""
 
     instance: Instance
@@ -69,4 +69,4 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     lease: PickLease | None = None
     # The service that was asked for, if it had no instance to pick.
     failover_from: str = ""
-    verdicts: tuple[Verdict, ...] = ()
+    verdicts: tuple[Candidacy, ...] = ()

@@ -19,7 +19,7 @@ from random import Random
 from typing import NamedTuple
 
 from bench.launchers.ports import LOOPBACK
-from bench.launchers.waiting import PATIENCE_S
+from bench.launchers.waiting import MAX_WAIT_S
 
 # The longest turn without a fault.
 TURN_S = 0.3
@@ -58,7 +58,7 @@ class Resource(socketserver.ThreadingTCPServer):
         caught, go_on = SimpleQueue[Event](), threading.Event()
         self._kind, self._catch = kind, (caught, go_on)
         try:
-            read = caught.get(timeout=PATIENCE_S)
+            read = caught.get(timeout=MAX_WAIT_S)
             self._ends_s[read.fence] = time.monotonic() + stays_s
             yield read
         except Empty:
@@ -87,7 +87,7 @@ class Resource(socketserver.ThreadingTCPServer):
         if catch is not None:
             caught, go_on = catch
             caught.put(read)
-            go_on.wait(PATIENCE_S)
+            go_on.wait(MAX_WAIT_S)
         is_over = self.is_closing or read.at_s > self._ends_s[read.fence]
         return "last" if is_over else "more"
 

@@ -53,7 +53,7 @@ from registry.keys.state.store import Store
 from registry.keys.watches import KeyWatches, Kind
 from registry.leases.clock import LeaseClock
 from registry.leases.expiry import LeaseExpiry
-from registry.leases.expiry_queue import ExpiryQueue, Term
+from registry.leases.expiry_queue import ExpiryQueue, Timer
 from registry.leases.sessions.expiry import SessionExpiry
 from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.locks.requests import Lock, Locks
@@ -98,10 +98,10 @@ def _forgets_reports() -> None:
 
 
 def _count_from_the_registration(*, of_checks: bool) -> None:
-    class Early(Term):
+    class Early(Timer):
         begins: int
 
-    def term(self: ExpiryQueue, lease: Lease) -> Term | None:
+    def term(self: ExpiryQueue, lease: Lease) -> Timer | None:
         found = right(self, lease)
         if found is None or bool(found.check_id) != of_checks:
             return found
@@ -109,7 +109,7 @@ def _count_from_the_registration(*, of_checks: bool) -> None:
         early.begins = lease.registration.generation
         return early
 
-    def ends_s(self: ExpiryQueue, term: Term) -> float:
+    def ends_s(self: ExpiryQueue, term: Timer) -> float:
         begins = getattr(term, "begins", term.position)
         return self._apply_times.at(begins >> 8) + term.lasts_s
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from registry.catalog.causes.cause_texts import in_maintenance, of_machine
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
-from registry.catalog.expiring import Lapsing, Term
+from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.indexes import INDEXED, stands_for
 from registry.catalog.instances.history import History
 from registry.catalog.instances.name_claims import claims_of
@@ -205,18 +205,18 @@ def _check_outages(state: State) -> None:
     _demand(len(renewed) <= state.limits.outages, "too many outages")
 
 
-def _check_lapsing(state: State, records: Lapsing, limit: int) -> None:
+def _check_lapsing(state: State, records: ExpiringMap, limit: int) -> None:
     items = list(records.items())
     is_same = len(items) == len(records) and dict(items) == records.entries
-    _demand(is_same, "the indexes of lapsing records differ", items)
+    _demand(is_same, "the indexes of expiring records differ", items)
     _demand(state.rules.service_states or not items, "a record before its schema")
-    for term in Term if items else ():
+    for term in Retention if items else ():
         positions = [record.position for _, record in items if record.term is term]
         _demand(len(positions) <= limit, "too many records of a term", items)
         _demand(all(positions), "a record that cannot lapse", items)
         _demand(records.oldest(term) == [*positions, 0][0], "another oldest", items)
-        is_sorted = term is Term.HELD or positions == sorted(positions)
-        _demand(is_sorted, "lapsing records are out of order", items)
+        is_sorted = term is Retention.HELD or positions == sorted(positions)
+        _demand(is_sorted, "expiring records are out of order", items)
 
 
 def _check_setbacks(state: State) -> None:
@@ -370,24 +370,30 @@ def _check_services(state: State) -> None:
         _demand(list(service.shown) == list(addresses), "shown in another order", name)
         crowded = {key for key, slots in addresses.items() if len(slots) > 1}
         _demand(service.crowds.keys() == crowded, "other crowds", name)
-        speakers, crowds = [], {}
+        representatives, crowds = [], {}
         for key, slots in addresses.items():
             instances = {k: _shown(state, slot) for k, slot in slots.items()}
-            speaker = _speaker(instances)
-            _demand(state.slots[key] == slots[speaker], "another speaker", key)
+            representative = _representative(instances)
+            _demand(
+                state.slots[key] == slots[representative], "another representative", key
+            )
             found = service.shown[key]
-            _compare(service, slots[speaker], found, instances[speaker])
-            speakers.append(instances[speaker])
+            _compare(service, slots[representative], found, instances[representative])
+            representatives.append(instances[representative])
             if key in crowded:
                 crowds[key] = tuple(instances.values())
                 members = service.crowds[key].members
-                _demand(found == members[speaker][1], "an outdated speaker", key)
+                _demand(
+                    found == members[representative][1],
+                    "an outdated representative",
+                    key,
+                )
                 healthy = sum(i.status is Status.HEALTHY for i in crowds[key])
                 _demand(service.crowds[key].healthy == healthy, "crowd miscounted", key)
                 for each, (slot, instance) in members.items():
                     _compare(service, slot, instance, instances[each])
         _check_index(state, service)
-        _check_view(state, service, (*speakers, *more), crowds | more_crowds)
+        _check_view(state, service, (*representatives, *more), crowds | more_crowds)
     remote = {name for name in state.services if "@" in name}
     names = tuple(sorted({*state.services, *state.failovers.entries} - remote))
     _demand(state.names.all() == names, "names differ", state.names.all(), names)
@@ -428,18 +434,18 @@ def _check_remote(state: State) -> None:
 def _stand_ins(
     state: State, name: ServiceName
 ) -> tuple[list[Instance], dict[Key, tuple[Instance, ...]]]:
-    """Return the speakers and the crowds that a failover adds to a view."""
+    """Return the representatives and the crowds that a failover adds to a view."""
     failover = state.failovers.entries.get(name)
     if failover is None:
         return [], {}
-    speakers, crowds = [], {}
+    representatives, crowds = [], {}
     for key, found in naive_failovers.stand_ins(
         state, name, failover.datacenter
     ).items():
-        speakers.append(max(found, key=lambda one: one.registration.generation))
+        representatives.append(max(found, key=lambda one: one.registration.generation))
         if len(found) > 1:
             crowds[key] = tuple(found)
-    return speakers, crowds
+    return representatives, crowds
 
 
 def _check_failovers(state: State) -> None:
@@ -451,15 +457,15 @@ def _check_failovers(state: State) -> None:
         right = naive_failovers.stand_ins(state, name, failover.datacenter)
         _demand(failover.addresses == right.keys(), "other stand-ins", name)
         if name not in state.services:
-            speakers, crowds = _stand_ins(state, name)
-            _check_view(state, failover.empty, tuple(speakers), crowds)
+            representatives, crowds = _stand_ins(state, name)
+            _check_view(state, failover.empty, tuple(representatives), crowds)
     sources: dict[str, set[ServiceName]] = {}
     for name in state.remote_names.all():
         sources.setdefault(name.partition("@")[0].lower(), set()).add(name)
     _demand(state.failovers.sources == sources, "other sources of failovers")
 
 
-def _speaker(instances: dict[InstanceKey, Instance]) -> InstanceKey:
+def _representative(instances: dict[InstanceKey, Instance]) -> InstanceKey:
     """A healthy instance speaks if any is: the leader, the newest, the lowest key."""
     healthy = [key for key, i in instances.items() if i.status is Status.HEALTHY]
     keys = sorted(healthy or instances)

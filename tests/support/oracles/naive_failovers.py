@@ -15,9 +15,11 @@ from registry.model import Bar, BreakerState, Instance, Registration, Status
 def _instances(state: State, name: str) -> list[Instance]:
     service = state.services.get(name)
     found = []
-    for key, speaker in service.shown.items() if service else ():
+    for key, representative in service.shown.items() if service else ():
         crowd = service.crowds.get(key)
-        found += [one for _, one in crowd.members.values()] if crowd else [speaker]
+        found += (
+            [one for _, one in crowd.members.values()] if crowd else [representative]
+        )
     return found
 
 

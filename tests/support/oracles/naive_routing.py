@@ -53,7 +53,7 @@ class NaiveRouting(NaiveState):
         key, position = self._meant(command.key), self._now.position
         if key not in self._addresses:
             return Code.UNKNOWN_SERVICE_ID
-        newest = self._speaker(key).registration
+        newest = self._representative(key).registration
         known = self._breakers.get(key)
         if newest.generation != command.generation:
             return Code.STALE_GENERATION
@@ -85,7 +85,7 @@ class NaiveRouting(NaiveState):
         """Whether the rule would be broken with it."""
         name = key[0]
         after = [
-            replace(i, breaker=breaker) if i == self._speaker(key) else i
+            replace(i, breaker=breaker) if i == self._representative(key) else i
             for i in self._healthy(name)
         ]
         out = sum(state_of(i) in EJECTED for i in after)

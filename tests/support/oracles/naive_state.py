@@ -84,7 +84,7 @@ class NaiveState(ABC):
 
     def instances(self, name: str) -> list[Instance]:
         """Return one instance for each of the service's addresses, oldest first."""
-        return [self._speaker(a) for a in self._addresses if a[0] == name]
+        return [self._representative(a) for a in self._addresses if a[0] == name]
 
     def every(self, name: str) -> list[Instance]:
         """Return all instances of a service, also those that share an address."""
@@ -361,7 +361,7 @@ class NaiveState(ABC):
             results=behind[-1].results,
         )
 
-    def _speaker(self, address: Address) -> Instance:
+    def _representative(self, address: Address) -> Instance:
         """Return the newest healthy instance at an address, or else the newest."""
         found = [self._instance(identity) for identity in sorted(self._at(address))]
         healthy = [one for one in found if one.status is Status.HEALTHY]

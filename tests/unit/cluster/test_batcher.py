@@ -10,11 +10,11 @@ import msgspec
 import pytest
 
 from cluster.batcher import (
+    AttemptOutcome,
     Batcher,
     BatchInFlight,
     CommandQueue,
-    OnVerdict,
-    Verdict,
+    OnOutcome,
     Waiter,
 )
 from cluster.config import Limits, Timing
@@ -31,7 +31,7 @@ class Submissions:
     def __init__(self, limits: Limits | None = None) -> None:
         self.schema = 3
         self.payloads: list[bytes] = []
-        self.answers: list[OnVerdict] = []
+        self.answers: list[OnOutcome] = []
         self.forgotten: list[int] = []
         self.batcher = Batcher(
             "a",
@@ -43,7 +43,7 @@ class Submissions:
             may_be_large=lambda command, schema: command[:1] == b"L" and schema >= 4,
         )
 
-    def submit(self, payload: bytes, answer: OnVerdict) -> Callable[[], None]:
+    def submit(self, payload: bytes, answer: OnOutcome) -> Callable[[], None]:
         """Note an attempt."""
         number = len(self.payloads)
         self.payloads.append(payload)
@@ -57,9 +57,9 @@ class Submissions:
     def done(self, index: int, attempt: int = -1) -> None:
         """Answer an attempt: applied at ``index``, each command by itself."""
         outcomes = [b"did " + command for command in self.batch(attempt).commands]
-        self.answers[attempt](Verdict.DONE, BatchResult(index, outcomes))
+        self.answers[attempt](AttemptOutcome.DONE, BatchResult(index, outcomes))
 
-    def say(self, verdict: Verdict, attempt: int = -1) -> None:
+    def say(self, verdict: AttemptOutcome, attempt: int = -1) -> None:
         """Answer an attempt otherwise."""
         self.answers[attempt](verdict, None)
 
@@ -154,7 +154,7 @@ async def test_a_refused_batch_is_dissolved_and_proposed_again() -> None:
     to = Submissions()
     future = to.batcher.propose(b"x", 1.0)
     await turns()
-    to.say(Verdict.REFUSED)
+    to.say(AttemptOutcome.REFUSED)
     to.batcher.propose(b"y", 1.0)
     await turns()
     assert len(to.payloads) == 1
@@ -173,11 +173,11 @@ async def test_a_refused_callers_command_is_never_in_the_log() -> None:
     late = to.batcher.propose(b"late", 1.0)
     await turns()
     while not early.done():
-        to.say(Verdict.REFUSED)
+        to.say(AttemptOutcome.REFUSED)
         await pass_s(0.011)
     with pytest.raises(NoLeader, match="until the deadline"):
         await early
-    to.say(Verdict.REFUSED)
+    to.say(AttemptOutcome.REFUSED)
     await pass_s(0.02)
 
     assert to.batch().commands == [b"late"]
@@ -210,7 +210,7 @@ async def test_an_unknown_batch_is_proposed_again_as_it_was() -> None:
     to = Submissions()
     future = to.batcher.propose(b"x", 1.0)
     await turns()
-    to.say(Verdict.UNKNOWN)
+    to.say(AttemptOutcome.UNKNOWN)
     to.batcher.propose(b"y", 1.0)
     await pass_s(0.02)
 
@@ -224,10 +224,10 @@ async def test_a_refusal_after_an_unknown_attempt_proves_nothing() -> None:
     to = Submissions()
     future = to.batcher.propose(b"x", 0.2)
     await turns()
-    to.say(Verdict.UNKNOWN)
+    to.say(AttemptOutcome.UNKNOWN)
     for _ in range(8):
         await pass_s(0.02)
-        to.say(Verdict.REFUSED)
+        to.say(AttemptOutcome.REFUSED)
     assert set(to.payloads) == {to.payloads[0]}
     await pass_s(0.1)
 
@@ -252,7 +252,7 @@ async def test_a_late_answer_of_an_earlier_attempt_is_ignored() -> None:
     to = Submissions()
     future = to.batcher.propose(b"x", 5.0)
     await pass_s(1.1)
-    to.say(Verdict.REFUSED, 0)
+    to.say(AttemptOutcome.REFUSED, 0)
     await pass_s(0.1)
 
     assert len(to.payloads) == 2
@@ -275,7 +275,7 @@ async def test_a_change_of_leader_ends_the_pause_after_a_refusal() -> None:
     to = Submissions()
     to.batcher.propose(b"x", 5.0)
     await turns()
-    to.say(Verdict.REFUSED)
+    to.say(AttemptOutcome.REFUSED)
     to.batcher.leader_changed()
     await turns()
 
@@ -297,7 +297,7 @@ async def test_a_full_queue_of_the_leader_is_overload() -> None:
     to = Submissions()
     future = to.batcher.propose(b"x", 5.0)
     await turns()
-    to.say(Verdict.OVERLOADED)
+    to.say(AttemptOutcome.OVERLOADED)
 
     with pytest.raises(Overloaded, match="leader's queue"):
         await future
@@ -627,7 +627,7 @@ async def test_commands_can_be_withdrawn_for_as_long_as_there_is_no_leader() -> 
     group = log.batcher.propose_all([b"a", b"b"], 5.0, lambda: left)
     await turns()
     left |= {0, 1}
-    log.say(Verdict.REFUSED)
+    log.say(AttemptOutcome.REFUSED)
 
     assert (await group).outcome == [b"", b""]
     assert len(log.payloads) == 1

@@ -367,13 +367,13 @@ class DevCluster:
             children[member.node_id] = self._spawn(member)
         return [member.node_id for member in exited]
 
-    def stop(self, *, patience_s: float = STOP_S) -> None:
-        """Send SIGTERM to all, and after ``patience_s`` kill the ones that remain."""
+    def stop(self, *, timeout_s: float = STOP_S) -> None:
+        """Send SIGTERM to all, and after ``timeout_s`` kill the ones that remain."""
         for member in self._leader_last():
             child = self._children[member.node_id]
             if child.poll() is None:
                 child.send_signal(signal.SIGTERM)
-        deadline_s = time.monotonic() + patience_s
+        deadline_s = time.monotonic() + timeout_s
         try:
             for child in self._children.values():
                 with suppress(subprocess.TimeoutExpired):

@@ -1,7 +1,7 @@
 """Keeps the list of another datacenter's instances.
 
 1. Pages count only once one is complete, so half a list removes nothing.
-2. A failure counts only after ``PATIENCE_S``, which outlasts an election at the source.
+2. A failure counts only after ``MAX_WAIT_S``, which outlasts an election at the source.
 3. The first report waits for the first list, or for its failure. Otherwise each restart
    would look like a lost source, and move the failovers to another link.
 4. A source that was founded again or restored lacks instances that still run. So copies
@@ -38,9 +38,9 @@ from registry.wording.visible import visible
 
 # How long there may be no page, of which a replica holds each back for up to 5 s, and
 # how long none may be complete.
-PATIENCE_S, INCOMPLETE_S = 12.0, 60.0
+MAX_WAIT_S, INCOMPLETE_S = 12.0, 60.0
 # How long all replicas may fail at the start.
-FIRST_PATIENCE_S = 5.0
+FIRST_MAX_WAIT_S = 5.0
 # The pauses after a complete page, and after all replicas have failed.
 GATHER_S, RETRY_S = 0.05, 0.5
 GRACE_S = 600.0
@@ -112,7 +112,7 @@ class DatacenterSource(Source):
 
     def check_time(self) -> None:
         """Fail if the list has not been current for too long."""
-        due_s = min(self._page_at_s + PATIENCE_S, self._complete_at_s + INCOMPLETE_S)
+        due_s = min(self._page_at_s + MAX_WAIT_S, self._complete_at_s + INCOMPLETE_S)
         if self._now_s() >= due_s and self.error in ("", NOT_READ):
             self._lose(self._replicas.why_unreadable())
 
@@ -122,8 +122,8 @@ class DatacenterSource(Source):
         try:
             page = await self._replicas.page(self._cursor, waits=waits and is_current)
         except Unreadable as error:
-            patience_s = FIRST_PATIENCE_S if self.error else PATIENCE_S
-            if error.is_final or self._now_s() >= self._page_at_s + patience_s:
+            timeout_s = FIRST_MAX_WAIT_S if self.error else MAX_WAIT_S
+            if error.is_final or self._now_s() >= self._page_at_s + timeout_s:
                 self._lose(str(error))
             return RETRY_S
         self._cursor, self._page_at_s = page.cursor, self._now_s()

@@ -4,9 +4,9 @@ It polls, as that also works for swapped links, new mounts and network file syst
 The copies of an unknown file stay as they are.
 
 1. Changes count together, when the folder has been still for SETTLE_S. If it is not
-   still within PATIENCE_S, only the files that keep changing are unknown.
+   still within MAX_WAIT_S, only the files that keep changing are unknown.
 2. A file that is empty, broken, unreadable or open for writing is unknown. For the
-   first PATIENCE_S with an open file no copy ends, as services may be moving into it.
+   first MAX_WAIT_S with an open file no copy ends, as services may be moving into it.
 3. A folder that is missing or has no definition file is an error.
 4. A file that disappears is unknown, as a deploy may bring it back. It counts as
    deleted after MISSING_S in which no file has arrived, or else after MAX_MISSING_S. A
@@ -33,7 +33,7 @@ from registry.copying.sync.source_listing import SourceListing
 from registry.wording.visible import visible
 
 SETTLE_S = 0.4
-PATIENCE_S = 10.0
+MAX_WAIT_S = 10.0
 MISSING_S = 15.0
 MAX_MISSING_S = 120.0
 MAX_ENTRIES = 10_000
@@ -166,14 +166,14 @@ class Folder:
             for name, result in read.items()
             if result in (_OPEN, _CHANGING)
         }
-        keeps_all = any(now_s < s + PATIENCE_S for s in self._open_since_s.values())
+        keeps_all = any(now_s < s + MAX_WAIT_S for s in self._open_since_s.values())
         self._note_missing()
         if (basis := (read, scan.ignored, keeps_all, self._missing)) != self._basis:
             self._basis, self._listing = basis, self._list(*basis)
         return self._listing
 
     def _is_settling(self) -> bool:
-        until_s = min(self._changed_s + SETTLE_S, self._unrest_began_s + PATIENCE_S)
+        until_s = min(self._changed_s + SETTLE_S, self._unrest_began_s + MAX_WAIT_S)
         return self._now() < until_s
 
     def _note(self, stamps: dict[str, _Stamp]) -> None:

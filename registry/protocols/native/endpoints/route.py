@@ -41,7 +41,7 @@ from registry.protocols.native.messages import (
     parameters,
     route_options,
 )
-from registry.routing.picks.request import Picked, PickRequest, Verdict
+from registry.routing.picks.request import Candidacy, Picked, PickRequest
 from registry.selection.pools import ROUND_ROBIN
 from registry.syncs.linked import source_of
 
@@ -266,7 +266,7 @@ def _fields(instance: Instance) -> dict[str, object]:
     return fields
 
 
-def _verdict(verdict: Verdict) -> dict[str, object]:
+def _verdict(verdict: Candidacy) -> dict[str, object]:
     registration = verdict.instance.registration
     fields: dict[str, object] = {
         "service_id": registration.service_id,

@@ -151,9 +151,12 @@ class EventSource:
             self._kept.drop(key)
 
     async def _others(
-        self, speaker: Instance, crowd: Sequence[Instance] | None, policy: Policy | None
+        self,
+        representative: Instance,
+        crowd: Sequence[Instance] | None,
+        policy: Policy | None,
     ) -> Sequence[Instance]:
-        """Return the instances that a pick may take instead of an address's speaker.
+        """Return the instances that a pick may take instead of a representative.
 
         Of those with the same zone, subsets and tags, it takes only the best. If they
         are too many, those that a pick without a tag may take come first.
@@ -174,7 +177,7 @@ class EventSource:
                 _keep_best(tagged, (kind, registration.tags), instance)
         found = *sorted(best.values(), key=_rank), *sorted(tagged.values(), key=_rank)
         others = {instance.registration.service_id: instance for instance in found}
-        others.pop(speaker.registration.service_id, None)
+        others.pop(representative.registration.service_id, None)
         return sorted(list(others.values())[:MAX_OTHERS], key=_rank)
 
     def _event(

@@ -3,7 +3,7 @@
 gRPC asks only for the clusters of its routes. Go's library uses new routes a moment
 before its balancer has their clusters: "unknown cluster selected for RPC". So gRPC
 first gets the routes that it has, with unreachable ones to the new clusters. The new
-routes follow when it has answered for the endpoints of these, or after ``patience_s``.
+routes follow when it has answered for the endpoints of these, or after ``timeout_s``.
 """
 
 from registry.protocols.xds.grpc.conversation import Conversation
@@ -15,9 +15,9 @@ from registry.protocols.xds.routes import clusters_in, with_unreachable
 class Transitions:
     """While routes wait, call ``touch`` after each request, and now and then."""
 
-    def __init__(self, conversation: Conversation[Encoded], patience_s: float) -> None:
+    def __init__(self, conversation: Conversation[Encoded], timeout_s: float) -> None:
         self._subscriptions = conversation.subscriptions
-        self._patience_s = patience_s
+        self._timeout_s = timeout_s
         # By name: when the routes that wait are sent even if the client is not ready.
         self._due_s: dict[str, float] = {}
 
@@ -48,7 +48,7 @@ class Transitions:
         if step is wanted:
             self._due_s.pop(wanted.name, None)
         else:
-            self._due_s.setdefault(wanted.name, now_s + self._patience_s)
+            self._due_s.setdefault(wanted.name, now_s + self._timeout_s)
         return step
 
     def _announce(self, present: Resource, wanted: Resource) -> Resource:

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from registry.leases import batch_delay as patience
+from registry.leases import batch_delay
 from registry.leases.heartbeats import HeartbeatBatcher
 from registry.protocols import ConsulFrontend, EurekaFrontend
 from tests.support.api.harness import running
@@ -45,13 +45,13 @@ WAYS = {
 
 
 @pytest.fixture
-def senders(monkeypatch: pytest.MonkeyPatch) -> list[patience.Sender]:
+def senders(monkeypatch: pytest.MonkeyPatch) -> list[batch_delay.Sender]:
     """Let every proof have a long wait, and collect the senders."""
     seen = []
 
     def wait_s(_self, _service_id, sender, _deadline_s) -> float:
         seen.append(sender)
-        return 2 * patience.SHORT_WAIT_S
+        return 2 * batch_delay.SHORT_WAIT_S
 
     monkeypatch.setattr(HeartbeatBatcher, "wait_s", wait_s)
     return seen
@@ -81,7 +81,7 @@ async def test_proof_is_held_for_its_connection_or_its_origin(way, plain, sender
 async def test_long_wait_is_no_part_of_the_latency(plain, monkeypatch):
     def wait_s(_self, _service_id, sender, _deadline_s) -> float:
         sender.waited_s = -60.0  # No real wait could be told from a slow machine.
-        return patience.AT_ONCE
+        return batch_delay.AT_ONCE
 
     monkeypatch.setattr(HeartbeatBatcher, "wait_s", wait_s)
     async with running(plain=plain) as api:

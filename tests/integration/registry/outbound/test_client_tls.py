@@ -15,7 +15,7 @@ from click.testing import CliRunner
 
 from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
-from bench.launchers.waiting import PATIENCE_S
+from bench.launchers.waiting import MAX_WAIT_S
 from cluster.transport import tls as raft_tls
 from cluster.transport.settings import Tls
 from registry.client import Registry, RegistryError
@@ -80,7 +80,7 @@ def site(
 
 
 def library(site: Site) -> None:
-    with Registry(site.url, timeout_s=PATIENCE_S) as registry, suppress(RegistryError):
+    with Registry(site.url, timeout_s=MAX_WAIT_S) as registry, suppress(RegistryError):
         registry.services()
 
 

@@ -61,7 +61,7 @@ class Lifetime:
         return None
 
 
-class Patience:
+class BatchDelay:
     """How long it may take until the truth shows."""
 
     def __init__(self, evidence: Evidence) -> None:
@@ -95,7 +95,7 @@ def lifetimes(evidence: Evidence, service: str) -> list[Lifetime]:
     for life in sorted(evidence.of(Life), key=lambda life: life.at_s):
         if life.service == service:
             events.setdefault(life.service_id, []).append(life)
-    patience = Patience(evidence)
+    patience = BatchDelay(evidence)
     return [
         _lifetime(service, i, its, events.get(i, []), patience)
         for i, its in sorted(calls.items())
@@ -107,7 +107,7 @@ def _lifetime(
     service_id: str,
     calls: list[Call],
     events: list[Life],
-    patience: Patience,
+    patience: BatchDelay,
 ) -> Lifetime:
     lifetime = Lifetime(service, service_id)
     registered_s = min(
@@ -165,7 +165,7 @@ def _reasons(
     events: list[Life],
     gaps: list[Span],
     leaves_s: list[float],
-    patience: Patience,
+    patience: BatchDelay,
 ) -> list[Span]:
     """Return each reason to leave the list, and until when it may show.
 
@@ -203,7 +203,7 @@ def _living(events: list[Life]) -> list[Span]:
     return spans if rose_s is None else [*spans, (rose_s, math.inf)]
 
 
-def _dead(events: list[Life], patience: Patience) -> list[Span]:
+def _dead(events: list[Life], patience: BatchDelay) -> list[Span]:
     """Return from when on each fall must show, to the rise after it."""
     spans: list[Span] = []
     fell: Life | None = None
@@ -218,7 +218,7 @@ def _dead(events: list[Life], patience: Patience) -> list[Span]:
     return [(begin_s, end_s) for begin_s, end_s in spans if begin_s < end_s]
 
 
-def _gaps(calls: list[Call], patience: Patience) -> list[Span]:
+def _gaps(calls: list[Call], patience: BatchDelay) -> list[Span]:
     """Return when a lease may have run out for want of an acknowledged proof."""
     proofs = [c for c in calls if is_answer(c, "register") or is_answer(c, "heartbeat")]
     gaps = []

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.batcher import Verdict
+from cluster.batcher import AttemptOutcome
 from cluster.identity import Standing
 from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON
@@ -44,11 +44,11 @@ class Asked:
     """One attempt on a node."""
 
     def __init__(self, node: Any) -> None:
-        self.answers: list[tuple[Verdict, BatchResult | None]] = []
+        self.answers: list[tuple[AttemptOutcome, BatchResult | None]] = []
         self.forget = submit(node, b"batch", lambda *said: self.answers.append(said))
 
 
-def verdict(reason: int) -> Verdict:
+def verdict(reason: int) -> AttemptOutcome:
     """Return what the library's ``reason`` comes to."""
     node = Node()
     asked = Asked(node)
@@ -63,23 +63,23 @@ def test_the_result_comes_with_success() -> None:
     answer(result, FAIL_REASON.SUCCESS)
 
     assert payload == b"batch"
-    assert asked.answers == [(Verdict.DONE, result)]
+    assert asked.answers == [(AttemptOutcome.DONE, result)]
 
 
 @pytest.mark.parametrize("reason", NEVER_IN_THE_LOG)
 def test_what_was_certainly_not_appended_is_refused(reason: int) -> None:
-    assert verdict(reason) is Verdict.REFUSED
+    assert verdict(reason) is AttemptOutcome.REFUSED
 
 
 def test_a_full_queue_has_its_own_verdict() -> None:
-    assert verdict(FAIL_REASON.QUEUE_FULL) is Verdict.OVERLOADED
+    assert verdict(FAIL_REASON.QUEUE_FULL) is AttemptOutcome.OVERLOADED
 
 
 @pytest.mark.parametrize(
     "reason", [FAIL_REASON.LEADER_CHANGED, FAIL_REASON.UNKNOWN_OUTCOME, 99]
 )
 def test_anything_else_may_be_in_the_log(reason: int) -> None:
-    assert verdict(reason) is Verdict.UNKNOWN
+    assert verdict(reason) is AttemptOutcome.UNKNOWN
 
 
 def test_a_forgotten_proposal_is_removed_from_the_librarys_tables() -> None:
@@ -97,7 +97,7 @@ async def test_without_a_cluster_a_proposal_is_refused_in_the_next_turn() -> Non
     assert asked.answers == []
     await asyncio.sleep(0)
 
-    assert asked.answers == [(Verdict.REFUSED, None)]
+    assert asked.answers == [(AttemptOutcome.REFUSED, None)]
     assert node.proposed == []
 
 

@@ -236,7 +236,7 @@ def wrong_order_of_history(state: State) -> None:
 
 
 @damage
-def wrong_speaker(state: State) -> None:
+def wrong_representative(state: State) -> None:
     service = state.services[CROWDED[0]]
     oldest = service.crowds[CROWDED].members[*CROWDED, "h"]
     state.slots[CROWDED], service.shown[CROWDED] = oldest

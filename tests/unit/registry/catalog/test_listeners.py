@@ -10,10 +10,10 @@ from registry.catalog.commands import (
     Opinion,
     Outcomes,
     PickReport,
+    ProbeOpinion,
     Register,
     Suspect,
     Suspicion,
-    Verdict,
 )
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
@@ -149,7 +149,7 @@ def test_suspicions_and_opinions_only_reach_the_listeners() -> None:
     a, generation = ServiceId("a"), log.generation("a")
     suspect = Suspect(items=(Suspicion(a, generation),), replica="r1", at_ms=T0_MS)
     assert log.apply(suspect).code is Code.OK
-    verdict = Verdict(a, generation, passed=True, cause="")
+    verdict = ProbeOpinion(a, generation, passed=True, cause="")
     opinion = Opinion(items=(verdict,), replica="r2", suspect=512, at_ms=T0_MS)
     assert log.apply(opinion).code is Code.OK
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from registry.catalog.commands import Opinion, Suspect, Suspicion, Verdict
+from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from registry.errors import NoLeader
 from registry.health.plan import CheckSettings
 from registry.health.thresholds import ASKED_AGAIN_S
@@ -275,7 +275,7 @@ async def test_only_the_first_answer_of_each_member_counts() -> None:
         for replica in ("b", "b", "x", "x"):
             await world.propose(
                 Opinion(
-                    items=(Verdict(ServiceId("id-80"), 1 << 8, True, "200"),),
+                    items=(ProbeOpinion(ServiceId("id-80"), 1 << 8, True, "200"),),
                     replica=replica,
                     suspect=position,
                     at_ms=0,

@@ -2,13 +2,13 @@
 
 import pytest
 
-from registry.leases import batch_delay as patience
+from registry.leases import batch_delay
 from registry.leases.batch_delay import (
     AT_ONCE,
     LONG_WAIT_S,
     SHORT_WAIT_S,
+    BatchDelay,
     Pace,
-    Patience,
     Sender,
 )
 
@@ -17,7 +17,7 @@ class Replica:
     """A replica that other clients keep busy."""
 
     def __init__(self) -> None:
-        self.patience = Patience()
+        self.batch_delay = BatchDelay()
         self.now_s = 0.0
 
     def ask(
@@ -29,16 +29,16 @@ class Replica:
     ) -> float:
         """Send a proof after a pause, and answer it at once. Return its wait."""
         self.now_s += pause_s
-        self.overlap("others", patience.BUSY_PROOFS)
+        self.overlap("others", batch_delay.BUSY_PROOFS)
         sender = Sender(at, connection or Pace())
-        wait_s = self.patience.arrived(sender, of, self.now_s)
+        wait_s = self.batch_delay.arrived(sender, of, self.now_s)
         sender.answered(self.now_s)
         return wait_s
 
     def overlap(self, at: str = "a", count: int = 2) -> None:
         senders = [Sender(at, Pace()) for _ in range(count)]
         for sender in senders:
-            self.patience.arrived(sender, "other", self.now_s)
+            self.batch_delay.arrived(sender, "other", self.now_s)
         for sender in senders:
             sender.answered(self.now_s)
 
@@ -52,7 +52,7 @@ def test_only_a_known_client_waits_after_a_long_pause() -> None:
 @pytest.mark.parametrize("pause_s", [1.0, 2.5, 4.0, 30.0])
 def test_wait_is_less_than_a_tenth_of_the_pause(replicas: int, pause_s: float) -> None:
     replica = Replica()
-    replica.patience.replicas = replicas
+    replica.batch_delay.replicas = replicas
     assert max(replica.ask(pause_s) for _ in range(3)) < pause_s / 10
 
 
@@ -64,7 +64,7 @@ def test_script_never_has_the_long_wait(
     pause_s: float, replicas: int, is_kept: bool, is_shared: bool
 ) -> None:
     replica, waits_s = Replica(), set()
-    replica.patience.replicas = replicas
+    replica.batch_delay.replicas = replicas
     connection = Pace() if is_kept else None
     for gap_s in [30.0, *[(pause_s + 0.03) * replicas] * 4] * 3:
         replica.now_s += gap_s
@@ -94,7 +94,7 @@ def test_connection_is_busy_only_for_a_moment_after_its_row() -> None:
     replica, kept = Replica(), Pace()
     for _ in range(5):
         replica.ask(0.001, kept)
-    assert replica.now_s < kept.busy_until_s <= replica.now_s + patience.QUICK_S
+    assert replica.now_s < kept.busy_until_s <= replica.now_s + batch_delay.QUICK_S
 
 
 def test_kept_connection_of_a_shared_address_is_judged_by_itself() -> None:
@@ -115,7 +115,7 @@ def test_script_with_a_connection_for_each_instance_is_one_client() -> None:
 
 
 def test_script_with_pauses_and_a_connection_for_each_instance_is_one_client() -> None:
-    replica, connections = Replica(), [Pace() for _ in range(patience.SERIES + 1)]
+    replica, connections = Replica(), [Pace() for _ in range(batch_delay.SERIES + 1)]
     for _ in range(20):
         replica.now_s += 30.0
         assert {replica.ask(0.5, each) for each in connections} == {SHORT_WAIT_S}
@@ -133,13 +133,13 @@ def test_a_row_by_chance_leaves_a_busy_address_shared() -> None:
     replica.ask(0.0, kept)
     replica.now_s += 30.0
     replica.overlap(count=5)
-    for _ in range(patience.ROW + 1):
+    for _ in range(batch_delay.ROW + 1):
         replica.ask(0.001)
     assert replica.ask(0.001, kept) == LONG_WAIT_S
 
 
 def test_nothing_waits_on_a_nearly_idle_replica() -> None:
-    quiet, waits_s = Patience(), set()
+    quiet, waits_s = BatchDelay(), set()
     for number in range(50):
         sender = Sender(str(number % 20), Pace())
         waits_s.add(quiet.arrived(sender, "one", number * 0.2))
@@ -150,7 +150,7 @@ def test_nothing_waits_on_a_nearly_idle_replica() -> None:
 def test_oldest_address_is_forgotten() -> None:
     replica = Replica()
     replica.ask(0.0)
-    for number in range(patience.MAX_ADDRESSES):
+    for number in range(batch_delay.MAX_ADDRESSES):
         replica.overlap(str(number), 1)
     assert replica.ask(30.0) == SHORT_WAIT_S
 
@@ -161,7 +161,7 @@ def test_script_that_asks_the_replicas_in_turn_loses_less_than_a_tenth(
     replicas: int, pause_s: float
 ) -> None:
     replica = Replica()
-    replica.patience.replicas = replicas
+    replica.batch_delay.replicas = replicas
     waits_s = [replica.ask(pause_s * replicas, of=str(number)) for number in range(5)]
     assert max(waits_s) < pause_s / 10
 

@@ -11,12 +11,12 @@ from registry.catalog.commands import (
     Deregister,
     Expect,
 )
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import Policy, Route, Subset
 from registry.leases.apply_times import ApplyTimes
-from registry.leases.record_expiry import EACH_S, Lapses
+from registry.leases.record_expiry import EACH_S, RecordExpiry
 from registry.selection.steps import is_in
 from registry.service_states.survey import since_ms
 from tests.support.catalog_driver import CatalogDriver
@@ -210,7 +210,7 @@ def test_an_orderly_deployment_leaves_nothing_that_must_lapse():
         Story().tell("up up:b starting:c pass:c fail leave fail:b leave:b").catalog
     )
 
-    assert not any(map(catalog.oldest_of, Term))
+    assert not any(map(catalog.oldest_of, Retention))
 
 
 def test_expectations_are_bounded():
@@ -226,7 +226,9 @@ async def test_the_leader_ends_a_loss_after_an_hour_with_one_command():
     await world.start()
     await world.a.context.propose(Deregister(service_id="web", crashed="3", at_ms=1))
     times.note(world.catalog.index, world.clock.now_s())
-    duty = asyncio.create_task(Lapses(world.a.context, times, world.clock.now_s).run())
+    duty = asyncio.create_task(
+        RecordExpiry(world.a.context, times, world.clock.now_s).run()
+    )
     before = len(world.consensus.proposed)
 
     async def after(seconds):
@@ -235,9 +237,9 @@ async def test_the_leader_ends_a_loss_after_an_hour_with_one_command():
         await asyncio.sleep(3 * EACH_S)
         return len(world.catalog.setbacks), len(world.consensus.proposed) - before
 
-    assert await after(Term.HOUR - 1) == (1, 1)  # The failure has lapsed.
+    assert await after(Retention.HOUR - 1) == (1, 1)  # The failure has lapsed.
     assert await after(2) == (0, 2)
-    assert await after(Term.WEEK) == (0, 2)
+    assert await after(Retention.WEEK) == (0, 2)
     duty.cancel()
 
 

@@ -15,7 +15,7 @@ from structlog.testing import capture_logs
 from bench.fakes.clock import FakeClock
 from bench.launchers.http import ask
 from bench.launchers.replica import environment
-from bench.launchers.waiting import PATIENCE_S
+from bench.launchers.waiting import MAX_WAIT_S
 from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
 from registry.commands.change.canary.asking import Service
 from registry.commands.change.canary.rollout import Schedule
@@ -48,7 +48,7 @@ class Shop:
                 ask(self.url, f"/deregister/{one['service_id']}", method="DELETE")
 
     def _do(self, work):
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result(PATIENCE_S)
+        return asyncio.run_coroutine_threadsafe(work, self._loop).result(MAX_WAIT_S)
 
     def run(self, line):
         return run(self.url, "canary", *line.split())
@@ -114,7 +114,7 @@ def shop(request):
     with capture_logs():
         thread.start()
         try:
-            yield Shop(*started.result(PATIENCE_S))
+            yield Shop(*started.result(MAX_WAIT_S))
         finally:
             over.set()
             thread.join()
@@ -422,7 +422,7 @@ def test_closed_output_rolls_back_with_exit_code_1(shop):
             env=environment({"SERVICE_REGISTRY_URL": shop.url}),
             stdout=closed,
             stderr=closed,
-            timeout=PATIENCE_S,
+            timeout=MAX_WAIT_S,
             check=False,
         )
     assert (done.returncode, shop.release) == (1, ("rolled_back", 0))

@@ -67,7 +67,7 @@ def test_replica_that_does_not_stop_is_killed(
     cluster = DevCluster(plan(free_base()), directory, command=FAKE_REPLICA)
     with cluster:
         wait_until(lambda: is_ready(cluster.states()), "a ready cluster")
-        cluster.stop(patience_s=0.2)
+        cluster.stop(timeout_s=0.2)
 
     assert {state.exit_code for state in cluster.states()} == {-signal.SIGKILL}
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from registry.client import Unavailable
-from registry.copying.importing.adapter import PATIENCE_S
+from registry.copying.importing.adapter import MAX_WAIT_S
 from registry.copying.importing.consul import TTL_S
 from registry.model import COPY_MARK
 from tests.integration.registry.copying.importing.consul_source import (
@@ -247,7 +247,7 @@ async def test_restarted_source_ends_nothing_for_ten_minutes() -> None:
         assert len(rig.here.consensus.proposed) == before + 2  # Both are renewed.
         assert len(await listed(rig.here, "web")) == 2
 
-        await rig.look(1, after_s=PATIENCE_S)
+        await rig.look(1, after_s=MAX_WAIT_S)
         assert await listed(rig.here, "web") == [f"{A}:80"]
 
 

@@ -15,10 +15,10 @@ from registry.catalog.commands import (
     Renew,
     Undrain,
 )
-from registry.catalog.expiring import Term
+from registry.catalog.expiring import Retention
 from registry.catalog.limits import Limits
 from registry.leases.apply_times import ApplyTimes
-from registry.leases.record_expiry import EACH_S, Lapses
+from registry.leases.record_expiry import EACH_S, RecordExpiry
 from tests.support.simulation.virtual import virtually
 from tests.support.stories import CRASHING, Story
 from tests.unit.registry.callers.world import World
@@ -34,7 +34,7 @@ class TimedStory(Story):
     def _minutes(self, count):
         self._times.append((self.now_ms, self.position + 1))
         self.now_ms += int(count) * 60_000
-        for term in filter(None, Term):
+        for term in filter(None, Retention):
             old = [p for at_ms, p in self._times if at_ms <= self.now_ms - term * 1_000]
             self.apply(Lapse(term_seconds=term, before=max(old, default=0), at_ms=1))
 
@@ -180,7 +180,7 @@ async def log_of_healthy_services(schema):
     world, times = World(), ApplyTimes()
     world.machine.agreed(schema)
     context, keys = world.a.context, (("web", "10.0.0.1", 80),)
-    duty = asyncio.create_task(Lapses(context, times, world.clock.now_s).run())
+    duty = asyncio.create_task(RecordExpiry(context, times, world.clock.now_s).run())
     new = Register(
         "web", "10.0.0.2", 80, service_id="new", at_ms=1, ttl_seconds=0.0,
         metadata={"registry-expect": "1", "owner": "shop team"},
@@ -198,7 +198,7 @@ async def log_of_healthy_services(schema):
         await context.propose(command)
         times.note(world.catalog.index, world.clock.now_s())
         await world.run(10, lambda: world.b.ask("shop"))
-    world.clock.advance(2 * Term.WEEK)
+    world.clock.advance(2 * Retention.WEEK)
     await asyncio.sleep(3 * EACH_S)
     duty.cancel()
     return world.consensus.proposed

@@ -15,7 +15,7 @@ from registry.client.asking.asker import now_s
 from registry.client.asking.transport import ReplicaResponse
 from registry.copying.importing import earlier, mirror
 from registry.copying.importing.adapter import (
-    PATIENCE_S,
+    MAX_WAIT_S,
     ImportEvent,
     InstanceList,
     Registrant,
@@ -137,7 +137,7 @@ async def test_services_are_kept_for_ten_minutes_without_the_other() -> None:
         for at, after in zip(transport.beats, transport.beats[1:], strict=False)
     ]
     assert max(gaps) < TTL_S / 2
-    assert PATIENCE_S - TTL_S < transport.beats[-1] - transport.beats[0] <= PATIENCE_S
+    assert MAX_WAIT_S - TTL_S < transport.beats[-1] - transport.beats[0] <= MAX_WAIT_S
     assert len(warnings) == 1
 
 
@@ -191,7 +191,7 @@ async def test_refused_renewals_neither_end_the_run_nor_hold_up_new_services() -
     transport.earlier.register("web", "h", 1)
     transport.heartbeat_error = 403
     task = await following(moving(transport, [], warnings))
-    await asyncio.sleep(PATIENCE_S + 10)
+    await asyncio.sleep(MAX_WAIT_S + 10)
     late = transport.earlier.register("web", "h", 2)
     await asyncio.sleep(5.0)
 

@@ -31,7 +31,7 @@ async def test_an_election_is_no_error_but_a_longer_silence_is():
         await west.add("shop")
         link = await sites.link(east, "west", west).round()
         west.consensus.silent_leader(2.0)
-        link.clock.advance(source.PATIENCE_S - 1)
+        link.clock.advance(source.MAX_WAIT_S - 1)
         await link.round()
         assert (await shown(east))["state"] == "current"
 
@@ -41,7 +41,7 @@ async def test_an_election_is_no_error_but_a_longer_silence_is():
 
         found = await shown(east)
         assert (found["state"], found["copies"]) == ("stale", 1)
-        assert found["age_seconds"] >= source.PATIENCE_S
+        assert found["age_seconds"] >= source.MAX_WAIT_S
         assert "behind its leader" in found["source_error"]
 
 
