@@ -16,9 +16,10 @@ from registry.catalog.indexes import host_value
 from registry.catalog.instances.machines import site_of
 from registry.catalog.views import is_listed
 from registry.diagnosis.failures import has_failed, lost_registrations
-from registry.machines.records import Machine, Sees, machine_named, nodes_at
+from registry.machines.records import Machine, machine_named, nodes_at
 from registry.model import Registration, Status
 from registry.names.addresses import is_loopback
+from registry.names.hidden_names import Sees
 from registry.replication.context import ReplicaContext
 
 # A machine's `usage` names at most so many services, and so many zones.

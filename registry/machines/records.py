@@ -4,7 +4,7 @@
 """
 
 import shlex
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 
 import msgspec
@@ -23,6 +23,7 @@ from registry.model import (
     Status,
 )
 from registry.names.addresses import canonical_host, is_loopback
+from registry.names.hidden_names import Sees
 
 # How many machines a request reaches by one address.
 MAX_AT_AN_ADDRESS = 100
@@ -32,9 +33,6 @@ MAINTENANCE = "/maintenance"
 # An annotation of a record that reaches fewer services than its writer may register:
 # the writer's services, with spaces between them. The key is stored in the log.
 WRITER = "machine.writer"
-
-# Tells if a reader may know of a service, or of all that a pattern covers.
-Sees = Callable[[str], bool]
 
 
 class Record(msgspec.Struct, frozen=True):

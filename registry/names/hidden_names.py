@@ -1,15 +1,17 @@
 """Keeps the names of services and tokens out of the answers that other tokens read."""
 
+from collections.abc import Callable
+
 import msgspec
 
 from registry.catalog.causes import cause_kinds, cause_texts
 from registry.catalog.causes.cause_texts import by_author
-from registry.machines.records import Sees
-from registry.model import (
-    Transition,
-)
+from registry.model import Transition
 
 HIDDEN_TOKEN = "another client"
+
+# Tells if a reader may know of a service, or of all that a pattern covers.
+Sees = Callable[[str], bool]
 
 
 def sees_all(_name: str) -> bool:

@@ -9,8 +9,7 @@ from msgspec import Struct
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.limits import MAX_EXPECTED
 from registry.catalog.outages.declarations import EXPECT, Expectation, wrong_expectation
-from registry.machines.records import Sees
-from registry.names.hidden_names import cause_for
+from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.service_states import wording

@@ -28,8 +28,7 @@ from registry.catalog.outages.callers import (
 )
 from registry.catalog.outages.outages import Outage, Reason, ServiceState
 from registry.diagnosis.advice import ADVICE, Finding, finding
-from registry.machines.records import Sees
-from registry.names.hidden_names import cause_for
+from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.service_states.survey import Together, down_of, together

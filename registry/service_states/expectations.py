@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from registry.machines.records import Sees
+from registry.names.hidden_names import Sees
 from registry.replication.context import ReplicaContext
 
 

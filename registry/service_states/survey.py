@@ -9,8 +9,8 @@ from heapq import merge
 from msgspec import Struct
 
 from registry.catalog.views import Catalog
-from registry.machines.records import Sees
 from registry.names.addresses import split_host_port
+from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.service_states.verdict import (

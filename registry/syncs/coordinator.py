@@ -33,7 +33,6 @@ from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE, Finding, finding
-from registry.diagnosis.why.findings import time_of
 from registry.discovery.reads import CONSISTENT, Discovery
 from registry.errors import (
     NotPermitted,
@@ -51,6 +50,7 @@ from registry.names.remote_names import (
     plain_name,
 )
 from registry.replication.context import ReplicaContext
+from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 
 # Another source with the same name waits longer than any restart of the holder takes.

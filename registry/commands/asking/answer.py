@@ -2,12 +2,18 @@
 
 import json
 from dataclasses import dataclass
+from typing import TypeVar
+
+import msgspec
 
 from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.client.credentials import FILE_SETTING
 from registry.commands.failures import Unavailable
 from registry.commands.printing.output import plain
 from registry.errors import TokenRequired, UnknownToken
+from registry.wire.reading import read
+
+T = TypeVar("T")
 
 # The codes of refusals that another token would avoid.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
@@ -40,6 +46,13 @@ class JsonAnswer:
         except ValueError:
             body = content[:200].decode("utf-8", "replace")
         return cls(status, body, repeated, age_ms)
+
+    def read(self, kind: type[T]) -> T:
+        """Return the body as its wire type. Raises Unavailable if it is no such one."""
+        try:
+            return read(self.body, kind)
+        except msgspec.ValidationError:
+            raise Unavailable(NOT_A_REGISTRY) from None
 
     def field(self, name: str) -> object:
         """Look up a field; None if it is missing, or the answer is not an object."""

@@ -32,7 +32,7 @@ from registry.diagnosis.why.why_match import (
 from registry.errors import NotPermitted
 from registry.fields import ANY_NAME
 from registry.health.plan import CheckSettings, Plan, plans_of
-from registry.machines.records import Machine, Sees, machine_named
+from registry.machines.records import Machine, machine_named
 from registry.model import (
     MARK,
     Copy,
@@ -44,7 +44,7 @@ from registry.model import (
     Transition,
 )
 from registry.names.addresses import canonical_host, host_port, split_host_port
-from registry.names.hidden_names import line_for, sees_all
+from registry.names.hidden_names import Sees, line_for, sees_all
 from registry.names.remote_names import datacenter_of, is_remote, link_name, plain_name
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import held_back

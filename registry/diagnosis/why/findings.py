@@ -2,7 +2,6 @@
 
 import shlex
 from collections.abc import Iterator, Mapping
-from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 import msgspec
@@ -51,6 +50,7 @@ from registry.names.addresses import host_port, is_loopback
 from registry.names.remote_names import datacenter_of, is_remote, plain_name
 from registry.ports import ClusterView, ProbeTarget
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
+from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 from registry.wording.redaction import redact_url
 
@@ -492,11 +492,6 @@ def _expected(target: ProbeTarget | None) -> str:
     if target is not None and target.kind == "grpc":
         return "SERVING (grpc.health.v1)"
     return str((target and target.expected_status) or "with success (2xx)")
-
-
-def time_of(at_ms: int) -> str:
-    """Return a wall time as findings show it."""
-    return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def is_well(instance: Instance) -> bool:

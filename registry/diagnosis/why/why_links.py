@@ -15,11 +15,10 @@ from registry.catalog.instances.machines import matches
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import Finding, finding
 from registry.diagnosis.barred_names import stand_in_findings
-from registry.diagnosis.why.findings import time_of
 from registry.diagnosis.why.why_match import place_of
-from registry.machines.records import Sees
 from registry.model import Registration
 from registry.names.addresses import canonical_host, host_port
+from registry.names.hidden_names import Sees
 from registry.names.remote_names import (
     datacenter_of,
     link_name,
@@ -27,6 +26,7 @@ from registry.names.remote_names import (
     remote_name,
 )
 from registry.syncs.coordinator import SyncState, age_s, state_of
+from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 
 # How many links, remote twins, services and patterns one answer names.

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
 from registry.catalog.views import Catalog
-from registry.machines.records import Machine, Sees, machines_known_as
+from registry.machines.records import Machine, machines_known_as
 from registry.model import (
     MARK,
     Instance,
@@ -15,6 +15,7 @@ from registry.model import (
     ServiceId,
 )
 from registry.names.addresses import canonical_host, split_host_port
+from registry.names.hidden_names import Sees
 from registry.names.nearest import nearest_names
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext

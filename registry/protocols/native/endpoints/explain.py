@@ -26,9 +26,8 @@ from registry.http.answers import json_response, read_headers
 from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
 from registry.http.warnings import warn
-from registry.machines.records import Sees
 from registry.model import Drain, Instance, Transition
-from registry.names.hidden_names import cause_for, line_for
+from registry.names.hidden_names import Sees, cause_for, line_for
 from registry.names.remote_names import is_remote
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters

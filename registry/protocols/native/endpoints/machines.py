@@ -24,7 +24,6 @@ from registry.machines.records import (
     MAX_AT_AN_ADDRESS,
     Machine,
     Record,
-    Sees,
     as_one,
     is_maintenance,
     machines_known_as,
@@ -32,6 +31,7 @@ from registry.machines.records import (
 from registry.machines.writer import MachineWriter
 from registry.model import Registration
 from registry.names.addresses import split_host_port
+from registry.names.hidden_names import Sees
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import explained, options, orders, parameters
 from registry.protocols.writes import Rights

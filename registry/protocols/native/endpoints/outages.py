@@ -17,7 +17,7 @@ from registry.errors import NotDown, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant, may
-from registry.machines.records import Sees
+from registry.names.hidden_names import Sees
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters

@@ -28,12 +28,6 @@ from registry.protocols.native.messages.parameters import (
     Option,
 )
 from registry.protocols.native.openapi import problems
-from registry.protocols.native.openapi.answers import (
-    TEMPLATE,
-    Problem,
-    Service,
-    reference,
-)
 from registry.protocols.native.openapi.operations import (
     OPERATIONS,
     POLICY,
@@ -43,6 +37,9 @@ from registry.protocols.native.openapi.operations import (
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.native.rules import BACKUP, METRICS, RULES
 from registry.routing.policies import rules as policy_rules
+from registry.wire.instances import Service
+from registry.wire.problems import Problem
+from registry.wire.references import TEMPLATE, reference
 
 Schema = dict[str, Any]
 

@@ -66,7 +66,7 @@ from registry.protocols.native.messages import (
     route_options,
     syncs,
 )
-from registry.protocols.native.openapi import answers, problems
+from registry.protocols.native.openapi import problems
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
@@ -76,6 +76,52 @@ from registry.service_states import dependencies
 from registry.service_states.answers import HealthList, ServiceHealth
 from registry.service_states.expectations import Expectation, Expectations
 from registry.traffic.last_hour import TrafficHistory
+from registry.wire.cluster import (
+    Access,
+    Activity,
+    Cluster,
+    Health,
+    Ready,
+    Roster,
+    RosterAfterAdding,
+    SnapshotAccess,
+    SnapshotSaved,
+    Upgrade,
+)
+from registry.wire.explanations import (
+    Changes,
+    Gone,
+    History,
+    Living,
+    Machines,
+    MachineWithInstances,
+    MachineWritten,
+    Refusals,
+    Registrations,
+    Why,
+)
+from registry.wire.instances import (
+    HostWritten,
+    Routing,
+    Service,
+    Services,
+    Targets,
+    Written,
+)
+from registry.wire.keys import Keys, Sessions
+from registry.wire.outages import Dismissed
+from registry.wire.routing import Breaker, Breakers, Picked, Picks, TrialPermit
+from registry.wire.syncs import (
+    Copies,
+    CopyRemarks,
+    Export,
+    NamesReserved,
+    ReservedName,
+    ReservedNames,
+    SyncRemoved,
+    Syncs,
+    SyncTerm,
+)
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -132,14 +178,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Registering": {
         "POST /register": Operation(
             "Register an instance, or renew it",
-            answers.Written,
+            Written,
             problems.REGISTER,
             body=registration.SCHEMA,
             example={"name": "my-service", "host": "10.0.0.9", "port": 8500},
         ),
         "POST /heartbeat/{service_id}": Operation(
             "Renew the lease. After `unknown_service_id`, register again",
-            answers.Written,
+            Written,
             (*_UNKNOWN_ID, *problems.BODY),
             body=heartbeat.SCHEMA,
             is_body_needed=False,
@@ -147,7 +193,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "DELETE /deregister/{service_id}": Operation(
             "Remove a registration",
-            answers.Written,
+            Written,
             (*_UNKNOWN_ID, InvalidField),
             (options.CRASHED,),
         ),
@@ -155,14 +201,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Finding": {
         "GET /services": Operation(
             "All services by name. With `index`, it waits for a change",
-            answers.Services,
+            Services,
             problems.WATCH,
             (options.DATACENTERS, *options.PAGE, *_READ, *options.BLOCKING),
             headers=_LINK_AGE,
         ),
         "GET /services/{service_name}": Operation(
             "The healthy instances of a service. With `index`, it waits for a change",
-            answers.Service,
+            Service,
             problems.WATCH,
             (
                 *options.FILTERS,
@@ -188,7 +234,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /sd/prometheus": Operation(
             "All instances as targets for Prometheus, of every status by default",
-            list[answers.Targets],
+            list[Targets],
             problems.READ,
             (options.WATCHED, options.DATACENTERS, *options.FILTERS, *_NEVER_STALE),
             headers=_LINK_AGE,
@@ -197,14 +243,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Picking": {
         "GET /route/{service_name}": Operation(
             "Pick an instance for a call",
-            answers.Picked,
+            Picked,
             _PICK,
             (*route_options.OPTIONS, *_READ),
             headers=_LINK,
         ),
         "POST /route": Operation(
             "Several picks. Each succeeds or fails by itself",
-            answers.Picks,
+            Picks,
             (*problems.READ, *problems.BODY),
             _READ,
             route_options.SCHEMA,
@@ -213,7 +259,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "POST /route/{service_name}/trial": Operation(
             "Get the permit for a trial call to a half-open instance",
-            answers.TrialPermit,
+            TrialPermit,
             problems.READ,
             (route_options.ON_TRIAL,),
         ),
@@ -237,7 +283,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /services/{service_name}/routing": Operation(
             "The policy and all instances, for a client that picks by itself",
-            answers.Routing,
+            Routing,
             problems.READ,
             _READ,
             headers=_LINK,
@@ -319,13 +365,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /breakers": Operation(
             "Circuit breakers that are not closed, with their causes",
-            answers.Breakers,
+            Breakers,
             problems.READ,
             (*options.BREAKERS, *_READ),
         ),
         "POST /breakers/{service_name}/{instance}/{action}": Operation(
             "Force a breaker open or closed, or reset it",
-            answers.Breaker,
+            Breaker,
             (
                 *problems.WRITE,
                 *problems.BODY,
@@ -343,18 +389,18 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Draining": {
         "POST /instances/{service_id}/drain": Operation(
             "Take an instance out of the list, even if it registers again",
-            answers.Written,
+            Written,
             _DRAIN,
             body=orders.DRAIN_SCHEMA,
             is_body_needed=False,
             example={"reason": "new disk", "seconds": 3600},
         ),
         "POST /instances/{service_id}/undrain": Operation(
-            "End the drain of an instance", answers.Written, (*_UNKNOWN_ID, NotDrained)
+            "End the drain of an instance", Written, (*_UNKNOWN_ID, NotDrained)
         ),
         "POST /hosts/{host}/drain": Operation(
             "Drain all present instances on a host",
-            answers.HostWritten,
+            HostWritten,
             _DRAIN,
             body=orders.DRAIN_SCHEMA,
             is_body_needed=False,
@@ -362,7 +408,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "POST /hosts/{host}/undrain": Operation(
             "End the drains on a host",
-            answers.HostWritten,
+            HostWritten,
             (*problems.WRITE, InvalidField),
         ),
     },
@@ -413,7 +459,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Keys": {
         "GET /keys": Operation(
             "The names and sizes of keys, by folder. Consul's API has their values",
-            answers.Keys,
+            Keys,
             problems.READ,
             (
                 options.KEY_PREFIX,
@@ -425,7 +471,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /sessions": Operation(
             "The sessions, oldest first, with the keys that they hold",
-            answers.Sessions,
+            Sessions,
             problems.READ,
             (options.ENDLESS, options.AFTER_SESSION, options.LIMIT, *_READ),
         ),
@@ -433,19 +479,19 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Machines": {
         "GET /machines": Operation(
             "The machines that have a record, or all machines, by name",
-            answers.Machines,
+            Machines,
             problems.READ,
             (options.HOSTS, options.TROUBLED, *options.PAGE, *_READ),
         ),
         "GET /machines/{machine}": Operation(
             "One machine, with its checks and its instances",
-            answers.MachineWithInstances,
+            MachineWithInstances,
             (*problems.READ, UnknownMachine),
             _READ,
         ),
         "PUT /machines/{machine}/maintenance": Operation(
             "Unlist your services on a machine, including later instances",
-            answers.MachineWritten,
+            MachineWritten,
             (*problems.WRITE, *problems.BODY, TooManyRegistrations, TooManyBytes),
             body=orders.MAINTENANCE_SCHEMA,
             is_body_needed=False,
@@ -453,12 +499,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "DELETE /machines/{machine}/maintenance": Operation(
             "End the maintenance of a machine",
-            answers.MachineWritten,
+            MachineWritten,
             (*problems.WRITE, InvalidField),
         ),
         "DELETE /machines/{machine}": Operation(
             "Remove a machine with its checks and its maintenance. Its instances stay",
-            answers.MachineWritten,
+            MachineWritten,
             (*problems.WRITE, InvalidField, UnknownMachine),
         ),
     },
@@ -501,7 +547,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "POST /services/{service_name}/dismiss": Operation(
             "Accept that a service is down, has lost instances, or has no leader",
-            answers.Dismissed,
+            Dismissed,
             (*problems.WRITE, InvalidField, NotDown),
         ),
         "GET /services/{service_name}/callers": Operation(
@@ -523,19 +569,19 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Syncs": {
         "GET /export": Operation(
             "The local instances and their changes, for the link of another datacenter",
-            answers.Export,
+            Export,
             (*problems.READ, NoLeader, TooManyWatchers),
             export.OPTIONS,
         ),
         "GET /syncs": Operation(
             "All syncs with their states and problems",
-            answers.Syncs,
+            Syncs,
             problems.READ,
             (*options.PAGE, *_READ),
         ),
         "PUT /syncs/{sync}": Operation(
             "The heartbeat that takes or keeps a sync. Send it every 5 seconds",
-            answers.SyncTerm,
+            SyncTerm,
             (
                 *problems.WRITE,
                 *problems.BODY,
@@ -549,26 +595,26 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "DELETE /syncs/{sync}": Operation(
             "Remove a sync that has stopped, with all its copies",
-            answers.SyncRemoved,
+            SyncRemoved,
             (*problems.WRITE, InvalidField, UnknownSync, SyncHeld, TooManySyncs),
             (options.FORCE,),
         ),
         "GET /syncs/{sync}/copies": Operation(
             "The copies of a sync",
-            answers.Copies,
+            Copies,
             problems.READ,
             (*options.PAGE, *_READ),
         ),
         "POST /syncs/{sync}/copies": Operation(
             "Write and remove copies, as the holder of the sync",
-            answers.CopyRemarks,
+            CopyRemarks,
             (*problems.WRITE, *problems.BODY, SyncHeld),
             body=syncs.CHANGES_SCHEMA,
             example={"term": 1280, "step": 1, "remove": ["db-1"]},
         ),
         "POST /syncs/{sync}/preview": Operation(
             "Check copies without writing them",
-            answers.CopyRemarks,
+            CopyRemarks,
             (
                 *problems.READ,
                 *problems.BODY,
@@ -581,13 +627,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /syncs/{sync}/names": Operation(
             "The names that a sync has reserved, each for one namespace",
-            answers.ReservedNames,
+            ReservedNames,
             problems.READ,
             (*options.PAGE, *_READ),
         ),
         "POST /syncs/{sync}/names": Operation(
             "Reserve names that are free, as the holder of the sync",
-            answers.NamesReserved,
+            NamesReserved,
             (*problems.WRITE, *problems.BODY, SyncHeld),
             body=syncs.NAMES_SCHEMA,
             example={
@@ -598,7 +644,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "DELETE /syncs/{sync}/names/{service_name}": Operation(
             "Release a reserved name, or give it to another namespace",
-            answers.ReservedName,
+            ReservedName,
             (*problems.WRITE, InvalidField, UnknownService),
             (options.NEW_OWNER,),
         ),
@@ -606,41 +652,41 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Explaining": {
         "GET /why": Operation(
             "Why a service or an instance is in its present state, and what to try",
-            answers.Why,
+            Why,
             problems.READ,
             (options.QUESTION, options.EXACT, *_READ),
         ),
         "GET /instances/{service_id}": Operation(
             "One registration, even for about a day after it has ended",
-            (answers.Living, answers.Gone),
+            (Living, Gone),
             (*problems.READ, UnknownServiceId, AmbiguousId),
             _READ,
             headers=_LINK,
         ),
         "GET /services/{service_name}/registrations": Operation(
             "Every registration of a service, even where several share an address",
-            answers.Registrations,
+            Registrations,
             problems.READ,
             (*options.REGISTRATIONS, *_READ),
             headers=_LINK,
         ),
         "GET /services/{service_name}/history": Operation(
             "The last changes of a service's instances, with their causes",
-            answers.History,
+            History,
             problems.READ,
             _READ,
             headers=_LINK,
         ),
         "GET /history": Operation(
             "The last changes of all services, with their causes",
-            answers.Changes,
+            Changes,
             problems.READ,
             (options.WATCHED, options.DATACENTERS, options.LIMIT, *_READ),
             headers=_LINK_AGE,
         ),
         "GET /refusals": Operation(
             "Writes that this replica refused, with the errors",
-            answers.Refusals,
+            Refusals,
             (InvalidField,),
             (options.REFUSED_NAME, options.REFUSED_LIMIT),
         ),
@@ -648,40 +694,38 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
     "Running": {
         "GET /health": Operation(
             "Liveness. It fails only for faults that a restart can repair",
-            answers.Health,
-            others={503: answers.Health},
+            Health,
+            others={503: Health},
         ),
         "GET /ready": Operation(
             "Readiness: whether this replica can take requests",
-            answers.Ready,
+            Ready,
             (InvalidField, Stopping, DiskFailed, NotCaughtUp, NoLeader),
             (options.LEADER,),
         ),
-        "GET /cluster": Operation(
-            "The leader, and the state of each replica", answers.Cluster
-        ),
+        "GET /cluster": Operation("The leader, and the state of each replica", Cluster),
         "GET /activity": Operation(
             "Requests, errors and latencies of this replica in the last 15 minutes",
-            answers.Activity,
+            Activity,
         ),
-        "GET /access": Operation("What you may do with your token", answers.Access),
+        "GET /access": Operation("What you may do with your token", Access),
         "PUT /cluster/members/{node_id}": Operation(
             "Add a replica. It votes as soon as it has caught up",
-            answers.RosterAfterAdding,
+            RosterAfterAdding,
             _MEMBERS,
         ),
         "DELETE /cluster/members/{node_id}": Operation(
-            "Remove a replica", answers.Roster, (*_MEMBERS, UnknownMember)
+            "Remove a replica", Roster, (*_MEMBERS, UnknownMember)
         ),
-        "GET /upgrade": Operation("The state of a rolling upgrade", answers.Upgrade),
+        "GET /upgrade": Operation("The state of a rolling upgrade", Upgrade),
         "POST /upgrade/finalize": Operation(
             "Finalize a rolling upgrade. It cannot be rolled back afterwards",
-            answers.Upgrade,
+            Upgrade,
             problems.WRITE,
         ),
         "GET /access/snapshot": Operation(
             "Which clients get snapshots, and which secrets of checks these expose",
-            answers.SnapshotAccess,
+            SnapshotAccess,
         ),
         "GET /snapshot": Operation(
             "The whole catalog as a file. `registry snapshot save` also verifies it",
@@ -691,7 +735,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "POST /snapshot/saved": Operation(
             "Confirm that a snapshot is stored and verified, for the metrics",
-            answers.SnapshotSaved,
+            SnapshotSaved,
         ),
         "GET /metrics": Operation("Metrics for Prometheus", "text/plain"),
         "GET /openapi.json": Operation("This document", "application/json"),

@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from registry.protocols.native.openapi.answers import named
+from registry.wire.references import named
 
 Schema = Mapping[str, Any]
 

@@ -22,8 +22,7 @@ from collections.abc import AsyncIterator, Sequence
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Change, Watch, is_policy
 from registry.errors import IndexUnknownHistory
-from registry.machines.records import Sees
-from registry.names.hidden_names import sees_all
+from registry.names.hidden_names import Sees, sees_all
 from registry.names.remote_names import is_among
 from registry.protocols.native.stream.broadcast import Broadcast
 from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream

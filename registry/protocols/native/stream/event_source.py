@@ -17,9 +17,8 @@ from registry.catalog.records import key_of
 from registry.catalog.views import is_listed
 from registry.discovery.reads import EVERY, Discovery
 from registry.discovery.watch import Change, is_policy
-from registry.machines.records import Sees
 from registry.model import Instance, Status
-from registry.names.hidden_names import cause_for, sees_all
+from registry.names.hidden_names import Sees, cause_for, sees_all
 from registry.protocols.native.stream.event_text import (
     data_of,
     gone_event,

@@ -13,7 +13,7 @@ from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.machines.records import MAX_AT_AN_ADDRESS, record_request
-from registry.protocols.native.openapi import answers
+from registry.wire.explanations import Machines, MachineWithInstances, Why
 from tests.support.api.crowds import DB, describe, fail, read, run, separate, serving
 from tests.support.api.harness import Harness
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
@@ -67,12 +67,12 @@ async def test_a_failing_check_is_shown_with_its_body_until_the_removal() -> Non
         listed = await run(harness, "machine", "list", "--output", "json")
         shown = (await run(harness, "machine", "show", "10.0.0.5")).stdout
         why = (await run(harness, "why", "pg")).stdout
-        msgspec.convert(await read(harness, "/why?q=pg"), answers.Why)
+        msgspec.convert(await read(harness, "/why?q=pg"), Why)
         removed = await run(harness, "machine", "remove", "db-1")
         again = await run(harness, "machine", "remove", "db-1")
 
         assert status_of(harness, "pg-1") == "healthy"
-    machine = msgspec.json.decode(raw.body, type=answers.MachineWithInstances)
+    machine = msgspec.json.decode(raw.body, type=MachineWithInstances)
     assert (machine.addresses, machine.metadata) == (["10.0.0.5"], {"rack": "7"})
     assert (machine.services, machine.taken_off) == (["*"], 1)
     assert machine.checks[0].body == "disk \x1b[31mfull"
@@ -367,7 +367,7 @@ async def test_the_list_has_hosts_on_request_and_each_machine_once() -> None:
         while after is not None:
             path = f"/machines?hosts=true&limit=2&after={after}"
             page = await read(harness, path, by("ops"))
-            msgspec.convert(page, answers.Machines)
+            msgspec.convert(page, Machines)
             paged |= {one["name"]: one["usage"] for one in page["machines"]}
             after = page.get("next")
         lists = [

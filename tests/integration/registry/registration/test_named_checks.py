@@ -13,7 +13,9 @@ from registry.model import (
     CheckState,
     NamedCheck,
 )
-from registry.protocols.native.openapi import answers
+from registry.wire.explanations import Living, Why
+from registry.wire.instances import NamedCheck as ShownCheck
+from registry.wire.instances import Service
 from tests.support.api.harness import Harness, running
 from tests.support.api.named_checks import ALIVE, ID, _soon, register, report
 
@@ -53,11 +55,11 @@ async def test_answers_show_the_results_and_nothing_of_the_request() -> None:
 
     decode = msgspec.json.decode
     shown = [
-        decode(bodies[0], type=answers.Service).instances[0].checks,
-        decode(bodies[1], type=answers.Service).instances[0].checks,
-        decode(bodies[2], type=answers.Living).checks,
-        decode(bodies[3], type=answers.Why).instances[0].checks,
-        msgspec.convert(decode(event)["checks"], list[answers.NamedCheck]),
+        decode(bodies[0], type=Service).instances[0].checks,
+        decode(bodies[1], type=Service).instances[0].checks,
+        decode(bodies[2], type=Living).checks,
+        decode(bodies[3], type=Why).instances[0].checks,
+        msgspec.convert(decode(event)["checks"], list[ShownCheck]),
     ]
     for checks in shown:
         assert checks is not msgspec.UNSET

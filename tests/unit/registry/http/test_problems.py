@@ -9,7 +9,7 @@ from aiohttp import web
 from registry import errors
 from registry.errors import InvalidField, LockHeld, RegistryError
 from registry.http.problems import from_http, problem_document, problem_response
-from registry.protocols.native.openapi.answers import Problem
+from registry.wire.problems import Problem
 
 
 def _leaves(kind: type[RegistryError]) -> Iterator[type[RegistryError]]:

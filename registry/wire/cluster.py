@@ -1,0 +1,197 @@
+"""The answers about replicas, members, upgrades and access."""
+
+from typing import Literal
+
+from msgspec import UNSET, Struct, UnsetType
+
+from registry.diagnosis.cluster_findings import ClusterFinding
+from registry.keys.usage import KeyUsage
+from registry.locks.usage import LockUsage
+from registry.ports import PartlyReachable
+from registry.wire.times import Time
+
+
+class SnapshotSaved(Struct):
+    """The backup is recorded in this replica's metrics."""
+
+    status: Literal["saved"]
+
+
+class Health(Struct, kw_only=True):
+    """The state of the replica, and the numbers of instances.
+
+    Null means not known yet.
+    """
+
+    status: Literal["healthy", "starting", "stopping", "unhealthy"]
+    registered_services: int | None
+    healthy_services: int | None
+    degraded: list[str] | UnsetType = UNSET
+
+
+class Ready(Struct):
+    """The replica can take requests."""
+
+    status: Literal["ready"]
+    degraded: list[str] | UnsetType = UNSET
+
+
+class Member(Struct):
+    """A member, as the replica that answers sees it.
+
+    `trouble` says why it cannot be reached, or why a new connection would fail.
+    `secured_by` is what authenticates the connection, and `ip_address` is where the
+    connection leads. `greeted` says whether the member has contacted this replica since
+    its start. `sync_p99_ms` is the 99th percentile of its fsyncs in the last 5 minutes.
+    `same_tokens` says whether another member has this replica's tokens and rights. It,
+    `version`, `sync_p99_ms` and `degraded` are empty or null while the member is
+    silent, or if it is too old to send them.
+    """
+
+    node_id: str
+    http: str
+    connected: bool
+    index: int | None
+    lag: int | None
+    contact_age_ms: int | None
+    trouble: str
+    votes: bool
+    raft: str
+    schema: int | None
+    greeted: bool
+    secured_by: Literal["certificate", "key", ""]
+    ip_address: str
+    version: str
+    sync_p99_ms: float | None
+    degraded: list[str] | None
+    same_tokens: bool | None
+
+
+class Cluster(Struct):
+    """The cluster, as the replica that answers sees it.
+
+    `reasons` explains the codes in `degraded` that concern keys, tokens and
+    certificates. `open` is true if other machines need neither a token nor a
+    certificate. `raft_security` is what this replica accepts from its peers.
+    `client_address` is where the request came from. Only the leader fills
+    `partly_reachable`.
+
+    `key_store` and `locks` are null until the replica has caught up. A token that may
+    not discover every service gets no `reasons`, `ip_address` or `locks`, and gets
+    `key_store` only if it may read a key.
+    """
+
+    node_id: str
+    role: Literal["leader", "follower"]
+    term: int
+    leader: str | None
+    index: int
+    cluster_id: str
+    epoch: int
+    caught_up: bool
+    contact_age_ms: int | None
+    degraded: list[str]
+    waiting_for: str
+    written_schema: int
+    members: list[Member]
+    version: str
+    schema: int
+    open: bool
+    time_ms: int
+    disk_free_bytes: int | None
+    sync_p99_ms: float | None
+    partly_reachable: list[PartlyReachable]
+    client_address: str
+    raft_security: list[Literal["certificate", "key"]]
+    disk_free_inodes: int | None
+    reasons: dict[str, str]
+    findings: list[ClusterFinding]
+    consul_agent_per_machine: bool
+    tokens: bool
+    key_store: KeyUsage | None
+    locks: LockUsage | None
+    datacenter: str
+
+
+class Activity(Struct):
+    """Samples of the last minutes, oldest first. ``at`` is the end of the newest.
+
+    Requests are per second: all, those with a 4xx, and those with a 5xx. Null means
+    that the replica was paused. The percentiles leave out streams and blocking queries,
+    and are also null if there was no request.
+    """
+
+    node_id: str
+    every_seconds: int
+    at: Time
+    requests: list[float | None]
+    refused: list[float | None]
+    errors: list[float | None]
+    p50_ms: list[float | None]
+    p99_ms: list[float | None]
+
+
+class Access(Struct):
+    """The rights of the client. With `admin`, it may do everything.
+
+    Each list has names, or prefixes that end in `*`. `lock` names locks, `link` names
+    datacenters, `read_keys` and `write_keys` name keys, and the others name services.
+    `page_writes` says why the console may not write at this address, or is empty.
+    """
+
+    tokens: bool
+    client: str
+    admin: bool
+    register: list[str]
+    discover: list[str]
+    report: list[str]
+    policy: list[str]
+    lock: list[str]
+    link: list[str]
+    read_keys: list[str]
+    write_keys: list[str]
+    backup: bool
+    page_writes: str
+
+
+class SnapshotAccess(Struct):
+    """Who gets snapshots: tokens with `backup`, also those that may `discover` all
+    services, or `anyone`.
+
+    `exposed` names up to 10 services whose checks have headers, a body, a password or a
+    query. It is empty if the readers are `backup`. `keys_left_out` counts the keys that
+    snapshots lack if the readers are `discover`.
+    """
+
+    readers: Literal["backup", "discover", "anyone"]
+    exposed: list[str]
+    keys_left_out: int
+
+
+class Roster(Struct):
+    """The members after a change. Those in ``joining`` do not vote yet."""
+
+    epoch: int
+    members: list[str]
+    joining: list[str]
+
+
+class RosterAfterAdding(Roster):
+    """The members after a change. ``trouble`` says why the new one cannot join now."""
+
+    trouble: str | UnsetType = UNSET
+    trouble_code: str | UnsetType = UNSET
+
+
+class Upgrade(Struct):
+    """The state of a rolling upgrade. Null stands for a member without contact.
+
+    ``agreed`` is false in a new cluster that has not reached all members yet.
+    """
+
+    written: int
+    agreed: bool
+    understood: dict[str, int | None]
+    pending: bool
+    waits_for: list[str]
+    brings: list[str]

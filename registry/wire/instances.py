@@ -1,0 +1,154 @@
+"""The answers about registering, draining and listing instances."""
+
+from typing import Annotated, Any, Literal
+
+from msgspec import UNSET, Meta, Struct, UnsetType
+
+from registry.catalog.causes.cause_kinds import CauseKind
+from registry.model import BreakerState, CheckState, MetadataValue, Status
+from registry.wire.references import reference
+from registry.wire.times import Time
+
+
+class Written(Struct):
+    """The new state of a registration."""
+
+    service_id: str
+    status: Literal["registered", "ok", "deregistered", "draining", "undrained"]
+
+
+class HostWritten(Struct):
+    """The number of instances on the host that were changed.
+
+    `none_healthy` has up to 100 of its services that have no healthy instance here. It
+    is missing if the replica could not know them in time.
+    """
+
+    host: str
+    drained: int | UnsetType = UNSET
+    undrained: int | UnsetType = UNSET
+    none_healthy: list[str] | UnsetType = UNSET
+    none_healthy_count: int | UnsetType = UNSET
+
+
+class Drain(Struct, kw_only=True):
+    """An operator's order, or a maintenance, that keeps an instance off the list."""
+
+    service_id: str | UnsetType = UNSET
+    reason: str
+    at: Time | UnsetType = UNSET
+    since: Time | UnsetType = UNSET
+    limit_seconds: float | UnsetType = UNSET
+
+
+class NamedCheck(Struct):
+    """A named check of an instance, and its result."""
+
+    id: str
+    name: str
+    kind: str
+    state: CheckState
+    output: str
+    since: Time
+
+
+class Shown(Struct, kw_only=True):
+    """The fields of an instance in every answer. Port 0 means that it has no port."""
+
+    service_id: str
+    host: str
+    port: int
+    status: Status
+    last_heartbeat: Time
+    breaker: BreakerState | UnsetType = UNSET
+    metadata: dict[str, MetadataValue] | UnsetType = UNSET
+    tags: list[str] | UnsetType = UNSET
+    elected: bool | UnsetType = UNSET
+    zone: str | UnsetType = UNSET
+    weight: int
+    version: str | UnsetType = UNSET
+    health_endpoint: str | UnsetType = UNSET
+    checks: list[NamedCheck] | UnsetType = UNSET
+    registered_at: Time
+    generation: int
+    separate: bool | UnsetType = UNSET
+    sync: str | UnsetType = UNSET
+    origin: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
+    since: Time | UnsetType = UNSET
+
+
+class Instance(Shown, kw_only=True):
+    """An instance. Cause, since and drain are there if the request has a `status`."""
+
+    check: Annotated[Any, Meta(extra_json_schema=reference("Check"))] = UNSET
+    cause: str | UnsetType = UNSET
+    cause_kind: CauseKind | UnsetType = UNSET
+    breaker_cause: str | UnsetType = UNSET
+    drain: Drain | UnsetType = UNSET
+
+
+class Service(Struct):
+    """The instances of a service. An unknown name has an empty list."""
+
+    service_name: str
+    instances: list[Instance]
+
+
+class OtherInstance(Instance, kw_only=True):
+    """An instance as events show it: without `last_heartbeat`."""
+
+    last_heartbeat: Time | UnsetType = UNSET  # type: ignore[assignment]
+
+
+class RoutedInstance(OtherInstance, kw_only=True):
+    """An address. `others` has its further instances that a route or tag may select."""
+
+    service_name: str
+    index: int
+    listed: bool
+    protocol: str | UnsetType = UNSET
+    others: list[OtherInstance] | UnsetType = UNSET
+
+
+class Routing(Struct):
+    """The policy has neither `breaker` nor defaults, and is null if nothing is left.
+
+    `starting` has the milliseconds since each address in slow start became available.
+    """
+
+    service_name: str
+    policy: dict[str, Any] | None
+    starting: dict[str, int]
+    instances: list[RoutedInstance]
+
+
+class ServiceCounts(Struct):
+    """The number of a service's instances, including those of `failed_over_to`.
+
+    `barred` counts registrations that a name does not reach, because another token's
+    service had it first. `barred_by` is the service that this name means in another
+    letter case, or without its port.
+    """
+
+    service_name: str
+    instances: int
+    healthy: int
+    barred: int | UnsetType = UNSET
+    barred_by: str | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
+    failed_over_to: str | UnsetType = UNSET
+
+
+class Services(Struct):
+    """Services, sorted by name. ``next`` is the ``after`` of the next page."""
+
+    services: list[ServiceCounts]
+    next: str | UnsetType = UNSET
+
+
+class Targets(Struct):
+    """One instance, in the format of Prometheus' ``http_sd_configs``."""
+
+    targets: list[str]
+    labels: dict[str, str]

@@ -1,0 +1,64 @@
+"""The answers about keys and sessions."""
+
+from msgspec import UNSET, Struct, UnsetType
+
+from registry.wire.times import Time
+
+
+class KeyFolder(Struct):
+    """The keys that the client may read in a folder and below it."""
+
+    name: str
+    key_count: int
+    size_bytes: int | UnsetType = UNSET
+
+
+class KeyHolder(Struct):
+    """The session that has locked a key."""
+
+    id: str
+    name: str
+    node: str
+
+
+class KeyName(Struct):
+    """A key, with the size of its value."""
+
+    name: str
+    size_bytes: int
+    holder: KeyHolder | UnsetType = UNSET
+
+
+class Keys(Struct):
+    """A page of folders and keys. `whole` is false if the token may hide some."""
+
+    folders: list[KeyFolder]
+    keys: list[KeyName]
+    whole: bool
+    next: str | UnsetType = UNSET
+
+
+class KeySession(Struct):
+    """A session. `owner` is the name of the token that has created it.
+
+    It holds `key_count` keys. `keys` has the first ten that the client may read.
+    """
+
+    id: str
+    name: str
+    node: str
+    owner: str
+    ttl: str
+    checks: list[str]
+    endless: bool
+    deletes_keys: bool
+    created: Time
+    keys: list[str]
+    key_count: int
+
+
+class Sessions(Struct):
+    """A page of sessions. It is empty for a client that may read no key."""
+
+    sessions: list[KeySession]
+    next: str | UnsetType = UNSET

@@ -1,0 +1,103 @@
+"""Reads the answer of a replica of any version into its struct. Pure.
+
+1. An unknown field is ignored.
+2. An unknown value of an enum or a literal stays a text. So compare with ``==``, and
+   expect other values.
+3. A field that is missing, or null although its type has no None, gets its default.
+   Without one, it gets its ``if_missing``, or else None, 0, False, "" or no items.
+4. An answer is unreadable if it lacks an ``Essential`` field, or if a value has the
+   wrong type. No item of a list is ever dropped.
+"""
+
+from functools import cache
+from typing import Annotated, Any, TypeVar
+
+import msgspec
+from msgspec import Meta, ValidationError, inspect
+
+T = TypeVar("T")
+
+# A field that every version sends, and whose empty value would mislead the reader.
+Essential = Annotated[T, Meta(extra={"if_missing": msgspec.NODEFAULT})]
+
+_JSON_TYPES: dict[type[inspect.Type], type] = {
+    inspect.NoneType: type(None),
+    inspect.BoolType: bool,
+    inspect.IntType: int,
+    inspect.FloatType: float,
+    inspect.StrType: str,
+    inspect.EnumType: str,
+    inspect.LiteralType: str,
+    inspect.ListType: list,
+    inspect.VarTupleType: list,
+    inspect.DictType: dict,
+    inspect.StructType: dict,
+    inspect.DataclassType: dict,
+}
+_shape_of = cache(inspect.type_info)
+
+
+def if_missing(value: object) -> Meta:
+    """Annotate a field with what it means that an older replica does not send it."""
+    return Meta(extra={"if_missing": value})
+
+
+def read(document: object, kind: type[T]) -> T:
+    """Convert parsed JSON by the rules above. Raises msgspec.ValidationError."""
+    try:
+        return msgspec.convert(document, kind)
+    except ValidationError:
+        fitted: T = _fitted(document, _shape_of(kind), "$")  # type: ignore[arg-type]
+        return fitted
+
+
+def _fitted(value: Any, shape: inspect.Type, path: str) -> Any:
+    choices = _choices(shape)
+    if object in choices:
+        return value
+    if type(value) is int and int not in choices:
+        value = float(value)
+    match choices.get(type(value)):
+        case None:
+            raise ValidationError(f"`{path}` has the wrong type")
+        case inspect.StructType(cls, fields) | inspect.DataclassType(cls, fields):
+            return cls(**_fields(value, fields, path))
+        case inspect.ListType(item):
+            return [_fitted(one, item, f"{path}[]") for one in value]
+        case inspect.VarTupleType(item):
+            return tuple(_fitted(one, item, f"{path}[]") for one in value)
+        case inspect.DictType(_, item):
+            return {key: _fitted(one, item, f"{path}[]") for key, one in value.items()}
+        case inspect.EnumType(members):
+            return next((one for one in members if one.value == value), value)
+    return value
+
+
+def _fields(
+    given: dict[str, object], fields: tuple[inspect.Field, ...], path: str
+) -> dict[str, object]:
+    found = {}
+    for field in fields:
+        name, choices = field.encode_name, _choices(field.type)
+        value, takes_null = given.get(name), type(None) in choices or object in choices
+        if value is None and not (takes_null and name in given):
+            if not field.required:
+                continue
+            empty = None if takes_null else next(iter(choices))()
+            value = (getattr(field.type, "extra", None) or {}).get("if_missing", empty)
+            if value is msgspec.NODEFAULT:
+                raise ValidationError(f"`{path}.{name}` is missing")
+        found[field.name] = _fitted(value, field.type, f"{path}.{name}")
+    return found
+
+
+def _choices(shape: inspect.Type) -> dict[type, inspect.Type]:
+    """Return the members of a union by their types in JSON; ``object`` is any type."""
+    match shape:
+        case inspect.Metadata(inner):
+            return _choices(inner)
+        case inspect.UnionType(types):
+            return {kind: t for one in types for kind, t in _choices(one).items()}
+        case inspect.AnyType() | inspect.CustomType():
+            return {object: shape}
+    return {_JSON_TYPES[type(shape)]: shape}

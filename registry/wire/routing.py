@@ -1,0 +1,114 @@
+"""The answers about picks and circuit breakers."""
+
+from typing import Annotated
+
+from msgspec import UNSET, Meta, Struct, UnsetType
+
+from registry.catalog.causes.cause_kinds import CauseKind
+from registry.catalog.policies.policy import Retry
+from registry.model import BreakerState, MetadataValue
+from registry.wire.references import reference
+from registry.wire.times import Time
+
+
+class Breaker(Struct):
+    """The circuit breaker of an instance."""
+
+    service: str
+    service_id: str
+    host: str
+    port: int
+    state: BreakerState
+    cause: str
+    cause_kind: CauseKind
+    since: Time | None
+    ejections: int
+    open_ms: int
+    limit_ms: int
+    until: Time | None
+    permits: dict[str, int]
+    epoch: int
+
+
+class Breakers(Struct):
+    """Circuit breakers. ``next`` is the ``after`` of the next page."""
+
+    breakers: list[Breaker]
+    next: str | UnsetType = UNSET
+
+
+class PickedInstance(Struct, kw_only=True):
+    """The instance to call."""
+
+    service_id: str
+    host: str
+    port: int
+    weight: int
+    breaker: BreakerState
+    zone: str | UnsetType = UNSET
+    version: str | UnsetType = UNSET
+    tags: list[str] | UnsetType = UNSET
+    metadata: dict[str, MetadataValue] | UnsetType = UNSET
+    effective_weight: float | UnsetType = UNSET
+    inflight: int | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
+
+
+class Candidate(Struct, kw_only=True):
+    """An instance, and why it could not have been picked."""
+
+    service_id: str
+    host: str
+    port: int
+    kept: bool
+    reason: str | UnsetType = UNSET
+    effective_weight: float | UnsetType = UNSET
+    datacenter: str | UnsetType = UNSET
+
+
+class Picked(Struct, kw_only=True):
+    """One pick."""
+
+    service: str
+    index: int
+    policy: str
+    panic: bool
+    failover_from: str | UnsetType = UNSET
+    pick: str | UnsetType = UNSET
+    lease_ms: int | UnsetType = UNSET
+    trial: bool | UnsetType = UNSET
+    report_to: str | UnsetType = UNSET
+    instance: PickedInstance
+    alternates: list[PickedInstance] | UnsetType = UNSET
+    retry: Retry
+    candidates: list[Candidate] | UnsetType = UNSET
+
+
+_PICK = {
+    "anyOf": [
+        reference("Picked"),
+        {
+            "type": "object",
+            "properties": {
+                "service": {"type": "string"},
+                "problem": reference("Problem"),
+            },
+            "required": ["problem"],
+        },
+    ]
+}
+
+
+class Picks(Struct):
+    """The picks, or why they failed, in the order of the request."""
+
+    picks: list[Annotated[object, Meta(extra_json_schema=_PICK)]]
+
+
+class TrialPermit(Struct):
+    """The permit for one trial call. It is empty if this replica has none now."""
+
+    pick: str | UnsetType = UNSET
+    lease_ms: int | UnsetType = UNSET
+    host: str | UnsetType = UNSET
+    port: int | UnsetType = UNSET
