@@ -5,16 +5,7 @@ the alerts, so that they do not contradict each other. ``str.format`` fills in t
 in braces.
 """
 
-import msgspec
-
-
-class Finding(msgspec.Struct, frozen=True, gc=False):
-    """One thing that is worth knowing, and what to try; ``advice`` may be empty."""
-
-    code: str
-    text: str
-    advice: str = ""
-
+from registry.wire.findings import Finding
 
 OTHER_CLUSTER = "other_cluster"
 

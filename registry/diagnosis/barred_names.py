@@ -5,8 +5,9 @@ from itertools import islice
 
 from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT, dns_name
 from registry.catalog.views import Catalog
-from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.advice import finding
 from registry.model import Bar, Instance, Registration
+from registry.wire.findings import Finding
 
 MAX_FINDINGS = 5
 _UNNAMED = "another service"

@@ -10,8 +10,9 @@ from collections.abc import Iterable, Iterator
 import msgspec
 from msgspec.structs import replace
 
-from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.diagnosis.advice import ADVICE, finding
 from registry.errors import NotOffered
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 # A write to a feature that the registry lacks, or does not offer to this client.

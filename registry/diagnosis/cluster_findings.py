@@ -7,9 +7,10 @@ every replica, and so finds more.
 from collections.abc import Collection, Iterator
 
 from registry.diagnosis import replica_rules as rules
-from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.advice import finding
 from registry.ports import ClusterView, MemberView, Vitals
 from registry.replication.readiness import is_leader_silent
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 

@@ -7,8 +7,6 @@ from collections import Counter, defaultdict
 from heapq import nsmallest
 from typing import Literal
 
-from msgspec import Struct
-
 from registry.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
 from registry.catalog.commands import Key
 from registry.catalog.instances.machines import site_of
@@ -20,6 +18,7 @@ from registry.model import Instance, Registration, Status
 from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
+from registry.wire.machines import FailingHost, Failures, FailureSummary
 
 LOST_FOR_MS = 3_600_000
 MAX_HOSTS = 100
@@ -30,36 +29,6 @@ MIN_FAILURES = 3
 MIN_FACTOR = 2
 # It is no news that a place with this share of all instances has the failures, too.
 NEARLY_ALL = 0.8
-
-
-class FailingHost(Struct):
-    """The failing instances of a host, and those that it has lost.
-
-    `lost_services` and `lost_zones` have the first 50 names.
-    """
-
-    name: str
-    failing: int
-    lost: int
-    lost_services: list[str]
-    lost_zones: list[str]
-
-
-class FailureSummary(Struct):
-    """The host or zone that has most of the failures."""
-
-    by: Literal["host", "zone"]
-    name: str
-    failures: int
-    text: str
-
-
-class Failures(Struct):
-    """Instances that are unhealthy or cut off, or were lost in the last hour."""
-
-    total: int
-    hosts: list[FailingHost]
-    summary: FailureSummary | None
 
 
 async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:

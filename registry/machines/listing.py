@@ -10,8 +10,6 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from heapq import merge, nsmallest
 from itertools import groupby
 
-from msgspec import Struct
-
 from registry.catalog.indexes import host_value
 from registry.catalog.instances.machines import site_of
 from registry.catalog.views import is_listed
@@ -21,26 +19,12 @@ from registry.model import Registration, Status
 from registry.names.addresses import is_loopback
 from registry.names.hidden_names import Sees
 from registry.replication.context import ReplicaContext
+from registry.wire.machines import Usage
 
 # A machine's `usage` names at most so many services, and so many zones.
 MAX_NAMES = 200
 _SORTED_AT_ONCE = 2_000
 _IP_ADDRESS = re.compile(r"[0-9.]+|.*:.*")
-
-
-class Usage(Struct):
-    """What is on a machine. `lost` instances have crashed or expired in the last hour.
-
-    `services` and `zones` have the first 200 names, also of lost instances.
-    """
-
-    has_record: bool
-    listed: int
-    unhealthy: int
-    cut_off: int
-    lost: int
-    services: list[str]
-    zones: list[str]
 
 
 class MachineList:

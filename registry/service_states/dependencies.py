@@ -27,7 +27,7 @@ from registry.catalog.outages.callers import (
     TOKEN,
 )
 from registry.catalog.outages.outages import Outage, Reason, ServiceState
-from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.diagnosis.advice import ADVICE, finding
 from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
@@ -41,6 +41,7 @@ from registry.service_states.verdict import (
 )
 from registry.service_states.wording import advice_of, text_of
 from registry.traffic.meter import Traffic, TrafficMeter
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 MAX_NAMED = 10

@@ -32,7 +32,7 @@ from registry.catalog.instances.machines import matches
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
-from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.diagnosis.advice import ADVICE, finding
 from registry.discovery.reads import CONSISTENT, Discovery
 from registry.errors import (
     NotPermitted,
@@ -50,6 +50,7 @@ from registry.names.remote_names import (
     plain_name,
 )
 from registry.replication.context import ReplicaContext
+from registry.wire.findings import Finding
 from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 

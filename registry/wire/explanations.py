@@ -5,17 +5,15 @@ from typing import Literal
 from msgspec import UNSET, Struct, UnsetType, field
 
 from registry.catalog.causes.cause_kinds import CauseKind
-from registry.diagnosis.advice import Finding
-from registry.diagnosis.why.why_links import LinkState
-from registry.machines.listing import Usage
-from registry.model import MetadataValue, Status
 from registry.service_states.answers import ServiceHealth
+from registry.wire.findings import Finding
 from registry.wire.instances import (
     Drain,
-    Instance,
-    NamedCheck,
+    Registered,
     Shown,
 )
+from registry.wire.machines import Machine
+from registry.wire.syncs import SyncState
 from registry.wire.times import Time
 
 
@@ -123,99 +121,6 @@ class Gone(Struct):
     client_id: str | UnsetType = UNSET
 
 
-class Registered(Instance, kw_only=True):
-    """A registration, with the status of its instance.
-
-    `client_id` is there if its client knows it by another id, and
-    `instances_at_address` if its service has several instances at that address.
-    """
-
-    service_name: str
-    registrations: int
-    client_id: str | UnsetType = UNSET
-    instances_at_address: int | UnsetType = UNSET
-
-
-class Registrations(Struct):
-    """Registrations, sorted by id. ``next`` is the ``after`` of the next page."""
-
-    service_name: str
-    total: int
-    registrations: list[Registered]
-    next: str | UnsetType = UNSET
-
-
-class MachineSummary(Struct):
-    """A machine. `services` are those that its checks and its maintenance reach.
-
-    `taken_off` counts the instances that it keeps out of the list.
-    """
-
-    name: str
-    addresses: list[str]
-    status: Status
-    cause: str
-    cause_kind: CauseKind
-    services: list[str]
-    instance_count: int
-    taken_off: int
-
-
-class ListedMachine(MachineSummary):
-    """A machine in the list. `usage` is there with `hosts=true`."""
-
-    usage: Usage | UnsetType = UNSET
-
-
-class Machines(Struct):
-    """Machines, sorted by name. ``next`` is the ``after`` of the next page."""
-
-    machines: list[ListedMachine]
-    next: str | UnsetType = UNSET
-
-
-class MachineCheck(NamedCheck):
-    """A check of a machine, the services that it reaches, and how it is probed."""
-
-    services: list[str]
-    interval_seconds: float | UnsetType = UNSET
-    timeout_seconds: float | UnsetType = UNSET
-    failures: int | UnsetType = UNSET
-    successes: int | UnsetType = UNSET
-    body: str | UnsetType = UNSET
-
-
-class Maintenance(Struct):
-    """A maintenance of a machine, and the services that it reaches."""
-
-    reason: str
-    since: Time
-    services: list[str]
-
-
-class Machine(MachineSummary):
-    """A machine with its checks and its maintenance."""
-
-    metadata: dict[str, MetadataValue]
-    checks: list[MachineCheck]
-    maintenance: list[Maintenance]
-
-
-class MachineWithInstances(Machine):
-    """A machine with up to 1,000 of its instances, those with problems first."""
-
-    instances: list[Registered]
-
-
-class MachineWritten(Struct):
-    """How many instances a maintenance reaches, or how many records are gone."""
-
-    name: str
-    instances: int | UnsetType = UNSET
-    ended: int | UnsetType = UNSET
-    removed: int | UnsetType = UNSET
-
-
 class Found(Registered, kw_only=True):
     """An instance that the question is about.
 
@@ -283,6 +188,14 @@ class Replica(Struct):
     caught_up: bool
     index: int
     degraded: list[str]
+
+
+class LinkState(Struct):
+    """A link to another datacenter. Its copies were current `age_seconds` ago."""
+
+    datacenter: str
+    state: SyncState
+    age_seconds: int
 
 
 class Why(Struct):

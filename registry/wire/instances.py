@@ -123,6 +123,28 @@ class Routing(Struct):
     instances: list[RoutedInstance]
 
 
+class Registered(Instance, kw_only=True):
+    """A registration, with the status of its instance.
+
+    `client_id` is there if its client knows it by another id, and
+    `instances_at_address` if its service has several instances at that address.
+    """
+
+    service_name: str
+    registrations: int
+    client_id: str | UnsetType = UNSET
+    instances_at_address: int | UnsetType = UNSET
+
+
+class Registrations(Struct):
+    """Registrations, sorted by id. ``next`` is the ``after`` of the next page."""
+
+    service_name: str
+    total: int
+    registrations: list[Registered]
+    next: str | UnsetType = UNSET
+
+
 class ServiceCounts(Struct):
     """The number of a service's instances, including those of `failed_over_to`.
 

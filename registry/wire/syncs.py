@@ -4,9 +4,9 @@ from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType
 
-from registry.diagnosis.advice import Finding
 from registry.model import Status
 from registry.syncs.coordinator import SyncState
+from registry.wire.findings import Finding
 from registry.wire.times import Time
 
 

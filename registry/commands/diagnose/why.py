@@ -37,10 +37,11 @@ from registry.commands.printing.output import (
     print_json,
     say,
 )
-from registry.diagnosis.advice import ADVICE, Finding
+from registry.diagnosis.advice import ADVICE
 from registry.diagnosis.client_troubles import CLUSTER_REPLACED, CODES
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
 from registry.names.remote_names import datacenter_of
+from registry.wire.findings import Finding
 from registry.wording.phrases import age
 
 MAX_LINES = 60

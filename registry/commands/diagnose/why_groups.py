@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from registry.commands.printing.output import address_of
-from registry.diagnosis.advice import Finding
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 # How many instances of a group are named.

@@ -15,7 +15,7 @@ from registry.catalog.causes.cause_kinds import LOSSES, kind_of
 from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
 from registry.catalog.records import key_of
-from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER, ClientTrouble
 from registry.diagnosis.failures import LOST_FOR_MS
@@ -50,6 +50,7 @@ from registry.replication.context import ReplicaContext
 from registry.selection.shares import held_back
 from registry.selection.steps import is_routed
 from registry.syncs.coordinator import has_problem, sync_findings
+from registry.wire.findings import Finding
 
 MAX_INSTANCES = 50
 # Services at one address or host, to search their histories.

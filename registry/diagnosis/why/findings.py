@@ -20,13 +20,7 @@ from registry.catalog.instances.named_checks import (
     awaits_report,
     is_overdue,
 )
-from registry.diagnosis.advice import (
-    ADVICE,
-    COMPLAINTS,
-    CORRECT_THE_REQUEST,
-    Finding,
-    finding,
-)
+from registry.diagnosis.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, finding
 from registry.diagnosis.client_troubles import ClientTrouble, findings_about
 from registry.diagnosis.refusals import Refusal, Warned
 from registry.diagnosis.replica_rules import LAGGING
@@ -50,6 +44,7 @@ from registry.names.addresses import host_port, is_loopback
 from registry.names.remote_names import datacenter_of, is_remote, plain_name
 from registry.ports import ClusterView, ProbeTarget
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
+from registry.wire.findings import Finding
 from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 from registry.wording.redaction import redact_url

@@ -8,12 +8,10 @@ import shlex
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from msgspec import Struct
-
 from registry.budgets.pacer import Lane
 from registry.catalog.instances.machines import matches
 from registry.catalog.views import Catalog
-from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import stand_in_findings
 from registry.diagnosis.why.why_match import place_of
 from registry.model import Registration
@@ -25,20 +23,14 @@ from registry.names.remote_names import (
     plain_name,
     remote_name,
 )
-from registry.syncs.coordinator import SyncState, age_s, state_of
+from registry.syncs.coordinator import age_s, state_of
+from registry.wire.explanations import LinkState
+from registry.wire.findings import Finding
 from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 
 # How many links, remote twins, services and patterns one answer names.
 MAX_NAMED = 5
-
-
-class LinkState(Struct):
-    """A link to another datacenter. Its copies were current `age_seconds` ago."""
-
-    datacenter: str
-    state: SyncState
-    age_seconds: int
 
 
 def link_states(catalog: Catalog, links: Iterable[str], now_ms: int) -> list[LinkState]:

@@ -7,8 +7,8 @@ import msgspec
 
 from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
-from registry.diagnosis.advice import Finding
 from registry.diagnosis.client_troubles import ClientTrouble, findings_about
+from registry.wire.findings import Finding
 
 
 def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:

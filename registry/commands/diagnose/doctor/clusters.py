@@ -4,8 +4,9 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 
 from registry.commands.asking.all_replicas import ClusterState, ReplicaStatus
-from registry.diagnosis.advice import OTHER_CLUSTER, Finding, finding
+from registry.diagnosis.advice import OTHER_CLUSTER, finding
 from registry.diagnosis.replica_rules import OTHER_HISTORY
+from registry.wire.findings import Finding
 from registry.wording.enumerations import in_words, listed
 
 # The id of a restored cluster: a checksum of its first state, other digits, and where

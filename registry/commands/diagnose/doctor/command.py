@@ -34,8 +34,8 @@ from registry.commands.diagnose.doctor.services import (
     services_of,
 )
 from registry.commands.printing.output import is_terminal, plain, print_json, say
-from registry.diagnosis.advice import Finding
 from registry.diagnosis.client_troubles import CODES
+from registry.wire.findings import Finding
 from registry.wording.enumerations import in_words
 
 WELL = "all is well"

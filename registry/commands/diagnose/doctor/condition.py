@@ -11,8 +11,9 @@ from registry.commands.asking.answer import LEADER_SILENT
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
 from registry.commands.diagnose.doctor.reachability import is_locked_out, not_running
 from registry.diagnosis import replica_rules as rules
-from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER, Finding, finding
+from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.names.addresses import host_port
+from registry.wire.findings import Finding
 from registry.wording.enumerations import in_words, listed
 
 SKEW_S = 1.0

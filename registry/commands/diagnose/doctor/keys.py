@@ -15,9 +15,10 @@ from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.asking.replicas import ask
 from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.failures import CommandFailed
-from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.diagnosis.advice import ADVICE, finding
 from registry.keys.state.limits import MIB
 from registry.keys.usage import KeyUsage
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 from registry.wording.phrases import ago
 

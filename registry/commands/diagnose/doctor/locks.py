@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.diagnose.doctor.keys import NEARLY_FULL
-from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.advice import finding
 from registry.locks.state.limits import MAX_TTL_S
+from registry.wire.findings import Finding
 
 # These findings are notes. Only the limit itself is a problem.
 CODES = ("locks_delayed", "locks_nearly_full")

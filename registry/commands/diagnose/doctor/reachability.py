@@ -18,8 +18,9 @@ from registry.commands.asking.all_replicas import (
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
 from registry.commands.diagnose.doctor.security import certificate_refusal
 from registry.diagnosis import replica_rules as rules
-from registry.diagnosis.advice import ADVICE, Finding, finding
+from registry.diagnosis.advice import ADVICE, finding
 from registry.names.addresses import is_loopback, split_host_port
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 REFUSED = "hello_refused"

@@ -5,8 +5,9 @@ from typing import NamedTuple
 
 from registry.commands.asking.all_replicas import ClusterState, MemberStatus, ask_each
 from registry.commands.asking.replicas import authorization_for
-from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.advice import finding
 from registry.diagnosis.replica_rules import other_tokens
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 # How a replica authenticates others, in ``raft_security`` and ``secured_by``.

@@ -21,8 +21,9 @@ from registry.commands.look.outages import READ_TIMEOUT_S
 from registry.commands.look.service_state import ServiceState, service_state
 from registry.commands.look.states import status_word
 from registry.commands.printing.output import address_of, plain
-from registry.diagnosis.advice import ADVICE, Finding
+from registry.diagnosis.advice import ADVICE
 from registry.model import CUT_OFF, Status
+from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 # How many services are looked at one by one, and how many of those are described.

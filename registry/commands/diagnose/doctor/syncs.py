@@ -10,8 +10,9 @@ from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.diagnose.why import link_line
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.config.settings import ConsulConfig
-from registry.diagnosis.advice import Finding, finding
+from registry.diagnosis.advice import finding
 from registry.names.remote_names import is_remote
+from registry.wire.findings import Finding
 
 UNKNOWN = "syncs_unknown"
 CODES = ("sync_gone", "sync_stale", "sync_problems", "default_datacenter", UNKNOWN)

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from types import GenericAlias
 
 from registry.canaries.versions import ServiceTraffic
-from registry.diagnosis.failures import Failures
 from registry.errors import (
     AmbiguousId,
     AskAnotherMember,
@@ -88,20 +87,10 @@ from registry.wire.cluster import (
     SnapshotSaved,
     Upgrade,
 )
-from registry.wire.explanations import (
-    Changes,
-    Gone,
-    History,
-    Living,
-    Machines,
-    MachineWithInstances,
-    MachineWritten,
-    Refusals,
-    Registrations,
-    Why,
-)
+from registry.wire.explanations import Changes, Gone, History, Living, Refusals, Why
 from registry.wire.instances import (
     HostWritten,
+    Registrations,
     Routing,
     Service,
     Services,
@@ -109,6 +98,12 @@ from registry.wire.instances import (
     Written,
 )
 from registry.wire.keys import Keys, Sessions
+from registry.wire.machines import (
+    Failures,
+    Machines,
+    MachineWithInstances,
+    MachineWritten,
+)
 from registry.wire.outages import Dismissed
 from registry.wire.routing import Breaker, Breakers, Picked, Picks, TrialPermit
 from registry.wire.syncs import (

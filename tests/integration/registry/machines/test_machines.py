@@ -13,7 +13,8 @@ from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.machines.records import MAX_AT_AN_ADDRESS, record_request
-from registry.wire.explanations import Machines, MachineWithInstances, Why
+from registry.wire.explanations import Why
+from registry.wire.machines import Machines, MachineWithInstances
 from tests.support.api.crowds import DB, describe, fail, read, run, separate, serving
 from tests.support.api.harness import Harness
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of

@@ -1,0 +1,126 @@
+"""The answers about machines, and about the hosts and zones with failures."""
+
+from typing import Literal
+
+from msgspec import UNSET, Struct, UnsetType
+
+from registry.catalog.causes.cause_kinds import CauseKind
+from registry.model import MetadataValue, Status
+from registry.wire.instances import NamedCheck, Registered
+from registry.wire.times import Time
+
+
+class Usage(Struct):
+    """What is on a machine. `lost` instances have crashed or expired in the last hour.
+
+    `services` and `zones` have the first 200 names, also of lost instances.
+    """
+
+    has_record: bool
+    listed: int
+    unhealthy: int
+    cut_off: int
+    lost: int
+    services: list[str]
+    zones: list[str]
+
+
+class MachineSummary(Struct):
+    """A machine. `services` are those that its checks and its maintenance reach.
+
+    `taken_off` counts the instances that it keeps out of the list.
+    """
+
+    name: str
+    addresses: list[str]
+    status: Status
+    cause: str
+    cause_kind: CauseKind
+    services: list[str]
+    instance_count: int
+    taken_off: int
+
+
+class ListedMachine(MachineSummary):
+    """A machine in the list. `usage` is there with `hosts=true`."""
+
+    usage: Usage | UnsetType = UNSET
+
+
+class Machines(Struct):
+    """Machines, sorted by name. ``next`` is the ``after`` of the next page."""
+
+    machines: list[ListedMachine]
+    next: str | UnsetType = UNSET
+
+
+class MachineCheck(NamedCheck):
+    """A check of a machine, the services that it reaches, and how it is probed."""
+
+    services: list[str]
+    interval_seconds: float | UnsetType = UNSET
+    timeout_seconds: float | UnsetType = UNSET
+    failures: int | UnsetType = UNSET
+    successes: int | UnsetType = UNSET
+    body: str | UnsetType = UNSET
+
+
+class Maintenance(Struct):
+    """A maintenance of a machine, and the services that it reaches."""
+
+    reason: str
+    since: Time
+    services: list[str]
+
+
+class Machine(MachineSummary):
+    """A machine with its checks and its maintenance."""
+
+    metadata: dict[str, MetadataValue]
+    checks: list[MachineCheck]
+    maintenance: list[Maintenance]
+
+
+class MachineWithInstances(Machine):
+    """A machine with up to 1,000 of its instances, those with problems first."""
+
+    instances: list[Registered]
+
+
+class MachineWritten(Struct):
+    """How many instances a maintenance reaches, or how many records are gone."""
+
+    name: str
+    instances: int | UnsetType = UNSET
+    ended: int | UnsetType = UNSET
+    removed: int | UnsetType = UNSET
+
+
+class FailingHost(Struct):
+    """The failing instances of a host, and those that it has lost.
+
+    `lost_services` and `lost_zones` have the first 50 names.
+    """
+
+    name: str
+    failing: int
+    lost: int
+    lost_services: list[str]
+    lost_zones: list[str]
+
+
+class FailureSummary(Struct):
+    """The host or zone that has most of the failures."""
+
+    by: Literal["host", "zone"]
+    name: str
+    failures: int
+    text: str
+
+
+class Failures(Struct):
+    """Instances that are unhealthy or cut off, or were lost in the last hour."""
+
+    total: int
+    hosts: list[FailingHost]
+    summary: FailureSummary | None
