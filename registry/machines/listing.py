@@ -13,7 +13,7 @@ from itertools import groupby
 from registry.catalog.indexes import host_value
 from registry.catalog.instances.machines import site_of
 from registry.catalog.views import is_listed
-from registry.diagnosis.failures import has_failed, lost_registrations
+from registry.machines.failures import has_failed, lost_registrations
 from registry.machines.records import Machine, machine_named, nodes_at
 from registry.model import Registration, Status
 from registry.names.addresses import is_loopback

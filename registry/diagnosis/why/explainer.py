@@ -18,7 +18,6 @@ from registry.catalog.records import key_of
 from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER, ClientTrouble
-from registry.diagnosis.failures import LOST_FOR_MS
 from registry.diagnosis.refusals import Refusal, Refusals, Sent, Warned
 from registry.diagnosis.why import why_links
 from registry.diagnosis.why.findings import Explanation, findings_of, gone_text, is_well
@@ -32,6 +31,7 @@ from registry.diagnosis.why.why_match import (
 from registry.errors import NotPermitted
 from registry.fields import ANY_NAME
 from registry.health.plan import CheckSettings, Plan, plans_of
+from registry.machines.failures import LOST_FOR_MS
 from registry.machines.records import Machine, machine_named
 from registry.model import (
     MARK,

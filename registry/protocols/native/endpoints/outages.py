@@ -11,12 +11,12 @@ from registry.callers.suggestions import Suggestions
 from registry.catalog.commands import Dismiss
 from registry.catalog.outages.outages import ServiceState
 from registry.catalog.outcomes import Code
-from registry.diagnosis.failures import failures_of
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import NotDown, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
 from registry.http.guard import judged_grant, may
+from registry.machines.failures import failures_of
 from registry.names.hidden_names import Sees
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
