@@ -45,7 +45,7 @@ from registry.catalog.commands import (
     Undrain,
 )
 from registry.catalog.indexes import former_canonical_host
-from registry.catalog.instances import merging, name_claims, named_checks
+from registry.catalog.instances import merging, named_checks
 from registry.catalog.instances.tombstones import Gone, gone_of
 from registry.catalog.interning import shared_description, shared_seconds
 from registry.catalog.limits import (
@@ -81,6 +81,7 @@ from registry.model import (
 )
 from registry.model import Drain as DrainRecord
 from registry.names.addresses import host_port
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
 
 # How many registrations and drains one Forget removes: a millisecond or two.
@@ -208,7 +209,7 @@ def _within_rights(
 ) -> Registration:
     """Keep a registration from taking what belongs to other tokens' services."""
     ended = state.ended.get(new.service_id)
-    if ended and not name_claims.covers((new.name, *rights), ended.registration.name):
+    if ended and not matches((new.name, *rights), ended.registration.name):
         free_id = ServiceId(f"{new.service_id[:100]}~{new.generation:x}")
         waiting = state.syncs.waiting.leases
         taken = (state.leases, waiting, state.gone.entries, state.ended.entries)

@@ -85,7 +85,7 @@ from registry.catalog.instances.elections import (
     is_leader_tag,
 )
 from registry.catalog.instances.history import History
-from registry.catalog.instances.machines import Machines, matches, reach_of
+from registry.catalog.instances.machines import Machines, reach_of
 from registry.catalog.instances.name_claims import NameClaims
 from registry.catalog.instances.named_checks import (
     CheckResults,
@@ -133,6 +133,7 @@ from registry.model import (
     Transition,
 )
 from registry.names.addresses import canonical_host, host_port
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
 
 # How many renewals of a service are left to its next reader: a millisecond or two.

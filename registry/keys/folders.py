@@ -13,6 +13,7 @@ from registry.budgets.pacer import Lane
 from registry.keys.state.limits import MAX_KEY_BYTES
 from registry.keys.state.machine import KeysMachine
 from registry.keys.state.records import Pair
+from registry.names.prefix_patterns import prefix_of
 
 # Appended to a text, these give the next text, and one behind its whole tree.
 _NEXT, _BEHIND_TREE = "\0", "\U0010ffff" * MAX_KEY_BYTES
@@ -40,7 +41,7 @@ class Folders:
         # In order, and none lies within another.
         self._scopes: list[_Scope] = []
         for scope in sorted(
-            _Scope(p.removesuffix("*"), p[-1:] != "*") for p in patterns
+            _Scope(p.removesuffix("*"), prefix_of(p) is None) for p in patterns
         ):
             if not self._scopes or not self._scopes[-1].covers(scope.stem):
                 self._scopes.append(scope)

@@ -11,10 +11,10 @@ import structlog
 
 from registry.catalog.commands import Deregister
 from registry.catalog.indexes import LEFT
-from registry.catalog.instances.machines import matches
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
 from registry.model import Registration
+from registry.names.prefix_patterns import matches
 from registry.replication.context import ReplicaContext
 
 EACH_S = 0.25

@@ -24,6 +24,7 @@ from registry.model import (
 )
 from registry.names.addresses import canonical_host, is_loopback
 from registry.names.hidden_names import Sees
+from registry.names.prefix_patterns import matches
 
 # How many machines a request reaches by one address.
 MAX_AT_AN_ADDRESS = 100
@@ -94,8 +95,7 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
         reached = [
             service
             for service in sorted({i.registration.name for i in guests[r.machine]})
-            if machines.matches(r.tags, service)
-            and not machines.matches(open_to, service)
+            if matches(r.tags, service) and not matches(open_to, service)
         ]
         if services := (*open_to, *reached):
             is_whole = len(open_to) == len(r.tags)
@@ -205,4 +205,4 @@ def is_maintenance(record: Registration) -> bool:
 def is_within(record: Registration, services: Collection[str]) -> bool:
     """True if a writer of these services may change a record."""
     needed = (*record.tags, *dict(record.annotations).get(WRITER, "").split())
-    return all(machines.matches(services, pattern) for pattern in needed)
+    return all(matches(services, pattern) for pattern in needed)

@@ -17,7 +17,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from registry.catalog.indexes import host_value
-from registry.catalog.instances.machines import matches, names_of, record_id
+from registry.catalog.instances.machines import names_of, record_id
 from registry.catalog.views import Catalog
 from registry.errors import UnknownServiceId
 from registry.machines.records import (
@@ -31,6 +31,7 @@ from registry.machines.records import (
     record_request,
 )
 from registry.model import Instance, Registration, RegistrationRequest, ServiceId
+from registry.names.prefix_patterns import matches
 from registry.registration.registrar import Registrar
 
 T = TypeVar("T")

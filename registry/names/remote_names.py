@@ -64,3 +64,8 @@ def only_its_link(datacenter: str) -> str:
 def link_name(datacenter: str) -> str:
     """Return the name of the sync that copies a datacenter."""
     return MARK + datacenter
+
+
+def linked_datacenter(name: str) -> str:
+    """Return the datacenter of a link that a user calls ``@west`` or ``west``."""
+    return name.removeprefix(MARK)

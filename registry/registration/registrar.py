@@ -29,7 +29,7 @@ from registry.catalog.commands import (
     SetStatus,
 )
 from registry.catalog.instances.elections import LEADER, without_leader_tag
-from registry.catalog.instances.name_claims import covers, rights_that_matter
+from registry.catalog.instances.name_claims import rights_that_matter
 from registry.catalog.instances.named_checks import (
     failing_probes,
     is_repeated,
@@ -71,6 +71,7 @@ from registry.model import (
     description_of,
 )
 from registry.names.addresses import canonical_host
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
 from registry.ports import Clock
 from registry.replication.command_groups import CommandGroups
@@ -424,7 +425,7 @@ class Registrar:
         if not request.service_id:
             return found
         last = self._catalog.last_holder(request.service_id)
-        if last is not None and last.name != name and covers(rights, last.name):
+        if last is not None and last.name != name and matches(rights, last.name):
             return (*found, last.name)
         return found
 

@@ -1,9 +1,9 @@
 """Whether the calls of a service need another datacenter, and can trust it."""
 
-from registry.catalog.instances.machines import matches
 from registry.catalog.outages.outages import ServiceState
 from registry.catalog.syncs.syncs import GONE_S
 from registry.catalog.views import Catalog
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import datacenter_of, link_name, plain_name
 from registry.syncs.coordinator import silence_s
 

@@ -26,9 +26,9 @@ from msgspec.structs import replace
 
 from registry.budgets.pacer import Lane
 from registry.catalog.commands import Key
-from registry.catalog.instances.machines import matches
 from registry.catalog.views import Catalog
 from registry.discovery.watch import Change, Watch, is_policy
+from registry.names.prefix_patterns import matches, overlaps
 from registry.names.remote_names import is_remote
 
 # A page ends with the address that fills it.
@@ -64,12 +64,7 @@ class Scope(msgspec.Struct, frozen=True):
 
     def denied(self) -> list[str]:
         """Return the wanted patterns of which no service is permitted."""
-        return [
-            one
-            for one in self.wanted
-            if not matches(self.permitted, one)
-            and not any(matches((one,), other) for other in self.permitted)
-        ]
+        return [one for one in self.wanted if not overlaps(self.permitted, one)]
 
     def digest(self) -> str:
         """Return a text that changes with the patterns."""

@@ -91,6 +91,7 @@ PURE = (
     "registry/names/labels.py",
     "registry/model.py",
     "registry/names/addresses.py",
+    "registry/names/prefix_patterns.py",
     "registry/names/remote_names.py",
 )
 PURE_LIBRARIES = (
@@ -100,7 +101,8 @@ PURE_LIBRARIES = (
     "types", "typing",
     "urllib.parse", "zlib", "registry.names.addresses", "registry.balancing",
     "registry.catalog", "registry.keys.state", "registry.locks.state", "registry.model",
-    "registry.names.remote_names", "registry.selection",
+    "registry.names.prefix_patterns", "registry.names.remote_names",
+    "registry.selection",
     "os.path.commonprefix", "sortedcontainers", "copy", "weakref",
 )  # fmt: skip
 

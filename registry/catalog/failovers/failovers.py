@@ -25,11 +25,11 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import Key
 from registry.catalog.instances.elections import without_leader_tag
-from registry.catalog.instances.machines import matches
 from registry.catalog.instances.name_claims import NameClaims
 from registry.catalog.records import Service
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord
 from registry.model import Bar, Instance, Registration, ServiceId, ServiceName, Status
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import (
     datacenter_of,
     is_remote,

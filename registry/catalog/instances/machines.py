@@ -24,6 +24,7 @@ from registry.catalog.commands import InstanceKey
 from registry.catalog.indexes import host_value
 from registry.catalog.records import Slot, instance_key
 from registry.model import Instance, Registration, ServiceId, Status
+from registry.names.prefix_patterns import matches
 
 # No id of an instance has a slash.
 RECORD_PREFIX = "machine/"
@@ -63,14 +64,6 @@ def reach_of(record: Instance) -> Iterable[str]:
     if record.results or record.status is not Status.HEALTHY:
         return names_of(record.registration)
     return (host_value(record.registration.machine[0]),)
-
-
-def matches(patterns: Iterable[str], service: str) -> bool:
-    """True if the patterns cover a service, or all that another pattern covers."""
-    return any(
-        service == pattern or (pattern[-1:] == "*" and service.startswith(pattern[:-1]))
-        for pattern in patterns
-    )
 
 
 class _KeysByName:

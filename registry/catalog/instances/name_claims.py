@@ -38,6 +38,7 @@ from registry.model import (
     Registration,
     ServiceName,
 )
+from registry.names.prefix_patterns import matches, prefix_of
 from registry.names.remote_names import is_remote, plain_name
 
 K = TypeVar("K")
@@ -135,7 +136,7 @@ class NameClaims:
             seniors = [
                 rival
                 for rival in self._rivals(name, tag)
-                if self.since.get(rival, 0) < since and not covers(rights, rival[0])
+                if self.since.get(rival, 0) < since and not matches(rights, rival[0])
             ]
             if seniors:
                 found.append(Bar(name, tag, min(seniors, key=self._seniority)[0]))
@@ -418,14 +419,6 @@ def barred_by(registration: Registration, tag: str = SPELLING) -> str:
     return ""
 
 
-def covers(rights: Iterable[str], name: str) -> bool:
-    """True if one of these names, or prefixes with ``*``, permits a service."""
-    return any(
-        name == right or (right[-1:] == "*" and name.startswith(right[:-1]))
-        for right in rights
-    )
-
-
 def rights_that_matter(
     rights: tuple[str, ...], described: InstanceDescription
 ) -> tuple[str, ...]:
@@ -445,8 +438,8 @@ def _that_matter(
         for right in rights
         if right != name
         and (
-            any(one.startswith(right[:-1].lower()) for one in rivals)
-            if right[-1:] == "*"
+            any(one.startswith(prefix.lower()) for one in rivals)
+            if (prefix := prefix_of(right)) is not None
             else right.lower() in rivals
         )
     )

@@ -21,6 +21,7 @@ from registry.http.access.grants import (
     Right,
 )
 from registry.http.access.token_file import Tokens, read_tokens
+from registry.names.prefix_patterns import prefix_of
 from registry.parsing.text_files import toml_texts
 from registry.wording.enumerations import listed
 
@@ -196,7 +197,7 @@ def _of_option(mistake: str, name: str) -> str:
 def _note_single_keys(patterns: Sequence[str]) -> None:
     """A pattern without a star is often meant as a folder."""
     for key in dict.fromkeys(patterns):
-        if not key.endswith(EVERY) and (folder := f"{key}/{EVERY}") not in patterns:
+        if prefix_of(key) is None and (folder := f"{key}/{EVERY}") not in patterns:
             say(
                 f"{key!r} matches only this one key. The keys below it need {folder!r}",
                 err=True,

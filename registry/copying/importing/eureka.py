@@ -171,6 +171,7 @@ class Eureka(ApiAdapter[Details]):
         return (service_id_of(record.name, record.service_id),)
 
     def _datacenter_of(self, record: Registrant[Details]) -> str:
+        # Eureka's own ids may contain the mark, so only the last one counts.
         _, mark, there = record.service_id.rpartition(MARK)
         return there if mark else ""
 

@@ -17,8 +17,7 @@ from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.copying.sync.source_listing import Wanted
 from registry.errors import NotFound, SyncHeld, TokenRequired, UnknownToken
-from registry.model import MARK
-from registry.names.remote_names import datacenter_of, remote_name
+from registry.names.remote_names import datacenter_of, link_name, remote_name
 from registry.parsing import scalars
 
 TIMEOUT_S = 8.0
@@ -212,7 +211,9 @@ class TargetRegistry:
         except msgspec.DecodeError:
             raise Unavailable(NOT_A_REGISTRY) from None
         except Refused as error:
-            if error.field == "sync" and path.startswith(path_of("syncs", MARK)):
+            if error.field == "sync" and path.startswith(
+                path_of("syncs", link_name(""))
+            ):
                 detail = "a link needs replicas of version 0.4.0 or newer here"
                 raise Refused(detail, code=error.code) from None
             if hint := _HINTS.get(error.code):

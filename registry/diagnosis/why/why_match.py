@@ -9,7 +9,6 @@ from registry.catalog.instances.tombstones import Gone
 from registry.catalog.views import Catalog
 from registry.machines.records import Machine, machines_known_as
 from registry.model import (
-    MARK,
     Instance,
     Registration,
     ServiceId,
@@ -17,7 +16,7 @@ from registry.model import (
 from registry.names.addresses import canonical_host, split_host_port
 from registry.names.hidden_names import Sees
 from registry.names.nearest import nearest_names
-from registry.names.remote_names import is_remote
+from registry.names.remote_names import is_remote, linked_datacenter
 from registry.replication.context import ReplicaContext
 
 MAX_NEAREST = 5
@@ -107,7 +106,7 @@ class Matcher:
         left = [] if found else seen_of(catalog.gone_from(query), sees)
         if found or left or machines:
             return Match("host", found, left, machines)
-        is_link = query.removeprefix(MARK) in catalog.datacenters() and sees("")
+        is_link = linked_datacenter(query) in catalog.datacenters() and sees("")
         return Match("link" if is_link else "nothing")
 
     def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> Match:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from registry.model import MARK
+from registry.names.prefix_patterns import matches, matches_tree
 from registry.names.remote_names import datacenter_of, is_remote, plain_name
 
 # In a token's entry: all services. In a request: something about all of them.
@@ -110,19 +111,11 @@ class Grant:
         if MARK in service:
             right, service = needed_for(right, service)
         patterns = self.services.get(right, ())
-        if self.is_admin or service in patterns:
-            return True
-        for pattern in patterns:  # A generator would take three times as long.
-            if pattern[-1:] == EVERY and service.startswith(pattern[:-1]):
-                return True
-        return False
+        return self.is_admin or service in patterns or matches(patterns, service)
 
     def allows_tree(self, right: Right, prefix: str) -> bool:
         """Return True if it permits this for every key that could have a prefix."""
-        return any(
-            pattern.endswith(EVERY) and prefix.startswith(pattern[:-1])
-            for pattern in self.patterns(right)
-        )
+        return matches_tree(self.patterns(right), prefix)
 
 
 # The grant of a client that passes an optional rule without its right.

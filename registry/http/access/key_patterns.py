@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from registry.http.access.grants import EVERY, Right
 from registry.keys.state.limits import MAX_KEY_BYTES
+from registry.names.prefix_patterns import matches_tree
 
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
 # {namespace} comes first, and is followed by a character that no namespace contains.
@@ -62,9 +63,7 @@ def unconfined(read: Sequence[str], write: Sequence[str]) -> list[tuple[Right, s
     folders = [p.partition("{")[0] for p in (*read, *write) if _CONFINED.fullmatch(p)]
 
     def is_common(pattern: str) -> bool:
-        covers_own = pattern.endswith(EVERY) and any(
-            folder.startswith(pattern[:-1]) for folder in ("", *folders)
-        )
+        covers_own = any(matches_tree((pattern,), one) for one in ("", *folders))
         return not covers_own and not _PLACEHOLDER.search(pattern)
 
     given = [(Right.READ_KEYS, pattern) for pattern in read if not is_common(pattern)]

@@ -8,7 +8,6 @@ the leader has ended the lock-delay, so a former holder has time to notice its l
 
 from msgspec.structs import replace
 
-from registry.catalog.instances.machines import matches
 from registry.catalog.outcomes import Code
 from registry.catalog.rules import SchemaRules
 from registry.keys.state.commands import (
@@ -20,6 +19,7 @@ from registry.keys.state.commands import (
 from registry.keys.state.limits import NO_DELAY_UP_TO_S
 from registry.keys.state.records import LockDelay, NodeSession, Session
 from registry.keys.state.store import Store
+from registry.names.prefix_patterns import matches
 
 
 def open_session(

@@ -9,11 +9,11 @@ from typing import Any
 
 from registry.catalog.commands import Key
 from registry.catalog.indexes import host_value
-from registry.catalog.instances.machines import matches
 from registry.catalog.views import Catalog
 from registry.discovery.reads import as_text
 from registry.machines.records import is_maintenance
 from registry.model import Registration
+from registry.names import prefix_patterns
 from registry.protocols.consul import annotations
 
 # The id of the check that shows the maintenance of a node.
@@ -58,9 +58,7 @@ def is_known(catalog: Catalog, node: str) -> bool:
 
 def overlaps(record: Registration, services: Collection[str]) -> bool:
     """True if a record applies to any of these names or prefixes."""
-    return any(matches(record.tags, pattern) for pattern in services) or any(
-        matches(services, pattern) for pattern in record.tags
-    )
+    return any(prefix_patterns.overlaps(services, one) for one in record.tags)
 
 
 def describing(name: str, records: Iterable[Registration]) -> Registration | None:

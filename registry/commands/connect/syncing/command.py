@@ -20,7 +20,7 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.errors import NotFound
-from registry.model import MARK
+from registry.names.remote_names import linked_datacenter
 
 
 @click.group()
@@ -103,7 +103,7 @@ def remove(name: str, url: str, output: str, *, force: bool) -> None:
       registry sync remove databases
       registry sync remove @west
     """
-    if name.startswith(MARK):
+    if linked_datacenter(name) != name:
         checked_datacenter(name)
     else:
         checked_name(name, "NAME")

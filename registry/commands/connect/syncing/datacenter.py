@@ -8,13 +8,16 @@ from urllib.parse import quote
 import click
 
 from registry.catalog import limits
-from registry.catalog.instances.machines import matches
 from registry.commands.asking.replicas import parse_urls
 from registry.commands.connect.syncing.starting import start, sync_options
 from registry.commands.failures import WrongSetting
 from registry.copying.errors import UnusableSetting
-from registry.model import MARK
-from registry.names.remote_names import DATACENTER_PATTERN, DATACENTER_RULE
+from registry.names.prefix_patterns import overlaps
+from registry.names.remote_names import (
+    DATACENTER_PATTERN,
+    DATACENTER_RULE,
+    linked_datacenter,
+)
 
 # The patterns of --service stand in each URL, which may have 8 KiB.
 MAX_SERVICES_CHARS = 4_096
@@ -104,7 +107,7 @@ def datacenter(
     _check_patterns("--service", services)
     _check_patterns("--failover-for", failover_for)
     for one in failover_for if services else ():
-        if not matches(services, one) and not any(matches((one,), s) for s in services):
+        if not overlaps(services, one):
             raise WrongSetting(f"--failover-for {one} needs --service {one}, too")
     if sum(len(quote(one)) for one in services) > MAX_SERVICES_CHARS:
         raise WrongSetting(
@@ -134,7 +137,7 @@ def datacenter(
 
 def checked_datacenter(name: str) -> str:
     """Return the datacenter of ``west`` or ``@west``. Raises WrongSetting."""
-    if not re.fullmatch(DATACENTER_PATTERN, plain := name.removeprefix(MARK)):
+    if not re.fullmatch(DATACENTER_PATTERN, plain := linked_datacenter(name)):
         raise WrongSetting(f"the datacenter {plain!r} {DATACENTER_RULE}")
     return plain
 

@@ -14,6 +14,7 @@ from registry.http.guard import grant_of, judged_grant
 from registry.http.reading import parse
 from registry.http.request import Request
 from registry.keys.state.commands import ON_TREES, STORING, WRITING, Operation, Verb
+from registry.names.prefix_patterns import matches_tree
 from registry.protocols.consul import conventions
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
@@ -41,11 +42,9 @@ def is_hidden(request: Request, prefix: str) -> bool:
 
     Then not even the index may depend on the tree, or it would tell which keys exist.
     """
-    return not any(
-        pattern.startswith(prefix)
-        or (pattern.endswith(EVERY) and prefix.startswith(pattern[:-1]))
-        for pattern in patterns(request, Right.READ_KEYS)
-    )
+    readable = patterns(request, Right.READ_KEYS)
+    is_partly_readable = any(pattern.startswith(prefix) for pattern in readable)
+    return not is_partly_readable and not matches_tree(readable, prefix)
 
 
 def readable_in(request: Request, prefix: str) -> Callable[[str], bool] | None:

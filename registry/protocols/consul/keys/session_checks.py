@@ -6,13 +6,13 @@ the same id, it would outlive its client.
 
 from collections.abc import Iterator, Sequence
 
-from registry.catalog.instances.machines import matches
 from registry.catalog.views import Catalog
 from registry.errors import SessionRefused
 from registry.keys.state.records import Tie
 from registry.leases.sessions.expiry import is_intact
 from registry.model import Registration
 from registry.names.addresses import canonical_host
+from registry.names.prefix_patterns import matches
 from registry.protocols.consul import nodes
 from registry.protocols.consul.writing import ids
 from registry.protocols.consul.writing.checks import ID_PREFIX

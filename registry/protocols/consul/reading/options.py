@@ -3,11 +3,11 @@
 import re
 from dataclasses import dataclass
 
-from registry.catalog.instances.machines import matches
 from registry.errors import InvalidField
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import judged_grant
 from registry.http.request import Request
+from registry.names.prefix_patterns import matches
 from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds

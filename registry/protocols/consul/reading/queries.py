@@ -11,11 +11,11 @@ from functools import cached_property
 import msgspec
 import orjson
 
-from registry.catalog.instances import machines
 from registry.catalog.instances.name_claims import barred_by
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.machines.records import is_within
 from registry.model import Registration
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import remote_name
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading import documents
@@ -109,7 +109,7 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         if services and (
             is_within(owner, services)
             if owner.is_machine
-            else machines.matches(services, owner.name)
+            else matches(services, owner.name)
         ):
             for document, check in zip(checks, owner.checks, strict=False):
                 document["Definition"] = stored_definition(check)

@@ -7,10 +7,11 @@ check is repeated behind a barrier. It finds only what the client's token may re
 from collections.abc import Callable
 from itertools import islice
 
-from registry.catalog.instances.machines import matches, record_id
+from registry.catalog.instances.machines import record_id
 from registry.errors import UnknownCheck, UnknownServiceId
 from registry.machines.records import is_within
 from registry.model import Registration
+from registry.names.prefix_patterns import matches
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import ids
 from registry.protocols.consul.writing.ids import Found, has_check
