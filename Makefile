@@ -107,7 +107,7 @@ install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installe
 test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore tests/unit/registry/client/test_cost.py $(ARGS)
 	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/registry/http/connections/test_aiohttp_private.py \
-	  tests/integration/registry/http/fast/test_fast_path.py tests/integration/registry/health/probes/test_resolver.py tests/e2e/test_client_examples.py \
+	  tests/integration/registry/http/fast/test_fast_path.py tests/integration/registry/health/probes/test_resolver.py tests/e2e/client/test_client_examples.py \
 	  tests/integration/registry/protocols/consul/reading/test_patterns.py tests/unit/registry/node/test_event_loop.py \
 	  tests/integration/registry/protocols/xds/grpc/test_access.py tests/integration/registry/protocols/xds/grpc/test_streams.py $(ARGS)
 
@@ -119,7 +119,7 @@ install-podman: $(VENV)/podman/bin/podman
 $(VENV)/podman/bin/podman: | $(VENV)/.created
 	micromamba create --quiet --yes --prefix $(abspath $(VENV))/podman --override-channels --channel conda-forge podman=5.8.2
 
-HANA_TESTS := tests/integration/registry/telemetry/sinks tests/e2e/test_hana.py
+HANA_TESTS := tests/integration/registry/telemetry/sinks tests/e2e/telemetry/test_hana.py
 install-hana: $(VENV)/cap/.installed
 test-hana: $(VENV)/.installed-dev install-hana
 	$(PYTEST) $(HANA_TESTS) -m "hana and not soak" $(ARGS)

@@ -12,7 +12,7 @@ from tests.programs.chaos.evidence import Call, Ending, Fault, Look
 from tests.programs.chaos.run import cluster_settings, run_chaos
 from tests.support.seeds import run_seed
 
-# The gate has the same run on processes: tests/e2e/test_chaos.py.
+# The gate has the same run on processes: tests/e2e/cluster/test_chaos.py.
 pytestmark = [pytest.mark.docker, pytest.mark.before_release, pytest.mark.realtime]
 
 FAULTS_S = 60.0

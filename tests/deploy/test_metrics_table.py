@@ -1,6 +1,6 @@
 """The manual lists every metric, and none has a label with unbounded values.
 
-tests/e2e/test_insight.py compares the list with a running replica.
+tests/e2e/telemetry/test_insight.py compares the list with a running replica.
 """
 
 from registry.telemetry.metric_table import (

@@ -1,0 +1,1 @@
+"""The commands and programs of the manual's pages, run on real replicas."""

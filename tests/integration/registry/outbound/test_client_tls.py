@@ -32,7 +32,7 @@ from registry.node.issuer_fetch import fetch
 from registry.outbound import client_tls
 from registry.telemetry.sinks.odata import ODataSink
 from registry.telemetry.sinks.sink import Destination, SinkError
-from tests.e2e.strict_tls import strict_by_default
+from tests.support.strict_tls import strict_by_default
 
 
 class Refusing(BaseHTTPRequestHandler):

@@ -17,7 +17,7 @@ from bench.launchers.certificates import DAY, Authority
 from cluster.transport.settings import Tls
 from cluster.transport.tls import client_context, flaw_of, server_context
 from registry.commands.operate.certificate import certificate
-from tests.e2e.strict_tls import strictly_trusting
+from tests.support.strict_tls import strictly_trusting
 
 THREE = "create a=host1 b=host2 c=host3 --name registry.example.com"
 # As the manual of version 0.2.0 made them, but with the key usage of strict clients.

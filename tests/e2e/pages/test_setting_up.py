@@ -13,8 +13,8 @@ from bench.launchers.http import try_ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.waiting import wait_until
 from registry.client import Refused, Registry
-from tests.e2e.strict_tls import strictly_trusting
 from tests.support.pages import Shell, block_with, replaced, steps
+from tests.support.strict_tls import strictly_trusting
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -25,7 +25,7 @@ from tests.support.processes.doctor import problems
 
 pytestmark = pytest.mark.e2e
 
-COMMAND = (sys.executable, "-m", "tests.e2e.short_log", "serve")
+COMMAND = (sys.executable, "-m", "tests.e2e.cluster.short_log", "serve")
 # With 6 KB each, the snapshot has three pieces.
 INSTANCES = 110
 READS = (

@@ -19,13 +19,13 @@ from registry.client.authorities import CA_SETTING
 from registry.client.credentials import FILE_SETTING
 from registry.commands.asking.all_replicas import cluster_state
 from registry.commands.diagnose.doctor.command import findings_of
-from tests.e2e.strict_tls import strict_by_default
 from tests.integration.registry.commands.own_replica import run
 from tests.support.machine import prometheus
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import TOP, Shell, block_with, replaced, sections, steps
 from tests.support.processes.background import Background
 from tests.support.processes.in_use import in_use
+from tests.support.strict_tls import strict_by_default
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 

@@ -1,0 +1,1 @@
+"""`registry dev`, `run` and `doctor` with real replicas."""

@@ -1,0 +1,1 @@
+"""Imports, syncs and links between datacenters, as processes."""

@@ -1,0 +1,1 @@
+"""Checks and leases at real replicas."""

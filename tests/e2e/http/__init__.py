@@ -1,0 +1,1 @@
+"""The HTTP server of real replicas: tokens, attacks, overload and connections."""

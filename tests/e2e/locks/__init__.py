@@ -1,0 +1,1 @@
+"""Locks at real replicas, by the library and by the command."""

@@ -1,0 +1,1 @@
+"""A whole replica: its installation, start, signals, memory and stop."""

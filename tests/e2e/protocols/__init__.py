@@ -1,0 +1,1 @@
+"""DNS, xDS, watches and the console of real replicas."""

@@ -1,0 +1,1 @@
+"""Registrations and drains at real replicas."""

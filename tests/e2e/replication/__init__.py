@@ -1,0 +1,1 @@
+"""Backups, restores and upgrades of real replicas."""

@@ -1,0 +1,1 @@
+"""Picks, breakers and canaries at real replicas."""

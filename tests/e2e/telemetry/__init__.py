@@ -1,0 +1,1 @@
+"""The metrics, alerts and shipped logs of real replicas."""
