@@ -10,7 +10,6 @@ tokens, for the requests that it takes, and the last report in the log counts.
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
-from enum import StrEnum
 from hashlib import sha256
 
 from msgspec.structs import replace
@@ -51,6 +50,7 @@ from registry.names.remote_names import (
 )
 from registry.replication.context import ReplicaContext
 from registry.wire.findings import Finding
+from registry.wire.syncs import SyncState
 from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 
@@ -67,19 +67,6 @@ MAX_RIGHTS_BYTES = 4 * 1024
 MAX_NAMED = 5
 # So many syncs have metrics of their own: first those that are in trouble.
 MAX_WITH_METRICS = 500
-
-
-class SyncState(StrEnum):
-    """How far the copies of a sync can be trusted."""
-
-    CURRENT = "current"
-    # By `--once`: no process follows the source, and the copies never expire.
-    APPLIED = "applied"
-    # It runs, but cannot read its source, or a part of it.
-    STALE = "stale"
-    # No process reports. The copies stay until the lease ends.
-    GONE = "gone"
-    EXPIRED = "expired"
 
 
 def silence_s(record: SyncRecord, now_ms: int) -> float:

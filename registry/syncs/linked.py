@@ -3,7 +3,8 @@
 from registry.catalog.views import Catalog
 from registry.errors import RemoteInstance
 from registry.names.remote_names import datacenter_of, link_name, only_its_link
-from registry.syncs.coordinator import SyncState, age_s, state_of
+from registry.syncs.coordinator import age_s, state_of
+from registry.wire.syncs import SyncState
 
 
 def source_of(catalog: Catalog, name: str) -> str:

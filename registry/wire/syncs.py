@@ -1,13 +1,26 @@
 """The answers for syncs and links."""
 
+from enum import StrEnum
 from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType
 
 from registry.model import Status
-from registry.syncs.coordinator import SyncState
 from registry.wire.findings import Finding
 from registry.wire.times import Time
+
+
+class SyncState(StrEnum):
+    """How far the copies of a sync can be trusted."""
+
+    CURRENT = "current"
+    # By `--once`: no process follows the source, and the copies never expire.
+    APPLIED = "applied"
+    # It runs, but cannot read its source, or a part of it.
+    STALE = "stale"
+    # No process reports. The copies stay until the lease ends.
+    GONE = "gone"
+    EXPIRED = "expired"
 
 
 class Sync(Struct):
