@@ -1,8 +1,8 @@
 """What the use cases need from outside; ``registry/node`` provides it."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, Protocol
+from typing import Protocol
 
 from cluster.state_machine import LEFT_OUT as LEFT_OUT
 from cluster.state_machine import Applied as Applied
@@ -12,52 +12,6 @@ from cluster.status import ClusterView as ClusterView
 from cluster.status import Condition as Condition
 from cluster.status import MemberView as MemberView
 from registry.model import NamedCheck
-
-
-@dataclass(frozen=True, slots=True)
-class PartlyReachable:
-    """An instance that the leader cannot reach, while most replicas can."""
-
-    name: str
-    host: str
-    port: int
-    cause: str
-    cause_kind: Literal["partly_reachable"] = "partly_reachable"
-
-
-@dataclass(frozen=True, slots=True)
-class Vitals:
-    """What a replica knows of itself and its machine."""
-
-    version: str
-    # The newest of commands that it knows.
-    schema: int
-    # Whether other machines may register services without a token or certificate.
-    is_open: bool
-    # Its wall clock.
-    at_ms: int
-    # Where its log is; None before it has looked.
-    disk_free_bytes: int | None
-    # The 99th percentile of the log's syncs in the last minutes; None without syncs.
-    sync_p99_s: float | None
-    # Files that can still be made there; None also if there is no limit.
-    disk_free_inodes: int | None = None
-    # The first of them; of the leader alone.
-    partly_reachable: tuple[PartlyReachable, ...] = ()
-    # What other replicas can authenticate themselves by: ``certificate``, ``key``, both
-    # or, on loopback, nothing.
-    raft_security: tuple[str, ...] = ()
-    # The same for the connection from here to each member that is connected, by id.
-    secured_by: Mapping[str, str] = field(default_factory=dict)
-    # The IP address of each member that is connected, by id.
-    ip_addresses: Mapping[str, str] = field(default_factory=dict)
-    # What exactly is wrong, for codes in ``degraded`` that have several causes.
-    reasons: Mapping[str, str] = field(default_factory=dict)
-    # This setting must be the same at all replicas.
-    consul_agent_per_machine: bool = False
-    has_tokens: bool = False
-    # Whether each peer has our tokens, by id. Silent and older peers are missing.
-    same_tokens: Mapping[str, bool] = field(default_factory=dict)
 
 
 class Consensus(Protocol):

@@ -8,16 +8,12 @@ from collections.abc import Collection, Iterator
 
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import finding
-from registry.ports import ClusterView, MemberView, Vitals
+from registry.diagnosis.vitals import Vitals
+from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_leader_silent
+from registry.wire.cluster import ClusterFinding
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
-
-
-class ClusterFinding(Finding, frozen=True, gc=False):
-    """A finding about one replica; about the whole cluster, if ``node_id`` is empty."""
-
-    node_id: str = ""
 
 
 def cluster_findings(

@@ -60,15 +60,11 @@ from registry.health.thresholds import SOON_S, Action, Judgement, Step
 from registry.leases.heartbeats import HeartbeatBatcher
 from registry.model import Status
 from registry.names.addresses import host_port
-from registry.ports import (
-    PartlyReachable,
-    Prober,
-    ProbeResult,
-    ProbeTarget,
-)
+from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue
+from registry.wire.cluster import PartlyReachable
 
 # A delay is shortened by up to this share. It is never longer: an interval is a
 # promise.

@@ -1,23 +1,8 @@
 """How full the store of keys is: for metrics, `GET /cluster` and the doctor."""
 
-import msgspec
-
 from registry.keys.state.machine import KeysListener, KeysMachine
 from registry.keys.state.records import Session
-
-
-class KeyUsage(msgspec.Struct, frozen=True, gc=False):
-    """The totals of the store, and their limits."""
-
-    keys: int
-    max_keys: int
-    size_bytes: int
-    max_size_bytes: int
-    # Ended sessions count until their lock-delay is over.
-    sessions: int
-    max_sessions: int
-    # Sessions without a TTL or a check.
-    endless_sessions: int
+from registry.wire.cluster import KeyUsage
 
 
 class KeyMeter(KeysListener):

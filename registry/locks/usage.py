@@ -4,9 +4,6 @@ The replica that leads when it applies a change counts and logs it, so the count
 all replicas add up. If the leader changes at that moment, both may do so, or neither.
 """
 
-from typing import TYPE_CHECKING
-
-import msgspec
 import structlog
 
 from registry.catalog.instances.elections import LockEnd
@@ -14,28 +11,16 @@ from registry.catalog.records import When
 from registry.keys.state.records import Session
 from registry.locks.state.limits import elected_service
 from registry.locks.state.machine import EVERY_LOCK
-
-# The command line reads ``LockUsage``, and must start without the server.
-if TYPE_CHECKING:
-    from registry.replication.context import ReplicaContext
+from registry.replication.context import ReplicaContext
+from registry.wire.cluster import LockUsage
 
 log = structlog.get_logger()
-
-
-class LockUsage(msgspec.Struct, frozen=True, gc=False):
-    """The numbers of locks, with elections. Delayed ones count against the limit."""
-
-    held: int
-    delayed: int
-    max_locks: int
-    # True while a restored cluster grants no lock.
-    all_delayed: bool
 
 
 class LockMeter:
     """One for each replica."""
 
-    def __init__(self, context: "ReplicaContext") -> None:
+    def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._started_ms = context.clock.wall_ms()
         self._granted = 0

@@ -31,6 +31,7 @@ from registry.config.rules import with_http_port
 from registry.config.settings import ADMIN_SOCKET, Config
 from registry.config.table import in_force
 from registry.diagnosis.refusals import Refusals
+from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
@@ -54,7 +55,7 @@ from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
 from registry.node.signals import Signals
 from registry.node.tls_and_tokens import Protection
-from registry.ports import ClusterView, Vitals
+from registry.ports import ClusterView
 from registry.protocols import PROTOCOLS, known_ids
 from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.host_addresses import HostAddresses

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from registry.canaries.versions import Versions
+from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
 from registry.discovery.watch import Watch
 from registry.http.access.certificates import Certificates
@@ -18,7 +19,7 @@ from registry.keys.writes import KeyWrites
 from registry.locks.requests import Locks
 from registry.locks.usage import LockMeter
 from registry.locks.watches import LockWatches
-from registry.ports import Operated, Vitals
+from registry.ports import Operated
 from registry.protocols.host_addresses import HostAddresses
 from registry.registration.drains import Drains
 from registry.routing.breakers.control import BreakerControl

@@ -4,10 +4,7 @@ from typing import Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
-from registry.diagnosis.cluster_findings import ClusterFinding
-from registry.keys.usage import KeyUsage
-from registry.locks.usage import LockUsage
-from registry.ports import PartlyReachable
+from registry.wire.findings import Finding
 from registry.wire.times import Time
 
 
@@ -65,6 +62,46 @@ class Member(Struct):
     sync_p99_ms: float | None
     degraded: list[str] | None
     same_tokens: bool | None
+
+
+class PartlyReachable(Struct, frozen=True):
+    """An instance that the leader cannot reach, while most replicas can."""
+
+    name: str
+    host: str
+    port: int
+    cause: str
+    cause_kind: Literal["partly_reachable"] = "partly_reachable"
+
+
+class ClusterFinding(Finding, frozen=True, gc=False):
+    """A finding about one replica; about the whole cluster, if ``node_id`` is empty."""
+
+    node_id: str = ""
+
+
+class KeyUsage(Struct, frozen=True, gc=False):
+    """The totals of the store, and their limits."""
+
+    keys: int
+    max_keys: int
+    size_bytes: int
+    max_size_bytes: int
+    # Ended sessions count until their lock-delay is over.
+    sessions: int
+    max_sessions: int
+    # Sessions without a TTL or a check.
+    endless_sessions: int
+
+
+class LockUsage(Struct, frozen=True, gc=False):
+    """The numbers of locks, with elections. Delayed ones count against the limit."""
+
+    held: int
+    delayed: int
+    max_locks: int
+    # True while a restored cluster grants no lock.
+    all_delayed: bool
 
 
 class Cluster(Struct):

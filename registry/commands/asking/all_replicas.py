@@ -38,9 +38,8 @@ from registry.commands.printing.waiting import Cause, waiting_for
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
 from registry.diagnosis.replica_rules import is_heard
-from registry.keys.usage import KeyUsage
-from registry.locks.usage import LockUsage
 from registry.names.addresses import host_port, is_loopback, split_host_port
+from registry.wire.cluster import KeyUsage, LockUsage
 from registry.wording.enumerations import listed
 
 # With this setting, a command on a replica's machine uses that replica's certificate.

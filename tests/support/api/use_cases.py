@@ -13,6 +13,7 @@ from bench.fakes.context import replica_context
 from registry.catalog.commands import SCHEMA, AnyCommand, Renew
 from registry.catalog.outcomes import Code, Outcome
 from registry.diagnosis.refusals import Refusals
+from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
@@ -25,7 +26,7 @@ from registry.model import (
     Status,
 )
 from registry.node.routing import Routing
-from registry.ports import Applied, Clock, Vitals
+from registry.ports import Applied, Clock
 from registry.protocols import known_ids
 from registry.registration.drains import Drains
 from registry.registration.registrar import (

@@ -17,7 +17,7 @@ from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.failures import CommandFailed
 from registry.diagnosis.advice import ADVICE, finding
 from registry.keys.state.limits import MIB
-from registry.keys.usage import KeyUsage
+from registry.wire.cluster import KeyUsage
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 from registry.wording.phrases import ago

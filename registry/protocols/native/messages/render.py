@@ -9,10 +9,9 @@ import orjson
 
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.diagnosis.cluster_findings import cluster_findings
+from registry.diagnosis.vitals import Vitals
 from registry.discovery.reads import ServiceCounts, ServicesAnswer
 from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
-from registry.keys.usage import KeyUsage
-from registry.locks.usage import LockUsage
 from registry.model import (
     BreakerState,
     CheckResult,
@@ -23,9 +22,10 @@ from registry.model import (
 )
 from registry.names.labels import labels_of
 from registry.names.remote_names import datacenter_of
-from registry.ports import ClusterView, Condition, MemberView, Vitals
+from registry.ports import ClusterView, Condition, MemberView
 from registry.protocols.registrations.checks import fields_of
 from registry.telemetry.activity import EVERY_S, Activity, Sample
+from registry.wire.cluster import KeyUsage, LockUsage
 from registry.wording.redaction import redact_url
 
 # Returns the fields of one instance.
@@ -219,7 +219,7 @@ def cluster_body(
             "time_ms": vitals.at_ms,
             "disk_free_bytes": vitals.disk_free_bytes,
             "sync_p99_ms": _rounded_ms(vitals.sync_p99_s),
-            "partly_reachable": vitals.partly_reachable,
+            "partly_reachable": msgspec.to_builtins(vitals.partly_reachable),
             "written_schema": view.written_schema,
             "client_address": client_address,
             "raft_security": vitals.raft_security,

@@ -11,8 +11,8 @@ from aiohttp.test_utils import make_mocked_request
 from registry.http.access.rules import OPEN
 from registry.http.guard import caller_of
 from registry.http.request import Caller
-from registry.ports import PartlyReachable
 from registry.protocols.native.rules import RULES
+from registry.wire.cluster import PartlyReachable
 from tests.support.api.harness import Answer, Harness, running
 from tests.support.api.routes import paths
 from tests.support.api.tokens import BILLING, SHOP, by, gate_of

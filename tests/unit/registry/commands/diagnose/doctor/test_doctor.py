@@ -33,8 +33,7 @@ from registry.commands.diagnose.doctor.reachability import (
 )
 from registry.diagnosis.advice import ADVICE, COMPLAINTS
 from registry.diagnosis.replica_rules import TO_FOUND
-from registry.keys.usage import KeyUsage
-from registry.locks.usage import LockUsage
+from registry.wire.cluster import KeyUsage, LockUsage
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
     IDS,

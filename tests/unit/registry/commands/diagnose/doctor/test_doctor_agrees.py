@@ -18,7 +18,8 @@ from registry.commands.asking.all_replicas import (
 from registry.commands.diagnose.doctor.command import findings_of
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER
-from registry.ports import ClusterView, Vitals
+from registry.diagnosis.vitals import Vitals
+from registry.ports import ClusterView
 from registry.protocols.native.messages.render import cluster_body
 from tests.support.pages import TOP
 
