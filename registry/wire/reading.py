@@ -55,8 +55,8 @@ def _fitted(value: Any, shape: inspect.Type, path: str) -> Any:
     choices = _choices(shape)
     if object in choices:
         return value
-    if type(value) is int and int not in choices:
-        value = float(value)
+    if type(value) is int and int not in choices and float in choices:
+        return msgspec.convert(value, float)
     match choices.get(type(value)):
         case None:
             raise ValidationError(f"`{path}` has the wrong type")

@@ -97,6 +97,14 @@ VOLATILE = ("ModifyIndex", "ContentHash", "last_seen", "summary")
 CHECKED = {BUSY: (429, ""), later_features.BROKEN: (503, later_features.BODY)}
 
 
+def unpack_disks(release: str, folder: Path) -> Path:
+    with tarfile.open(SAMPLES / f"data-{release}" / DISKS) as packed:
+        # Python 3.11.2 of Debian 12 has no filters.
+        packed.extraction_filter = getattr(tarfile, "data_filter", None)
+        packed.extractall(folder)
+    return folder
+
+
 def registry(*words: object) -> None:
     """Run a command that must succeed."""
     subprocess.run(

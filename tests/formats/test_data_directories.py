@@ -2,7 +2,6 @@
 
 import json
 import lzma
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -27,7 +26,6 @@ from tests.formats.asking import FIRST, SECOND, call, register, send
 from tests.formats.command_histories import content
 from tests.formats.data_directories import (
     ANSWERS,
-    DISKS,
     LOGIN,
     MARKS,
     NO_CHECKS,
@@ -38,6 +36,7 @@ from tests.formats.data_directories import (
     answers,
     marks,
     registry,
+    unpack_disks,
 )
 from tests.formats.logins import Login, guarded_cluster, with_token
 from tests.formats.replay import read_directory
@@ -54,14 +53,6 @@ MAPS = ("metadata", "Meta", "TaggedAddresses", "Services", "/v1/catalog/services
 CORRECTED = [("86400s", "24h0m0s")]
 
 in_snapshot_and_log = pytest.mark.parametrize("place", ["saved", "logged"])
-
-
-def unpack(release: str, folder: Path) -> Path:
-    with tarfile.open(SAMPLES / f"data-{release}" / DISKS) as packed:
-        # Python 3.11.2 of Debian 12 has no filters.
-        packed.extraction_filter = getattr(tarfile, "data_filter", None)
-        packed.extractall(folder)
-    return folder
 
 
 def recorded(release: str, file: str) -> Any:
@@ -104,7 +95,7 @@ def test_replicas_answer_as_the_release_did_before_and_after_finalizing(
     release: str, tmp_path: Path
 ) -> None:
     expected = recorded(release, ANSWERS)
-    disks = unpack(release, tmp_path)
+    disks = unpack_disks(release, tmp_path)
     with process_cluster(disks, settings=lambda _: NO_CHECKS) as three:
         assert_answers(three, expected)
 
@@ -125,7 +116,7 @@ def test_a_saved_snapshot_is_restored(release: str, tmp_path: Path) -> None:
         for path, answer in recorded(release, ANSWERS).items()
         if any(word in path for word in ONLY_IN_SNAPSHOT)
     }
-    disks = unpack(release, tmp_path)
+    disks = unpack_disks(release, tmp_path)
     registry("snapshot", "restore", disks / SNAPSHOT, "--data-dir", disks / ALONE)
     with process_cluster(disks, size=1, settings=lambda _: NO_CHECKS) as one:
         assert_answers(one, expected)
@@ -137,7 +128,7 @@ def test_snapshot_and_log_give_the_catalog_and_outcomes_of_the_release(
 ) -> None:
     packed = (SAMPLES / f"data-{release}" / REPLAYED).read_bytes()
     chunks, crc = msgspec.msgpack.decode(lzma.decompress(packed))
-    machine, found_crc = read_directory(unpack(release, tmp_path) / "a")
+    machine, found_crc = read_directory(unpack_disks(release, tmp_path) / "a")
 
     assert content(machine.snapshot()) == content(chunks)
     assert found_crc == crc
@@ -177,7 +168,7 @@ def features(state: State) -> dict[str, int]:
 def test_each_feature_is_in_the_snapshot_and_in_the_log(
     release: str, tmp_path: Path
 ) -> None:
-    folder = unpack(release, tmp_path) / "a"
+    folder = unpack_disks(release, tmp_path) / "a"
     saved = features(read_directory(folder, with_log=False)[0].state)
     both = features(read_directory(folder)[0].state)
 
@@ -202,7 +193,7 @@ def features_of_schema_12(machine: ReplicatedCatalog) -> dict[str, int]:
 def test_each_feature_of_schema_12_is_in_the_snapshot_and_in_the_log(
     release: str, tmp_path: Path
 ) -> None:
-    folder = unpack(release, tmp_path) / "a"
+    folder = unpack_disks(release, tmp_path) / "a"
     saved = features_of_schema_12(read_directory(folder, with_log=False)[0])
     both = features_of_schema_12(read_directory(folder)[0])
 
@@ -218,7 +209,7 @@ def test_stored_locks_keep_their_holders_and_delays(
 
     Restoring the snapshot has ended the ``saved`` locks.
     """
-    disks, login = unpack(release, tmp_path), Login(**recorded(release, LOGIN))
+    disks, login = unpack_disks(release, tmp_path), Login(**recorded(release, LOGIN))
     stored = read_directory(disks / "a")[0].locks.store.sessions
     with guarded_cluster(disks, login, NO_CHECKS) as three:
         url, team = three.urls[0], with_token(three.urls[1], login.token)
@@ -241,13 +232,15 @@ def test_stored_locks_keep_their_holders_and_delays(
 def test_high_water_marks_are_read(release: str, tmp_path: Path) -> None:
     cluster_id = recorded(release, ANSWERS)["/cluster"]["cluster_id"]
 
-    assert marks(unpack(release, tmp_path), cluster_id) == recorded(release, MARKS)
+    assert marks(unpack_disks(release, tmp_path), cluster_id) == recorded(
+        release, MARKS
+    )
 
 
 @pytest.mark.parametrize("release", LATER_RELEASES)
 def test_the_marker_of_the_newest_segment_is_read(release: str, tmp_path: Path) -> None:
     cluster_id = recorded(release, ANSWERS)["/cluster"]["cluster_id"]
-    folder = unpack(release, tmp_path) / "a"
+    folder = unpack_disks(release, tmp_path) / "a"
     newest = int(max(folder.glob("wal-*")).stem.removeprefix("wal-"), 16)
     files = DirectoryFiles(folder)
     marker = EndMarker(files, files.names())
@@ -260,7 +253,7 @@ def test_the_marker_of_the_newest_segment_is_read(release: str, tmp_path: Path) 
 def test_spellings_of_an_address_merge_when_the_upgrade_is_finalized(
     tmp_path: Path,
 ) -> None:
-    disks = unpack(FIRST_RELEASE, tmp_path)
+    disks = unpack_disks(FIRST_RELEASE, tmp_path)
     with process_cluster(disks, settings=lambda _: NO_CHECKS) as three:
         a, b, c = three.urls
         register(a, "billing-3", "[FD00:0::7]", ttl_seconds=2_592_000)
@@ -296,7 +289,7 @@ def opened(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="module")
 def url(opened: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    disks = unpack(opened, tmp_path_factory.mktemp("upgraded"))
+    disks = unpack_disks(opened, tmp_path_factory.mktemp("upgraded"))
     with (
         guarded_cluster(disks, Login(**recorded(opened, LOGIN)), NO_CHECKS)
         if opened in SINCE_0_3

@@ -1,0 +1,57 @@
+"""Today's commands read the answers of each released replica."""
+
+import json
+
+import pytest
+
+from bench.launchers.cluster import process_cluster
+from bench.launchers.other_version import serve_command, unpack
+from bench.launchers.releases import RELEASES
+from tests.formats.asking import send
+from tests.formats.data_directories import NO_CHECKS, unpack_disks
+from tests.support.command_line import run
+
+pytestmark = pytest.mark.e2e
+
+# Each command, the first release that has its route, and a word that it must print.
+COMMANDS = (
+    ("status", "0.1.0", "leader"),
+    ("doctor", "0.1.0", "replica"),
+    ("member list", "0.1.0", "127.0.0.1"),
+    ("upgrade status", "0.1.0", "schema"),
+    ("services", "0.1.0", "shop"),
+    ("services shop", "0.1.0", "shop-"),
+    ("why shop", "0.1.0", "shop-"),
+    ("history gone", "0.1.0", "deregistered"),
+    ("route shop --key a", "0.1.0", "shop"),
+    ("policy shop", "0.1.0", "shop"),
+    ("breakers", "0.1.0", "shop"),
+    ("machine list", "0.3.0", "resting.logged"),
+    ("callers crashed-saved", "0.3.0", "crashed-saved"),
+    ("sync list", "0.3.0", "pods-saved"),
+    ("canary canary-running-saved", "0.4.0", "10%"),
+    ("locks", "0.4.0", "saved"),
+)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_commands_show_what_a_released_cluster_holds(release, tmp_path):
+    unpack(RELEASES[release], tmp_path / "released")
+    unpack_disks(release, tmp_path)
+    with process_cluster(tmp_path, settings=lambda _: NO_CHECKS, start=False) as three:
+        for replica in three:
+            replica.command = serve_command(tmp_path / "released")
+        three.start()
+        urls = ",".join(three.urls)
+
+        for line, first_release, word in COMMANDS:
+            if release >= first_release:
+                done = run(urls, *line.split())
+
+                assert isinstance(done.exception, SystemExit | None), line
+                assert done.exit_code in (0, 1), (line, done.output)
+                assert word in done.stdout, (line, done.output)
+
+        printed = run(urls, "history", "gone", "--output", "json").stdout
+        sent = send(three.urls[0], "GET /services/gone/history")
+        assert json.loads(printed) == json.loads(sent.body)
