@@ -6,14 +6,14 @@ and a later period replaces it. Answers leave these stamps out of ``ways``.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Literal
+from typing import get_args
 from zlib import crc32
 
 from registry.catalog.commands import DependencyKey
 from registry.catalog.outages.callers import STAMP
+from registry.wire.traffic import Protocol
 
-Protocol = Literal["consul", "eureka", "dns"]
-PROTOCOLS: tuple[Protocol, ...] = ("consul", "eureka", "dns")
+PROTOCOLS: tuple[Protocol, ...] = get_args(Protocol)
 # A steady caller is written once in this time. One that has been silent for as long has
 # stopped.
 PERIOD_MS = 900_000

@@ -1,84 +1,31 @@
-"""The versions of a service as clients see them. The structs are the API's answers."""
+"""The versions of a service as clients see them."""
 
 from collections import Counter
-from datetime import datetime
 from heapq import nlargest
 
-from msgspec import Struct
-
-from registry.canaries.verdicts.judging import ALONE_REASON, Judgement, VersionVerdict
+from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
 from registry.catalog.commands import VersionCounts
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import shares_of
 from registry.selection.steps import is_in, subsets_of
-from registry.service_states.chart_marks import time_of
-from registry.service_states.dependencies import CallerWithoutPolicies
 from registry.traffic.last_hour import LastHour
-from registry.traffic.last_minute import Instances, InstanceTraffic, LastMinute
+from registry.traffic.last_minute import Instances, LastMinute
 from registry.traffic.latencies import add_latencies, percentile_ms
-from registry.traffic.meter import Counted, Traffic, TrafficMeter, summed
+from registry.traffic.meter import Counted, TrafficMeter, summed
 from registry.traffic.splits import canary_of, split_of
+from registry.wire.times import time_of
+from registry.wire.traffic import (
+    CallerWithoutPolicies,
+    Canary,
+    ServiceTraffic,
+    VersionTraffic,
+    VersionVerdict,
+)
 
 # The versions in an answer.
 MAX_SHOWN = 100
 NO_CALLS = "no call has been reported for it"
-
-
-class VersionTraffic(Struct):
-    """One version. The empty `version` stands for the instances without one.
-
-    `share_pct` is what it really gets of the calls that match no route's condition.
-    `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
-    behind the verdict: since its release began, or of the last ten minutes.
-    `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
-    """
-
-    version: str
-    listed: int
-    instances: int
-    share_pct: float
-    traffic: Traffic | None
-    calls: int
-    errors: int
-    p95_ms: float | None
-    verdict: VersionVerdict
-    reason: str
-    has_only_matched_calls: bool
-
-
-class Canary(Struct):
-    """The version that is being released, or whose release has ended lately.
-
-    `pct` is its share in the split. `since` is the time of the last step; it is null if
-    the split was written by hand.
-    """
-
-    version: str
-    phase: ReleasePhase
-    pct: float
-    since: datetime | None
-    step_age_seconds: float | None
-
-
-class ServiceTraffic(Struct):
-    """The calls of a service, by version and by instance, of the whole cluster.
-
-    The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
-    a change of the canary. `callers_without_policies` has the first of those callers
-    that the token may discover.
-    """
-
-    service_name: str
-    traffic: Traffic | None
-    versions: list[VersionTraffic]
-    canary: Canary | None
-    policy_etag: str
-    instances: list[InstanceTraffic]
-    instances_left_out: int
-    callers_without_policies: list[CallerWithoutPolicies]
-    callers_without_policies_count: int
-    versions_left_out: int = 0
 
 
 class Versions:

@@ -1,112 +1,31 @@
-"""What one client may know of the states of services. The structs are the answers."""
+"""What one client may know of the states of services."""
 
 import re
-from datetime import UTC, datetime
 from typing import Literal
 
-from msgspec import Struct
-
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.limits import MAX_EXPECTED
 from registry.catalog.outages.declarations import EXPECT, Expectation, wrong_expectation
 from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.service_states import wording
-from registry.service_states.dependencies import Caller, Dependencies
-from registry.service_states.survey import Together, since_ms, survey_of, together
-from registry.service_states.verdict import (
+from registry.service_states.dependencies import Dependencies
+from registry.service_states.survey import since_ms, survey_of, together
+from registry.service_states.verdict import Problem, ServiceVerdict, verdict_of
+from registry.traffic.meter import TrafficMeter
+from registry.wire.states import (
+    HealthCounts,
+    HealthList,
     HealthState,
-    Problem,
+    LastChange,
     ProblemCode,
-    ServiceVerdict,
-    verdict_of,
+    ServiceHealth,
+    ServiceProblem,
 )
-from registry.traffic.meter import Traffic, TrafficMeter
+from registry.wire.times import Time, time_of
 
 _LINK = re.compile(r"https?://[^\s/]\S*", re.IGNORECASE)
-
-
-class ServiceProblem(Struct):
-    """One thing that is wrong. `cause` is that of the instance at `address`.
-
-    Both may be empty. `since` is null if it is not known.
-    """
-
-    code: ProblemCode
-    text: str
-    since: datetime | None
-    cause: str
-    cause_kind: CauseKind
-    address: str
-    advice: str
-
-
-class LastChange(Struct):
-    """What happened last to a service that lists no instance, and is not down."""
-
-    at: datetime
-    cause: str
-    cause_kind: CauseKind
-    address: str
-
-
-class ServiceHealth(Struct):
-    """The state of a service. If it is down, the first of its `problems` says why.
-
-    `summary` has the counts in words. `callers` are the first ten of a service with
-    problems; if its calls fail, those with the most errors. `runbook_url` is the
-    `runbook` if that is a link by http or https. `notes` name what is ignored.
-    `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
-    these.
-    """
-
-    service_name: str
-    health: HealthState
-    summary: str
-    since: datetime | None
-    problems: list[ServiceProblem]
-    last_change: LastChange | None
-    listed: int
-    unhealthy: int
-    cut_off: int
-    starting: int
-    drained: int
-    lost: int
-    expected: int | None
-    expected_by: Literal["operator", "metadata"] | None
-    traffic: Traffic | None
-    callers: list[Caller]
-    caller_count: int
-    owner: str
-    runbook: str
-    runbook_url: str | None
-    can_dismiss: bool
-    notes: list[str]
-    failed_over_to: str | None
-
-
-class HealthCounts(Struct):
-    """The services that have an instance or a problem, by their state."""
-
-    down: int
-    degraded: int
-    healthy: int
-    idle: int
-    dismissed: int
-
-
-class HealthList(Struct):
-    """The services that have a problem, or list none of their instances.
-
-    The worst come first, and among equals those with callers, then the newest. Unless
-    `left_out` counts some, every other service with an instance is healthy.
-    """
-
-    services: list[ServiceHealth]
-    left_out: int
-    counts: HealthCounts
-    together: Together | None
 
 
 class States:
@@ -184,7 +103,7 @@ class States:
         is_told = verdict.health is HealthState.DOWN or verdict.runs_elsewhere
         if outage is None or not outage.cause or is_told:
             return None
-        at = datetime.fromtimestamp(outage.since_ms // 1000, UTC)
+        at = time_of(outage.since_ms)
         cause = cause_for(outage.cause, self._sees)
         return LastChange(at, cause, kind_of(outage.cause), outage.address)
 
@@ -230,5 +149,5 @@ def _by(expectation: Expectation) -> Literal["operator", "metadata"]:
     return "operator" if expectation.is_by_operator else "metadata"
 
 
-def _time(at_ms: int) -> datetime | None:
-    return datetime.fromtimestamp(at_ms // 1000, UTC) if at_ms else None
+def _time(at_ms: int) -> Time | None:
+    return time_of(at_ms) if at_ms else None

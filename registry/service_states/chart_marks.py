@@ -1,8 +1,6 @@
 """The marks in the charts of a service: new versions, new policies, and outages."""
 
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime
-from typing import Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -14,15 +12,12 @@ from registry.catalog.policies.policy_history import PolicyChange, ReleasePhase
 from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.model import ServiceName
-from registry.service_states.verdict import (
-    HealthState,
-    Problem,
-    ProblemCode,
-    problem_of,
-    verdict_of,
-)
+from registry.service_states.verdict import Problem, problem_of, verdict_of
 from registry.traffic.meter import TrafficMeter
 from registry.traffic.splits import split_of
+from registry.wire.states import HealthState, ProblemCode
+from registry.wire.times import time_of
+from registry.wire.traffic import ChartMark
 
 # The outages of one service that are kept, and the services that have any.
 MAX_OUTAGES, MAX_SERVICES = 30, 20_000
@@ -36,20 +31,6 @@ _OUTAGE_TEXTS = {
 }
 # The outages that the catalog stores. They end when an instance is listed.
 _STORED = (ProblemCode.LOST, ProblemCode.UNHEALTHY, ProblemCode.MISSED)
-
-
-class ChartMark(Struct):
-    """Something that happened. An outage lasts until `until`; null: it goes on."""
-
-    at: datetime
-    kind: Literal["version", "policy", "outage"]
-    text: str
-    until: datetime | None = None
-
-
-def time_of(at_ms: int) -> datetime:
-    """Return a time of the log in whole seconds."""
-    return datetime.fromtimestamp(at_ms // 1000, UTC)
 
 
 def version_mark(version: str, at_ms: int) -> ChartMark:

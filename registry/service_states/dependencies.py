@@ -1,4 +1,4 @@
-"""What one client may know of outages and callers. The structs are the API's answers.
+"""What one client may know of outages and callers.
 
 The name of a caller counts as the name of a service: a client that may not discover it
 learns only that there is such a caller.
@@ -6,15 +6,12 @@ learns only that there is such a caller.
 
 import shlex
 from collections.abc import Callable, Iterable
-from datetime import UTC, datetime
 from functools import cache, partial
 from heapq import nlargest
 from itertools import islice
 
-from msgspec import Struct
-
 from registry.callers.naming import Naming
-from registry.callers.protocols import PERIOD_MS, Protocol, recent_in, without_stamps
+from registry.callers.protocols import PERIOD_MS, recent_in, without_stamps
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_wording import without_codes
 from registry.catalog.commands import Dependency, DependencyKey
@@ -26,25 +23,36 @@ from registry.catalog.outages.callers import (
     SERVICE,
     TOKEN,
 )
-from registry.catalog.outages.outages import Outage, Reason, ServiceState
+from registry.catalog.outages.outages import Outage, ServiceState
 from registry.diagnosis.advice import ADVICE, finding
 from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
-from registry.service_states.survey import Together, down_of, together
-from registry.service_states.verdict import (
+from registry.service_states.survey import down_of, together
+from registry.service_states.verdict import ServiceVerdict, problem_of, verdict_of
+from registry.service_states.wording import advice_of, text_of
+from registry.traffic.meter import TrafficMeter
+from registry.wire.findings import Finding
+from registry.wire.outages import (
+    NOTES,
+    Called,
+    DownService,
+    Edge,
+    Edges,
+    OutageList,
+    ServiceCallers,
+    UnknownName,
+)
+from registry.wire.states import (
+    MAX_NAMED_CALLERS,
+    Caller,
     HealthState,
     ProblemCode,
-    ServiceVerdict,
-    problem_of,
-    verdict_of,
 )
-from registry.service_states.wording import advice_of, text_of
-from registry.traffic.meter import Traffic, TrafficMeter
-from registry.wire.findings import Finding
+from registry.wire.times import time_of
+from registry.wire.traffic import CallerWithoutPolicies, Protocol
 from registry.wording.enumerations import listed
 
-MAX_NAMED = 10
 MAX_CALLS = 500
 MAX_UNKNOWN_NAMES = 20
 # An unknown name is shown for this time after its last look-up.
@@ -55,124 +63,6 @@ STOPPED_AFTER_MS = 60_000
 # A replica notes a look-up up to this much later than it came.
 NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
-NOTES = (
-    "The registry sees look-ups, not calls, and keeps a caller for a day.",
-    "Eureka's clients fetch all services, so it is unknown which of them they call.",
-    "DNS queries come through resolvers, so their address may not be the caller's.",
-)
-
-
-class Caller(Struct, omit_defaults=True):
-    """A client that has looked a service up.
-
-    `named_by` is `itself`, `token`, `service` (the only other one at its address) or
-    `address`. `ways` has `read`, `watch`, `pick` or `dns`. `dismissed`: the service or
-    the caller is a dismissed service, and the look-ups have stopped.
-    """
-
-    name: str
-    named_by: str
-    address: str
-    services_at_address: list[str]
-    ways: tuple[str, ...]
-    last_seen: datetime
-    traffic: Traffic | None
-    dismissed: bool = False
-
-
-class CallerWithoutPolicies(Struct):
-    """A caller that gets each version at its share of the instances.
-
-    One that `fetches_everything`, as Eureka's clients do, may never call this service.
-    """
-
-    name: str
-    protocol: Protocol
-    fetches_everything: bool = False
-
-
-class DownService(Struct):
-    """A service that is down. `cause` is that of the instance at `address`.
-
-    `problem` says more than `reason`: also that it keeps crashing, or that its policy
-    leads to no instance. In those two cases it may list an instance.
-    """
-
-    service_name: str
-    since: datetime
-    reason: Reason
-    cause: str
-    cause_kind: CauseKind
-    address: str
-    instances: int
-    callers: list[Caller]
-    caller_count: int
-    problem: ProblemCode
-
-
-class UnknownName(Struct):
-    """A name that callers ask for, although no service has had it."""
-
-    service_name: str
-    nearest: str | None
-    last_seen: datetime
-    callers: list[Caller]
-    caller_count: int
-
-
-class OutageList(Struct):
-    """The services that are down, and the unknown names; newest first."""
-
-    down: list[DownService]
-    down_count: int
-    unknown_names: list[UnknownName]
-    unknown_count: int
-    together: Together | None
-
-
-class Called(Struct, omit_defaults=True):
-    """A service that another one looks up. `dismissed` is the same as for a caller."""
-
-    service_name: str
-    state: ServiceState
-    ways: list[str]
-    last_seen: datetime
-    traffic: Traffic | None
-    health: HealthState
-    dismissed: bool = False
-
-
-class ServiceCallers(Struct):
-    """Who calls a service, and what it calls. `has_more`: a limit was reached."""
-
-    service_name: str
-    state: ServiceState
-    outage: DownService | None
-    nearest: str | None
-    callers: list[Caller]
-    hidden_callers: int
-    has_more: bool
-    fetch_everything: list[Caller]
-    calls: list[Called]
-    traffic: Traffic | None
-    health: HealthState
-    notes: tuple[str, ...] = NOTES
-
-
-class Edge(Struct):
-    """One caller of one service."""
-
-    service_name: str
-    state: ServiceState
-    caller: Caller
-    health: HealthState
-
-
-class Edges(Struct):
-    """Who calls whom. `total` counts also those beyond the limit."""
-
-    dependencies: list[Edge]
-    total: int
 
 
 class Dependencies:
@@ -199,7 +89,7 @@ class Dependencies:
         names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
         asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
         unknown = [
-            UnknownName(name, None, _time(ms), *self._first(name))
+            UnknownName(name, None, time_of(ms), *self._first(name))
             for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
         ]
         shown = list(filter(None, down))
@@ -262,7 +152,7 @@ class Dependencies:
                         is_all = service == EVERYTHING
                         named.append(CallerWithoutPolicies(caller, protocol, is_all))
                     found.add((protocol, caller))
-        return named[:MAX_NAMED], len(found)
+        return named[:MAX_NAMED_CALLERS], len(found)
 
     def finding(self, name: str) -> Finding | None:
         """Return what `registry why` says first about a name."""
@@ -270,8 +160,7 @@ class Dependencies:
             return None
         verdict = self._verdict(name)
         if (down := self._down(verdict)) is not None:
-            since = down.since.strftime("%Y-%m-%dT%H:%M:%SZ")
-            cause = without_codes(down.cause)
+            since, cause = down.since, without_codes(down.cause)
             if down.problem is ProblemCode.MISSED:
                 cause = f"callers have asked for it and got nothing; {cause}"
             elif down.problem in (ProblemCode.CRASHING, ProblemCode.FAILED_OVER):
@@ -344,7 +233,7 @@ class Dependencies:
             cause, kind = text_of(problem, verdict, self._catalog), CauseKind.POLICY
         return DownService(
             name,
-            _time(problem.since_ms),
+            time_of(problem.since_ms),
             verdict.reason,
             cause,
             kind,
@@ -369,7 +258,7 @@ class Dependencies:
         said = {one.key[2] for one in stored if one.key[1] == ITSELF}
         stored = [d for d in stored if d.key[1] != SERVICE or d.key[2] not in said]
         visible = (self._caller(one) for one in stored if self._may_name(one.key))
-        return list(islice(visible, MAX_NAMED)), len(stored)
+        return list(islice(visible, MAX_NAMED_CALLERS)), len(stored)
 
     async def _visible(self, stored: Iterable[Dependency]) -> list[Caller]:
         each = self._lane.paced(stored)
@@ -386,9 +275,9 @@ class Dependencies:
             name or NO_ADDRESS,
             named_by,
             one.address,
-            list(islice(others, MAX_NAMED)),
+            list(islice(others, MAX_NAMED_CALLERS)),
             without_stamps(one.ways),
-            _time(self._seen_ms(one)),
+            time_of(self._seen_ms(one)),
             self._traffic.of(service, [one.key]),
             self._is_dismissed(one),
         )
@@ -423,7 +312,7 @@ class Dependencies:
                 sorted(
                     {way for one in found[service] for way in without_stamps(one.ways)}
                 ),
-                _time(max(map(self._seen_ms, found[service]))),
+                time_of(max(map(self._seen_ms, found[service]))),
                 self._traffic.of(service, map(_key, found[service])),
                 self._verdict(service).health,
                 all(map(self._is_dismissed, found[service])),
@@ -437,14 +326,10 @@ def _in_words(callers: list[Caller], count: int) -> str:
     if not names:
         return f"{count} that your token may not discover" if count else "none seen"
     more = f" and {count - len(names)} more" if count > len(names) else ""
-    if more and len(names) < MAX_NAMED:
+    if more and len(names) < MAX_NAMED_CALLERS:
         more += " that your token may not discover"
     return listed(list(dict.fromkeys(names))) + more
 
 
 def _key(dependency: Dependency) -> DependencyKey:
     return dependency.key
-
-
-def _time(at_ms: int) -> datetime:
-    return datetime.fromtimestamp(at_ms // 1000, UTC)

@@ -1,22 +1,8 @@
 """The answers about what operators have declared."""
 
-from msgspec import Struct
-
 from registry.names.hidden_names import Sees
 from registry.replication.context import ReplicaContext
-
-
-class Expectation(Struct):
-    """How many instances an operator expects. 0: it may be empty; null: removed."""
-
-    service_name: str
-    instances: int | None
-
-
-class Expectations(Struct):
-    """All that operators have declared, by name. Those by metadata are not here."""
-
-    expectations: list[Expectation]
+from registry.wire.states import Expectation, Expectations
 
 
 async def expectations_of(context: ReplicaContext, sees: Sees) -> Expectations:

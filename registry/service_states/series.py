@@ -7,12 +7,13 @@ the whole cluster: every replica shows the same, and rules must not add them up.
 
 from collections import Counter
 from collections.abc import Iterable
+from datetime import datetime
 from heapq import nsmallest
 from itertools import chain
 
 from msgspec.structs import asdict
 
-from registry.canaries.versions import Versions, VersionTraffic
+from registry.canaries.versions import Versions
 from registry.catalog.outages.declarations import NO_CONTACT
 from registry.catalog.outages.outages import Reason, ServiceState
 from registry.model import ServiceName
@@ -27,13 +28,10 @@ from registry.service_states.survey import (
     survey_of,
     together,
 )
-from registry.service_states.verdict import (
-    HealthState,
-    ProblemCode,
-    ServiceVerdict,
-    verdict_of,
-)
-from registry.traffic.meter import Traffic, TrafficMeter
+from registry.service_states.verdict import ServiceVerdict, verdict_of
+from registry.traffic.meter import TrafficMeter
+from registry.wire.states import HealthState, ProblemCode
+from registry.wire.traffic import Traffic, VersionTraffic
 
 # So many services that are down have series, and so many that have just come back.
 MAX_DOWN = 200
@@ -299,7 +297,7 @@ def _together(
     if (group := together(survey.down)) is None:
         return {}
     # The time of the group is cut to whole seconds.
-    first_ms = int(group.since.timestamp()) * 1000
+    first_ms = int(datetime.fromisoformat(group.since).timestamp()) * 1000
     within = range(first_ms, first_ms + 1000 + TOGETHER_MS)
     return {(one.name,): group.count for one in shown if since_ms(one) in within}
 

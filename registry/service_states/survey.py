@@ -3,23 +3,17 @@
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from heapq import merge
-
-from msgspec import Struct
 
 from registry.catalog.views import Catalog
 from registry.names.addresses import split_host_port
 from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
-from registry.service_states.verdict import (
-    HealthState,
-    ServiceVerdict,
-    is_plain,
-    verdict_of,
-)
+from registry.service_states.verdict import ServiceVerdict, is_plain, verdict_of
 from registry.traffic.meter import TrafficMeter
+from registry.wire.states import HealthState, Together
+from registry.wire.times import time_of
 from registry.wording.enumerations import listed
 
 # So many services that go down within this time probably have one cause.
@@ -28,14 +22,6 @@ MIN_TOGETHER, TOGETHER_MS = 5, 60_000
 MAX_NAMED = 3
 
 _ORDER = {health: place for place, health in enumerate(HealthState)}
-
-
-class Together(Struct):
-    """The most services that went down within one minute, and that still are."""
-
-    count: int
-    since: datetime
-    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,10 +105,10 @@ def together(down: Iterable[ServiceVerdict]) -> Together | None:
             count, first_of_most = last - first + 1, first
     if count < MIN_TOGETHER:
         return None
-    since = datetime.fromtimestamp(times[first_of_most] // 1000, UTC)
+    since = time_of(times[first_of_most])
     group = in_order[first_of_most : first_of_most + count]
     names = listed([one.name for one in group], MAX_NAMED)
-    when = f"within one minute of {since:%Y-%m-%dT%H:%M:%SZ}"
+    when = f"within one minute of {since}"
     addresses = [one.problems[0].address for one in group]
     hint = _common_link(group) or _common_host(addresses) or "look for a common cause"
     return Together(

@@ -14,7 +14,6 @@ by the clock. So replicas with the same catalog and the same reported calls agre
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
-from enum import StrEnum, auto
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -40,6 +39,7 @@ from registry.service_states.standby import (
     takes_calls,
 )
 from registry.traffic.meter import Calls, TrafficMeter
+from registry.wire.states import HealthState, ProblemCode
 
 # So many outages, crashes, or failures at one address, each soon after the last.
 CRASHES = 3
@@ -47,36 +47,7 @@ CRASHES = 3
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
 
 
-class HealthState(StrEnum):
-    """The state of a service, the worst first."""
-
-    DOWN = auto()
-    DEGRADED = auto()
-    HEALTHY = auto()
-    IDLE = auto()
-    # It lists no instance, and an operator has accepted that.
-    DISMISSED = auto()
-    # As far as the catalog remembers, no service has had this name.
-    UNKNOWN = auto()
-
-
 TROUBLED = (HealthState.DOWN, HealthState.DEGRADED)
-
-
-class ProblemCode(StrEnum):
-    """What is wrong with a service. A later version may add codes."""
-
-    WORSE_VERSION = auto()
-    CRASHING = auto()
-    LOST = auto()
-    UNHEALTHY = auto()
-    MISSED = auto()
-    UNROUTED = auto()
-    CUT_OFF = auto()
-    TOO_FEW = auto()
-    NO_LEADER = auto()
-    CALLS_FAIL = auto()
-    FAILED_OVER = auto()
 
 
 class Problem(Struct, frozen=True, gc=False):

@@ -8,12 +8,8 @@ from registry.catalog.policies.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE
 from registry.selection.steps import subsets_of
-from registry.service_states.verdict import (
-    HealthState,
-    Problem,
-    ProblemCode,
-    ServiceVerdict,
-)
+from registry.service_states.verdict import Problem, ServiceVerdict
+from registry.wire.states import HealthState, ProblemCode
 from registry.wording.phrases import age
 
 # Without this, the cause "lease expired" suggests a fault of the network.

@@ -10,7 +10,6 @@ When the memory budget evicts a service, its minutes until then are unknown.
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from datetime import datetime
 from itertools import chain
 from math import inf
 
@@ -24,18 +23,14 @@ from registry.catalog.views import is_listed, is_panic
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
-from registry.service_states.chart_marks import (
-    ChartMark,
-    PastOutages,
-    policy_marks,
-    time_of,
-    version_mark,
-)
+from registry.service_states.chart_marks import PastOutages, policy_marks, version_mark
 from registry.traffic.last_minute import LastMinute
 from registry.traffic.latencies import short
 from registry.traffic.meter import COMPLETE_MS, Counted, TrafficMeter, per_second
 from registry.traffic.minutes import MINUTE_MS, MINUTES, Minutes
 from registry.traffic.splits import canary_of
+from registry.wire.times import time_of
+from registry.wire.traffic import TrafficHistory, VersionSeries
 
 LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
 # The versions of one service, and of all. A canary is kept beyond both.
@@ -46,34 +41,6 @@ VERSION_BYTES = 1_800
 MAX_WAITING = 200
 # The rate of a minute that is not over is that of at least this time.
 MIN_WINDOW_MS = 10_000
-
-
-class VersionSeries(Struct):
-    """One value for each step; null if it is not known, or there was no call.
-
-    `listed` is the number of listed instances at the end of the step.
-    """
-
-    version: str
-    listed: list[int | None]
-    calls_per_second: list[float | None]
-    error_ratio: list[float | None]
-    p95_ms: list[float | None]
-
-
-class TrafficHistory(Struct):
-    """The last hour of a service. The first step begins at `since`.
-
-    The last step is not over yet. This replica knows nothing before `known_since`.
-    The `marks` are in the order of time; an outage may have begun before `since`.
-    """
-
-    service_name: str
-    since: datetime
-    step_seconds: int
-    known_since: datetime
-    versions: list[VersionSeries]
-    marks: list[ChartMark]
 
 
 class _Version(Struct, gc=False):

@@ -27,14 +27,8 @@ from registry.traffic.instance_rows import (
     unpacked,
 )
 from registry.traffic.latencies import Latencies, add_latencies
-from registry.traffic.meter import (
-    WINDOW_MS,
-    Counted,
-    Traffic,
-    recent_ms,
-    traffic_of,
-    weights_of,
-)
+from registry.traffic.meter import WINDOW_MS, Counted, recent_ms, traffic_of, weights_of
+from registry.wire.traffic import InstanceTraffic
 
 _NO_KEY = ("", "", "")
 _TIME_BYTES = 8
@@ -44,16 +38,6 @@ _ROUND_BYTES = 150
 _encode = msgspec.msgpack.Encoder().encode
 _versions_in = msgspec.msgpack.Decoder(ServiceCounts).decode
 _instances_in = msgspec.msgpack.Decoder(InstanceCounts).decode
-
-
-class InstanceTraffic(msgspec.Struct):
-    """The calls of one instance in the last minute. It may have gone since."""
-
-    address: str
-    version: str
-    calls: int
-    errors: int
-    traffic: Traffic
 
 
 class Instances(NamedTuple):

@@ -11,8 +11,6 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-import msgspec
-
 from registry.budgets.memory_budget import Worth
 from registry.callers.naming import Client, Naming
 from registry.callers.reporter import MAX_BYTES, ROUND_S
@@ -32,6 +30,7 @@ from registry.traffic.latencies import (
     percentile_ms,
     short,
 )
+from registry.wire.traffic import Traffic
 
 WINDOW_MS = 60_000
 # The counts of all replicas have arrived after this time.
@@ -42,16 +41,6 @@ RESTS_S = 0.5
 MAX_COMMANDS, MAX_KEPT = 4, 250
 # A service, and the counts of one caller in one round, take about so much memory.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
-
-
-class Traffic(msgspec.Struct, frozen=True):
-    """The reported calls of the last minute. Latencies are null if none was given."""
-
-    calls_per_second: float
-    error_ratio: float
-    p50_ms: float | None
-    p95_ms: float | None
-    p99_ms: float | None
 
 
 class Calls(NamedTuple):

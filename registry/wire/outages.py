@@ -4,7 +4,104 @@ from typing import Literal
 
 from msgspec import Struct
 
-from registry.service_states.verdict import HealthState
+from registry.catalog.causes.cause_kinds import CauseKind
+from registry.catalog.outages.outages import Reason, ServiceState
+from registry.wire.reading import Essential
+from registry.wire.states import Caller, HealthState, ProblemCode, Together
+from registry.wire.times import Time
+from registry.wire.traffic import Traffic
+
+# The most services that `GET /outages` lists.
+MAX_OUTAGES = 1_000
+NOTES = (
+    "The registry sees look-ups, not calls, and keeps a caller for a day.",
+    "Eureka's clients fetch all services, so it is unknown which of them they call.",
+    "DNS queries come through resolvers, so their address may not be the caller's.",
+)
+
+
+class DownService(Struct):
+    """A service that is down. `cause` is that of the instance at `address`.
+
+    `problem` says more than `reason`: also that it keeps crashing, or that its policy
+    leads to no instance. In those two cases it may list an instance.
+    """
+
+    service_name: Essential[str]
+    since: Essential[Time]
+    reason: Essential[Reason]
+    cause: str
+    cause_kind: CauseKind
+    address: str
+    instances: int
+    callers: list[Caller]
+    caller_count: int
+    problem: ProblemCode
+
+
+class UnknownName(Struct):
+    """A name that callers ask for, although no service has had it."""
+
+    service_name: Essential[str]
+    nearest: str | None
+    last_seen: Time
+    callers: list[Caller]
+    caller_count: int
+
+
+class OutageList(Struct):
+    """The services that are down, and the unknown names; newest first."""
+
+    down: Essential[list[DownService]]
+    down_count: int
+    unknown_names: list[UnknownName]
+    unknown_count: int
+    together: Together | None
+
+
+class Called(Struct, omit_defaults=True):
+    """A service that another one looks up. `dismissed` is the same as for a caller."""
+
+    service_name: Essential[str]
+    state: Essential[ServiceState]
+    ways: list[str]
+    last_seen: Time
+    traffic: Traffic | None
+    health: HealthState
+    dismissed: bool = False
+
+
+class ServiceCallers(Struct):
+    """Who calls a service, and what it calls. `has_more`: a limit was reached."""
+
+    service_name: str
+    state: ServiceState
+    outage: DownService | None
+    nearest: str | None
+    callers: list[Caller]
+    hidden_callers: int
+    has_more: bool
+    fetch_everything: list[Caller]
+    calls: list[Called]
+    traffic: Traffic | None
+    health: HealthState
+    notes: tuple[str, ...] = NOTES
+
+
+class Edge(Struct):
+    """One caller of one service."""
+
+    service_name: str
+    state: ServiceState
+    caller: Caller
+    health: HealthState
+
+
+class Edges(Struct):
+    """Who calls whom. `total` counts also those beyond the limit."""
+
+    dependencies: list[Edge]
+    total: int
 
 
 class Dismissed(Struct):

@@ -125,12 +125,12 @@ from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
 from registry.service_states import chart_marks as marks
-from registry.service_states.dependencies import MAX_NAMED as MAX_NAMED_CALLERS
 from registry.service_states.series import MAX_DOWN, MAX_VERSIONS
 from registry.syncs.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
 from registry.traffic import counter, last_hour
+from registry.wire.states import MAX_NAMED_CALLERS
 from tests.support.pages import TOP
 
 

@@ -16,7 +16,6 @@ from registry.canaries.verdicts.judging import (
     Evidence,
     Judgement,
     Period,
-    VersionVerdict,
     add_counts,
     judge,
     stratum,
@@ -28,6 +27,7 @@ from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.catalog.views import Catalog
 from registry.ports import Clock
 from registry.traffic.splits import canary_of, split_of
+from registry.wire.traffic import VersionVerdict
 
 MINUTE_MS = 60_000
 # The calls that count: while a release runs, and at other times.

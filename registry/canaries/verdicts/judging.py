@@ -25,7 +25,6 @@ by their effective number (Kish).
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from enum import StrEnum, auto
 from heapq import nlargest
 from itertools import accumulate
 from math import hypot, log, log1p, sqrt
@@ -33,6 +32,7 @@ from typing import NamedTuple
 
 from registry.catalog.commands import VersionCounts
 from registry.traffic.latencies import BUCKET_FACTOR, add_latencies, percentile_ms
+from registry.wire.traffic import VersionVerdict
 
 # The e-value that proves a version worse, and the one that keeps it from being good.
 PROOF, SUSPICION = 10_000.0, 50.0
@@ -52,18 +52,6 @@ SLOW_FACTOR, SLOW_MS = 2.0, 25.0
 FAILING_SHARE = 0.5
 # The failed calls of an instance that is killed fall into so many calendar minutes.
 CRASH_MINUTES = 2
-
-
-class VersionVerdict(StrEnum):
-    """How a version does beside the others. A later version may add verdicts."""
-
-    GOOD = auto()
-    WORSE = auto()
-    TOO_FEW_CALLS = auto()
-    # Half of its calls fail, but the others are not proved to be better.
-    FAILING = auto()
-    # No other version gets calls.
-    ALONE = auto()
 
 
 class Evidence(NamedTuple):

@@ -23,7 +23,9 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
 from registry.service_states.answers import can_dismiss, ends_elections
 from registry.service_states.dependencies import Dependencies
-from registry.service_states.verdict import HealthState, verdict_of
+from registry.service_states.verdict import verdict_of
+from registry.wire.outages import Dismissed
+from registry.wire.states import HealthState
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
 # Each open console asks for the failures, and counting them reads the whole catalog. So
@@ -115,9 +117,7 @@ class OutagesApi(Endpoints):
             changes = "returned, failed or taken the lead"
             raise NotDown(f"an instance of {name} has {changes} meanwhile")
         health = verdict_of(context.catalog, context.traffic, name, at_ms).health
-        body = _encode(
-            {"service_name": name, "state": ServiceState.DISMISSED, "health": health}
-        )
+        body = _encode(Dismissed(name, "dismissed", health))
         return json_response(body, {INDEX_HEADER: str(context.catalog.index)})
 
     async def _reach(self, wanted: Consistency) -> dict[str, str]:

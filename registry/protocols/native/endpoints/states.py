@@ -16,7 +16,8 @@ from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
 from registry.service_states.answers import States
-from registry.service_states.expectations import Expectation, expectations_of
+from registry.service_states.expectations import expectations_of
+from registry.wire.states import Expectation
 
 SHOWN_STATES = 100
 

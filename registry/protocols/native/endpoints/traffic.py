@@ -5,7 +5,6 @@ from functools import partial
 import msgspec
 from aiohttp import web
 
-from registry.canaries.versions import ServiceTraffic
 from registry.errors import UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import json_response, read_headers
@@ -19,6 +18,7 @@ from registry.protocols.native.endpoints.policy_conditions import (
 )
 from registry.protocols.native.messages import options, parameters
 from registry.service_states.dependencies import Dependencies
+from registry.wire.traffic import ServiceTraffic
 
 SHOWN_INSTANCES = 1_000
 

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import GenericAlias
 
-from registry.canaries.versions import ServiceTraffic
 from registry.errors import (
     AmbiguousId,
     AskAnotherMember,
@@ -71,10 +70,6 @@ from registry.protocols.registrations import registration
 from registry.routing.outcomes.reports import ReportAnswer
 from registry.routing.policies.history import PolicyChanges
 from registry.routing.policies.preview import PolicyPreview
-from registry.service_states import dependencies
-from registry.service_states.answers import HealthList, ServiceHealth
-from registry.service_states.expectations import Expectation, Expectations
-from registry.traffic.last_hour import TrafficHistory
 from registry.wire.cluster import (
     Access,
     Activity,
@@ -104,8 +99,9 @@ from registry.wire.machines import (
     MachineWithInstances,
     MachineWritten,
 )
-from registry.wire.outages import Dismissed
+from registry.wire.outages import Dismissed, Edges, OutageList, ServiceCallers
 from registry.wire.routing import Breaker, Breakers, Picked, Picks, TrialPermit
+from registry.wire.states import Expectation, Expectations, HealthList, ServiceHealth
 from registry.wire.syncs import (
     Copies,
     CopyRemarks,
@@ -117,6 +113,7 @@ from registry.wire.syncs import (
     Syncs,
     SyncTerm,
 )
+from registry.wire.traffic import ServiceTraffic, TrafficHistory
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -536,7 +533,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /outages": Operation(
             "The services that are down, and unknown names that callers ask for",
-            dependencies.OutageList,
+            OutageList,
             problems.READ,
             (options.OUTAGES_LIMIT, *_READ),
         ),
@@ -547,13 +544,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         ),
         "GET /services/{service_name}/callers": Operation(
             "The callers of a service, and the services that it calls",
-            dependencies.ServiceCallers,
+            ServiceCallers,
             problems.READ,
             _READ,
         ),
         "GET /dependencies": Operation(
             "All pairs of a caller and a service",
-            dependencies.Edges,
+            Edges,
             problems.READ,
             (options.DEPENDENCIES_LIMIT, *_READ),
         ),

@@ -1,0 +1,166 @@
+"""The answers about the states of services, and about expectations."""
+
+from enum import StrEnum, auto
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.catalog.causes.cause_kinds import CauseKind
+from registry.wire.reading import Essential
+from registry.wire.times import Time
+from registry.wire.traffic import Traffic
+
+# The most services that `GET /states` lists.
+MAX_STATES = 5_000
+# The most callers that an answer names beside their count.
+MAX_NAMED_CALLERS = 10
+
+
+class HealthState(StrEnum):
+    """The state of a service, the worst first."""
+
+    DOWN = auto()
+    DEGRADED = auto()
+    HEALTHY = auto()
+    IDLE = auto()
+    # It lists no instance, and an operator has accepted that.
+    DISMISSED = auto()
+    # As far as the catalog remembers, no service has had this name.
+    UNKNOWN = auto()
+
+
+class ProblemCode(StrEnum):
+    """What is wrong with a service. A later version may add codes."""
+
+    WORSE_VERSION = auto()
+    CRASHING = auto()
+    LOST = auto()
+    UNHEALTHY = auto()
+    MISSED = auto()
+    UNROUTED = auto()
+    CUT_OFF = auto()
+    TOO_FEW = auto()
+    NO_LEADER = auto()
+    CALLS_FAIL = auto()
+    FAILED_OVER = auto()
+
+
+class Caller(Struct, omit_defaults=True):
+    """A client that has looked a service up.
+
+    `named_by` is `itself`, `token`, `service` (the only other one at its address) or
+    `address`. `ways` has `read`, `watch`, `pick` or `dns`. `dismissed`: the service or
+    the caller is a dismissed service, and the look-ups have stopped.
+    """
+
+    name: Essential[str]
+    named_by: str
+    address: str
+    services_at_address: list[str]
+    ways: tuple[str, ...]
+    last_seen: Time
+    traffic: Traffic | None
+    dismissed: bool = False
+
+
+class ServiceProblem(Struct):
+    """One thing that is wrong. `cause` is that of the instance at `address`.
+
+    Both may be empty. `since` is null if it is not known.
+    """
+
+    code: Essential[ProblemCode]
+    text: Essential[str]
+    since: Time | None
+    cause: str
+    cause_kind: CauseKind
+    address: str
+    advice: str
+
+
+class LastChange(Struct):
+    """What happened last to a service that lists no instance, and is not down."""
+
+    at: Essential[Time]
+    cause: Essential[str]
+    cause_kind: CauseKind
+    address: str
+
+
+class ServiceHealth(Struct):
+    """The state of a service. If it is down, the first of its `problems` says why.
+
+    `summary` has the counts in words. `callers` are the first ten of a service with
+    problems; if its calls fail, those with the most errors. `runbook_url` is the
+    `runbook` if that is a link by http or https. `notes` name what is ignored.
+    `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
+    these.
+    """
+
+    service_name: Essential[str]
+    health: Essential[HealthState]
+    summary: str
+    since: Time | None
+    problems: list[ServiceProblem]
+    last_change: LastChange | None
+    listed: int
+    unhealthy: int
+    cut_off: int
+    starting: int
+    drained: int
+    lost: int
+    expected: int | None
+    expected_by: Literal["operator", "metadata"] | None
+    traffic: Traffic | None
+    callers: list[Caller]
+    caller_count: int
+    owner: str
+    runbook: str
+    runbook_url: str | None
+    can_dismiss: bool
+    notes: list[str]
+    failed_over_to: str | None
+
+
+class HealthCounts(Struct):
+    """The services that have an instance or a problem, by their state."""
+
+    down: int
+    degraded: int
+    healthy: int
+    idle: int
+    dismissed: int
+
+
+class Together(Struct):
+    """The most services that went down within one minute, and that still are."""
+
+    count: Essential[int]
+    since: Essential[Time]
+    text: Essential[str]
+
+
+class HealthList(Struct):
+    """The services that have a problem, or list none of their instances.
+
+    The worst come first, and among equals those with callers, then the newest. Unless
+    `left_out` counts some, every other service with an instance is healthy.
+    """
+
+    services: list[ServiceHealth]
+    left_out: int
+    counts: Essential[HealthCounts]
+    together: Together | None
+
+
+class Expectation(Struct):
+    """How many instances an operator expects. 0: it may be empty; null: removed."""
+
+    service_name: Essential[str]
+    instances: int | None
+
+
+class Expectations(Struct):
+    """All that operators have declared, by name. Those by metadata are not here."""
+
+    expectations: Essential[list[Expectation]]

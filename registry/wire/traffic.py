@@ -1,0 +1,154 @@
+"""The answers about reported calls, versions, canaries and charts."""
+
+from enum import StrEnum, auto
+from typing import Annotated, Literal
+
+from msgspec import Struct
+
+from registry.catalog.policies.policy_history import ReleasePhase
+from registry.wire.reading import Essential, if_missing
+from registry.wire.times import Time
+
+# The most instances that `GET /services/NAME/traffic` lists.
+MAX_INSTANCES = 5_000
+# The share of the calls that a canary can be given.
+MIN_PCT, MAX_PCT = 0.1, 99.9
+
+# The protocols that know no policies.
+Protocol = Literal["consul", "eureka", "dns"]
+
+
+class Traffic(Struct, frozen=True):
+    """The reported calls of the last minute. Latencies are null if none was given."""
+
+    calls_per_second: Essential[float]
+    error_ratio: Essential[float]
+    p50_ms: float | None
+    p95_ms: float | None
+    p99_ms: float | None
+
+
+class InstanceTraffic(Struct):
+    """The calls of one instance in the last minute. It may have gone since."""
+
+    address: Essential[str]
+    version: Essential[str]
+    calls: Essential[int]
+    errors: Essential[int]
+    traffic: Essential[Traffic]
+
+
+class VersionVerdict(StrEnum):
+    """How a version does beside the others. A later version may add verdicts."""
+
+    GOOD = auto()
+    WORSE = auto()
+    TOO_FEW_CALLS = auto()
+    # Half of its calls fail, but the others are not proved to be better.
+    FAILING = auto()
+    # No other version gets calls.
+    ALONE = auto()
+
+
+class VersionTraffic(Struct):
+    """One version. The empty `version` stands for the instances without one.
+
+    `share_pct` is what it really gets of the calls that match no route's condition.
+    `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
+    behind the verdict: since its release began, or of the last ten minutes.
+    `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
+    """
+
+    version: Essential[str]
+    listed: int
+    instances: int
+    share_pct: float
+    traffic: Traffic | None
+    calls: int
+    errors: int
+    p95_ms: float | None
+    verdict: Annotated[VersionVerdict, if_missing("too_few_calls")]
+    reason: str
+    has_only_matched_calls: bool
+
+
+class Canary(Struct):
+    """The version that is being released, or whose release has ended lately.
+
+    `pct` is its share in the split. `since` is the time of the last step; it is null if
+    the split was written by hand.
+    """
+
+    version: Essential[str]
+    phase: Essential[ReleasePhase]
+    pct: Essential[float]
+    since: Time | None
+    step_age_seconds: float | None
+
+
+class CallerWithoutPolicies(Struct):
+    """A caller that gets each version at its share of the instances.
+
+    One that `fetches_everything`, as Eureka's clients do, may never call this service.
+    """
+
+    name: Essential[str]
+    protocol: Essential[Protocol]
+    fetches_everything: bool = False
+
+
+class ServiceTraffic(Struct):
+    """The calls of a service, by version and by instance, of the whole cluster.
+
+    The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
+    a change of the canary. `callers_without_policies` has the first of those callers
+    that the token may discover.
+    """
+
+    service_name: Essential[str]
+    traffic: Traffic | None
+    versions: Essential[list[VersionTraffic]]
+    canary: Canary | None
+    policy_etag: Essential[str]
+    instances: list[InstanceTraffic]
+    instances_left_out: int
+    callers_without_policies: list[CallerWithoutPolicies]
+    callers_without_policies_count: int
+    versions_left_out: int = 0
+
+
+class ChartMark(Struct):
+    """Something that happened. An outage lasts until `until`; null: it goes on."""
+
+    at: Time
+    kind: Literal["version", "policy", "outage"]
+    text: str
+    until: Time | None = None
+
+
+class VersionSeries(Struct):
+    """One value for each step; null if it is not known, or there was no call.
+
+    `listed` is the number of listed instances at the end of the step.
+    """
+
+    version: str
+    listed: list[int | None]
+    calls_per_second: list[float | None]
+    error_ratio: list[float | None]
+    p95_ms: list[float | None]
+
+
+class TrafficHistory(Struct):
+    """The last hour of a service. The first step begins at `since`.
+
+    The last step is not over yet. This replica knows nothing before `known_since`.
+    The `marks` are in the order of time; an outage may have begun before `since`.
+    """
+
+    service_name: str
+    since: Time
+    step_seconds: int
+    known_since: Time
+    versions: list[VersionSeries]
+    marks: list[ChartMark]
