@@ -270,7 +270,7 @@ chart-files:
 
 # A link that leads nowhere fails the build.
 docs: $(VENV)/.installed install-docs
-	@$(PY) -m tests.programs.site site
+	@$(PY) -m docs.generators.site site
 	@echo "The site is in site/. Its search needs a web server: make docs-serve"
 
 docs-serve: docs
@@ -287,11 +287,11 @@ metrics: $(VENV)/.installed
 	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/reference/metrics.md
 
 settings: $(VENV)/.installed
-	$(PY) -m tests.programs.settings_page
-	$(PY) -m tests.programs.library_table
+	$(PY) -m docs.generators.settings_page
+	$(PY) -m docs.generators.library_table
 
 pictures: $(VENV)/.installed-dev
-	$(PY) -m tests.programs.pictures docs/images
+	$(PY) -m docs.generators.pictures docs/images
 
 page-libraries:
 	deploy/page-libraries.sh

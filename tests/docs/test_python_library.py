@@ -2,16 +2,16 @@
 
 import inspect
 
+from docs.generators.library_table import PAGE, current_page
 from registry.catalog.policies.policy import Retry
 from registry.client import AsyncRegistry, Registry, errors
 from registry.client.aio import TIMEOUT_S
 from registry.client.presence.registrations import DRAIN_S, TTL_S
-from tests.programs.library_table import PAGE, current_page
 from tests.support.pages import TOP
 
 
 def test_the_table_of_methods_is_current() -> None:
-    assert PAGE.read_text() == current_page(), "python -m tests.programs.library_table"
+    assert PAGE.read_text() == current_page(), "python -m docs.generators.library_table"
 
 
 def test_the_table_holds_for_the_blocking_client() -> None:

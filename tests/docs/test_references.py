@@ -1,7 +1,7 @@
 """Pages for users list all that the code has, and show what it accepts."""
 
+from docs.generators import settings_page
 from registry.commands.root import root
-from tests.programs import settings_page
 from tests.support.pages import TOP
 
 

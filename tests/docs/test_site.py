@@ -10,10 +10,10 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from markdown_it import MarkdownIt
 
+from bench.launchers.browser import browsing, shared_chromium  # noqa: F401
+from docs.generators.site.building import BrokenManual, build, on_site
 from registry.commands.get_started.manual.pages import Manual
 from tests.docs.questions import QUESTIONS, unanswered
-from tests.programs.site.building import BrokenManual, build, on_site
-from tests.support.machine.browser import browsing, shared_chromium  # noqa: F401
 from tests.support.pages import TOP
 
 # They share the site. `make test-browser` installs the generator.

@@ -8,11 +8,11 @@ import dns.message
 import dns.query
 import pytest
 
+from bench.launchers.dev import dev, family
+from bench.launchers.dev_ports import free_base
 from bench.launchers.http import TIMEOUT_S, try_ask
 from bench.launchers.waiting import wait_until
 from registry.commands.get_started.dev.cluster import HOST
-from tests.support.dev.ports import free_base
-from tests.support.dev.running import dev, family
 from tests.support.seed_client import SeedClient, seed_client
 
 pytestmark = pytest.mark.e2e

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.demo import demo, demo_environment, processes_of
+from bench.launchers.dev import COMMAND, dev
+from bench.launchers.dev_ports import free_base
 from bench.launchers.http import ask
 from bench.launchers.waiting import wait_until
-from tests.support.dev.demo import demo, demo_environment, processes_of
-from tests.support.dev.ports import free_base
-from tests.support.dev.running import COMMAND, dev
 from tests.support.machine.installed import install
 from tests.support.pages import Shell, block_with
 from tests.support.processes.terminal import in_terminal

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from bench.launchers.cluster import ALONE, process_cluster
+from bench.launchers.dev_ports import free_base
 from bench.launchers.http import ask
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
-from tests.support.dev.ports import free_base
 from tests.support.machine.installed import copy_sources, install
 
 pytestmark = [

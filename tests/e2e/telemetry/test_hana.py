@@ -8,11 +8,11 @@ import orjson
 import pytest
 
 from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.dev_ports import free_base
 from bench.launchers.http import ask, try_ask
 from bench.launchers.ports import ReservedPorts
 from bench.launchers.waiting import wait_until
 from registry.telemetry.sinks.entry import LogEntry
-from tests.support.dev.ports import free_base
 from tests.support.pages import Shell, block_with, replaced
 from tests.support.processes.duties import register
 from tests.support.processes.make import making

@@ -1,6 +1,6 @@
 """Finds the sections of the manual that are about some words.
 
-The site ranks in the same way, in ``tests/programs/site/search.js``.
+The site ranks in the same way, in ``docs/generators/site/search.js``.
 """
 
 import math

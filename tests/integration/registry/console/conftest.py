@@ -1,3 +1,3 @@
 """Each module of this folder has one browser."""
 
-from tests.support.machine.browser import shared_chromium  # noqa: F401
+from bench.launchers.browser import shared_chromium  # noqa: F401

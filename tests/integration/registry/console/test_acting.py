@@ -2,11 +2,11 @@
 
 import pytest
 
+from bench.launchers.browser import ALIAS, Page, browsing
 from registry.catalog.commands import SetBreaker
 from registry.model import BreakerState, ServiceName
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
-from tests.support.machine.browser import ALIAS, Page, browsing
 
 pytestmark = [pytest.mark.browser, pytest.mark.gate]
 

@@ -2,10 +2,10 @@
 
 import pytest
 
+from bench.launchers.browser import browsing
 from registry.catalog.commands import OUTAGES
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_callers import note_callers, note_traffic
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

@@ -2,12 +2,12 @@
 
 import pytest
 
+from bench.launchers.browser import browsing
 from registry.config.load import read_unchecked
 from tests.support.api.harness import running
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
 from tests.support.api.tokens import TOKENS, by, gate_of
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

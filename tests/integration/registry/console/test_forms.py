@@ -5,11 +5,11 @@ import shlex
 
 import pytest
 
+from bench.launchers.browser import Page, browsing
 from registry.catalog.policies.policy import DEFAULT
 from registry.routing.policies.document import full
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import SHOP, TOKENS, by, gate_of
-from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser
 

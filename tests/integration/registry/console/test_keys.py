@@ -2,10 +2,10 @@
 
 import pytest
 
+from bench.launchers.browser import browsing
 from tests.support.api.crowds import serving
 from tests.support.api.key_store import SECRET, gate_with, put, session
 from tests.support.api.tokens import TOKENS
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

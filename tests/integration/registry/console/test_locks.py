@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from bench.launchers.browser import browsing
 from tests.support.api.crowds import read, serving
 from tests.support.api.harness import Harness
 from tests.support.api.key_store import gate_with
 from tests.support.api.tokens import TOKENS, by
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

@@ -2,13 +2,13 @@
 
 import pytest
 
+from bench.launchers.browser import Page, browsing
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.access.token_file import read
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
-from tests.support.machine.browser import Page, browsing
 
 pytestmark = [pytest.mark.browser, pytest.mark.gate]
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from bench.launchers.browser import browsing
 from tests.support.api.harness import running
 from tests.support.api.tokens import TOKENS, by, gate_of
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

@@ -2,12 +2,12 @@
 
 import pytest
 
+from bench.launchers.browser import browsing
 from registry.http.access.gate import Gate
 from registry.http.access.token_file import read
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_callers import note_callers
 from tests.support.api.tokens import ENTRIES, TOKENS, by
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

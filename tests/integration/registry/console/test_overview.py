@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from bench.launchers.browser import Page, browsing
 from registry.telemetry.activity import Sample
 from tests.support.api.harness import Harness, running
-from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser
 

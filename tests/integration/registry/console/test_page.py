@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from bench.fakes.clock import LoopClock
+from bench.launchers.browser import Page, browsing
 from registry.wording.visible import visible
 from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
-from tests.support.machine.browser import Page, browsing
 
 pytestmark = [pytest.mark.browser, pytest.mark.gate]
 

@@ -5,9 +5,9 @@ import re
 
 import pytest
 
+from bench.launchers.browser import Page, browsing
 from tests.support.api.harness import running
 from tests.support.api.noted_callers import note_callers
-from tests.support.machine.browser import Page, browsing
 
 pytestmark = pytest.mark.browser
 

@@ -4,12 +4,12 @@ import re
 
 import pytest
 
+from bench.launchers.browser import browsing
 from registry.catalog.causes import cause_texts
 from registry.model import CheckState
 from tests.support.api.harness import Harness, running
 from tests.support.api.named_checks import register, report
 from tests.support.api.tokens import TOKENS, gate_of
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

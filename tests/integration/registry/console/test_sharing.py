@@ -2,8 +2,8 @@
 
 import pytest
 
+from bench.launchers.browser import browsing
 from tests.support.api.crowds import DB, SLOW, fail, separate, serving
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

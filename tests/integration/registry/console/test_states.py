@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from bench.launchers.browser import browsing
 from tests.support.api.noted_callers import note_callers, note_traffic
 from tests.support.api.outages import bed
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

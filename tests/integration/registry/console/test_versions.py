@@ -4,11 +4,11 @@ import json
 
 import pytest
 
+from bench.launchers.browser import browsing
 from registry.catalog.commands import RELEASES
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_rounds import Called, note_round
 from tests.support.api.tokens import TOKENS, by, gate_of
-from tests.support.machine.browser import browsing
 
 pytestmark = pytest.mark.browser
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.dev_ports import free_base
 from bench.launchers.waiting import wait_until
 from registry.commands.get_started.dev.cluster import (
     HOST,
@@ -24,7 +25,6 @@ from registry.commands.get_started.dev.cluster import (
 from registry.commands.get_started.dev.view import is_ready
 from registry.commands.root import root
 from tests.support.dev.parent import FAKE_REPLICA
-from tests.support.dev.ports import free_base
 
 pytestmark = pytest.mark.slow
 

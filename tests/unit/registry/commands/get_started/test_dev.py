@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 from rich.console import Console
 
+from bench.launchers.dev_ports import free_base
 from registry.commands.asking.all_replicas import ReplicaStatus
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev import dev
@@ -35,7 +36,6 @@ from registry.commands.get_started.dev.view import (
     leader_of,
 )
 from registry.config.load import load
-from tests.support.dev.ports import free_base
 
 MEMBERS = plan(8100)
 WRITE, READ = example_lines(MEMBERS)

@@ -1,6 +1,6 @@
 """Writes the table of methods and defaults in docs/reference/python-library.md.
 
-Run `python -m tests.programs.library_table` after you change a signature.
+Run `python -m docs.generators.library_table` after you change a signature.
 """
 
 import inspect

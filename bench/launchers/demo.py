@@ -6,10 +6,10 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from bench.launchers.dev import COMMAND
+from bench.launchers.dev_ports import free_base
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
-from tests.support.dev.ports import free_base
-from tests.support.dev.running import COMMAND
 
 PATIENCE_S = 100.0
 # Every process of a demo inherits this variable.

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from tests.programs.site.building import BrokenManual, build
+from docs.generators.site.building import BrokenManual, build
 
 try:
     build(Path(sys.argv[1]))

@@ -12,10 +12,10 @@ from tempfile import TemporaryDirectory
 
 from PIL import Image
 
+from bench.launchers.browser import Page, browsing, chromium
+from bench.launchers.demo import RunningDemo, demo
 from bench.launchers.http import ask
 from bench.launchers.waiting import wait_until
-from tests.support.dev.demo import RunningDemo, demo
-from tests.support.machine.browser import Page, browsing, chromium
 
 WIDTH = 1200
 # The instances that the key h kills.

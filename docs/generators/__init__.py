@@ -1,0 +1,1 @@
+"""Programs that write the manual's tables, pictures and site. They are not shipped."""
