@@ -17,7 +17,7 @@ DOCS_PORT ?= 8000
 VENV := .venv
 PY := $(VENV)/bin/python
 PIP := $(PY) -m pip --disable-pip-version-check --quiet
-SOURCES := registry cluster typings tests bench deploy/install.py
+SOURCES := registry cluster typings tests bench docs/generators deploy/install.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help

@@ -33,9 +33,10 @@ def test_no_modules_of_the_product_import_each_other_in_a_circle() -> None:
     assert circles(product) == []
 
 
-def test_unit_tests_are_in_the_folders_of_the_product() -> None:
-    unit = TOP / "tests" / "unit"
-    folders = {file.parent.relative_to(unit) for file in unit.rglob("test_*.py")}
+@pytest.mark.parametrize("kind", ["unit", "integration"])
+def test_tests_are_in_the_folders_of_the_product(kind: str) -> None:
+    tests = TOP / "tests" / kind
+    folders = {file.parent.relative_to(tests) for file in tests.rglob("test_*.py")}
 
     assert len(folders) > 20
     assert [f for f in folders if not (TOP / f / "__init__.py").is_file()] == []
@@ -118,6 +119,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/config/x.py", "from hdbcli import dbapi"),
         ("registry/node/node.py", "import prometheus_client"),
         ("registry/node/node.py", "from tests.support import fake_clock"),
+        ("registry/commands/x.py", "from docs.generators import settings_page"),
     ],
     "tls_contexts_are_made_in_one_place": [
         ("registry/node/x.py", "ssl.create_default_context(cafile=file)"),
@@ -177,6 +179,11 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("tests/e2e/test_a.py", "from tests.e2e import test_b"),
         ("bench/x.py", "from tests.conftest import FIGURE"),
     ],
+    "tools_need_no_tests": [
+        ("bench/scenarios/x.py", "from tests.support.watching import Replica"),
+        ("bench/launchers/x.py", "def f():\n import pytest"),
+        ("docs/generators/x.py", "from tests.support.pages import TOP"),
+    ],
     "programs_stand_apart": [
         ("tests/programs/chaos/test_run.py", ""),
         ("tests/programs/demo/x.py", "from tests.e2e.disks import lose_disk"),
@@ -218,6 +225,7 @@ ALLOWED = [
     ("registry/client/integrations/httpx.py", "import httpx"),
     ("registry/commands/look/watch.py", "from registry.client import AsyncRegistry"),
     ("registry/node/x.py", "aiohttp.TCPConnector(ssl=tls or client_tls.verifying())"),
+    ("docs/generators/x.py", "from bench.launchers.demo import demo"),
     ("tests/x.py", "import pysyncobj, cluster, registry"),
     ("tests/x.py", "def f():\n assert time.monotonic() - began_s >= TTL_S"),
     ("tests/x.py", "def f():\n while waits():\n  assert time.monotonic() < end_s"),

@@ -1,4 +1,4 @@
-"""The real catalog, for tests that have no ledger to tell it the agreed schema."""
+"""The real catalog, for use without a ledger that tells it the agreed schema."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from registry.replication.state_machine import ReplicatedCatalog
 
 
 class AgreedMachine(ReplicatedCatalog):
-    """Follows today's rules, like a new cluster, unless a test names an older schema.
+    """Follows today's rules, like a new cluster, unless it is given an older schema.
 
     A bare ``CatalogMachine`` follows the oldest rules until its ledger names a schema.
     """

@@ -1,4 +1,4 @@
-"""Clocks for tests: one that is moved by hand, and the event loop's own."""
+"""Two clocks: one that is moved by hand, and the event loop's own."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-"""The context of a replica's parts, over a consensus that a test provides."""
+"""The context of a replica's parts, over a consensus that the caller provides."""
 
 from typing import Any
 

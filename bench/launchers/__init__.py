@@ -1,1 +1,1 @@
-"""Starts replicas and other servers as processes, for benchmarks and tests."""
+"""Starts replicas and other programs, for benchmarks, tests and the manual."""

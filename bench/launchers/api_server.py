@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from bench.launchers.certificates import Authority
 from bench.launchers.http import TIMEOUT_S
 from bench.launchers.ports import LOOPBACK, reserved_port
+from bench.launchers.programs import INSTALLED, Program
 from bench.launchers.waiting import wait_until
 from registry.kubernetes.pod import Pod
 from registry.outbound import client_tls
-from tests.clients.running import Program, installed
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 
@@ -26,7 +26,7 @@ class ApiServer:
     """``http`` sends requests as the administrator, and takes paths."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self._programs, self._stack = installed("conda") / "bin", stack
+        self._programs, self._stack = INSTALLED / "conda" / "bin", stack
         port, etcd_port, peer_port = (reserved_port() for _ in range(3))
         # As in some clusters: `ca.crt` is an intermediate, without key identifiers.
         authority = Authority(folder, parent=Authority(folder, "root"), is_old=True)
@@ -161,6 +161,9 @@ class ApiServer:
 
 @contextmanager
 def api_server(folder: Path) -> Iterator[ApiServer]:
-    """Run an API server with its files in ``folder``. It starts within some seconds."""
+    """Run an API server with its files in ``folder``. It starts within some seconds.
+
+    The caller checks that the programs of "conda" are installed.
+    """
     with ExitStack() as stack:
         yield ApiServer(folder, stack)

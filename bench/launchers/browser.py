@@ -1,4 +1,4 @@
-"""The installed Chromium, driven by Playwright.
+"""The installed Chromium, driven by Playwright, for tests and the manual's pictures.
 
 Starting both costs more than most tests, so the tests of a module share them. But each
 test has its own event loop, and Playwright's objects work on one loop only. So they
@@ -17,7 +17,6 @@ from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any
 
-import pytest
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 if TYPE_CHECKING:
@@ -69,13 +68,6 @@ def chromium() -> Iterator[None]:
             _browser = None
 
 
-@pytest.fixture(scope="module", autouse=True)
-def shared_chromium() -> Iterator[None]:
-    """Import this into a test module, or its conftest.py, to use `browsing` there."""
-    with chromium():
-        yield
-
-
 @asynccontextmanager
 async def browsing(
     *, width: int = 800, height: int = 600, **options: Any
@@ -84,7 +76,9 @@ async def browsing(
 
     A narrow tab behaves like a phone. ``options`` go to Playwright's ``new_page``.
     """
-    assert _browser is not None, "import the fixture shared_chromium"
+    assert _browser is not None, (
+        "enter chromium(), or import the fixture shared_chromium"
+    )
 
     async def new_page() -> Page:
         size = {"width": width, "height": height}

@@ -1,4 +1,4 @@
-"""A certificate authority for tests, and certificates for node ids."""
+"""A throwaway certificate authority, and certificates for node ids."""
 
 import datetime
 from pathlib import Path

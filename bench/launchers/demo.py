@@ -11,7 +11,7 @@ from bench.launchers.dev_ports import free_base
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
 
-PATIENCE_S = 100.0
+PRINTED_WITHIN_S = 100.0
 # Every process of a demo inherits this variable.
 MARK = "DEMO_UNDER_TEST"
 
@@ -40,7 +40,7 @@ class RunningDemo:
             return found
 
         try:
-            wait_until(has_printed, str(texts), deadline_s=PATIENCE_S)
+            wait_until(has_printed, str(texts), deadline_s=PRINTED_WITHIN_S)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.output}") from None
 

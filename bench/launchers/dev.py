@@ -37,7 +37,7 @@ def dev(base: int, data: Path, *options: str) -> Iterator[subprocess.Popen[bytes
         if process.poll() is None:
             process.kill()
         process.wait(30.0)
-        # Its children end by themselves: no test may begin while one is left.
+        # Its children end by themselves, a little later.
         wait_until(lambda: not family(data), "the children's end")
 
 

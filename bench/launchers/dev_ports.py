@@ -1,4 +1,4 @@
-"""Ports for a `registry dev` of a test."""
+"""Reserves the ports of one `registry dev`."""
 
 from random import Random
 

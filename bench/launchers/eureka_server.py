@@ -5,10 +5,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.programs import INSTALLED, Program, spring_command
 from bench.launchers.waiting import wait_until
-from tests.clients.running import INSTALLED, Program, spring_command
 
-# A test calls `installed(SERVER)` first.
+# The caller checks that this program is installed.
 SERVER = "eureka-server"
 # A start takes about 10 s of a processor, and a busy machine gives it a small share.
 START_S = 180.0

@@ -1,10 +1,9 @@
 """A `registry serve` that starts fast, as a fork of a process that has imported it.
 
-To import a replica costs most of a second of a processor, and the tests start hundreds
-of them: that was a third of what they cost, and why they were late on a busy machine.
-Python's fork server imports it once. From there on it is a process as any other, with
-its own id, session, environment and files; but all copies share the order of sets. So
-the chaos runs, which compare replicas most closely, start each from nothing.
+Importing a replica costs most of a second of CPU time, so Python's fork server does it
+once. Each fork has its own pid, session, environment and files, but all share one hash
+seed, and thus the order of sets. So chaos runs, which compare replicas most closely, do
+not use forks.
 """
 
 import multiprocessing
@@ -31,7 +30,7 @@ _lock = threading.Lock()
 
 
 class ForkedProcess:
-    """What tests use of `subprocess.Popen`, for such a copy."""
+    """A forked replica, with the methods of `subprocess.Popen` that callers need."""
 
     def __init__(
         self,

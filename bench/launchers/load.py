@@ -1,6 +1,6 @@
 """A steady load of registrations on real replicas, and its verification.
 
-It runs in a thread with a loop of its own, so that a test can kill and ask meanwhile.
+It runs on its own thread and loop, so the caller can kill and ask replicas meanwhile.
 Each writer keeps one connection to one replica, waits for each answer, and registers
 addresses that no other client does: so what must be listed is known exactly.
 """

@@ -1,4 +1,4 @@
-"""Ports of loopback that stay ours until the test is over."""
+"""Ports of loopback that no other process gets while they are reserved."""
 
 import socket
 import weakref
@@ -7,7 +7,7 @@ from functools import cache
 from random import Random
 
 LOOPBACK = "127.0.0.1"
-# Below the ports that the system hands out, and above those of tests/support/dev.
+# Below the ports that the system hands out, and above those of dev_ports.py.
 PORTS_WITH_UDP = range(30_000, 32_000)
 
 
@@ -42,7 +42,7 @@ class ReservedPorts:
         """Reserve a port for a server that uses both TCP and UDP.
 
         Holding the UDP port would lock the server out. So this is a number that the
-        system never hands out, and holding it for TCP keeps other tests away.
+        system never hands out, and holding it for TCP keeps other processes away.
         """
         for port in Random().sample(PORTS_WITH_UDP, len(PORTS_WITH_UDP)):
             if self.claim(port) and _is_free_for_udp(port):
@@ -83,11 +83,11 @@ until_exit = ReservedPorts()
 
 
 def reserved_port() -> int:
-    """Return a port that no other test gets as long as this process runs."""
+    """Return a port that no other caller gets as long as this process runs."""
     return until_exit.take()
 
 
 @cache
 def refusing_port() -> int:
-    """Return a port that refuses connections. Tests share it, so none may listen."""
+    """Return a port that refuses connections. It is shared, so never listen on it."""
     return reserved_port()

@@ -1,4 +1,4 @@
-"""What the fork server does once, so that no replica of a test has to."""
+"""The imports that the fork server does once for all replicas."""
 
 import gc
 

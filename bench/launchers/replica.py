@@ -15,7 +15,7 @@ from bench.launchers.http import Reply, ask, try_ask
 
 TOP = Path(__file__).parents[2]
 COMMAND = (sys.executable, "-m", "registry", "serve")
-# A graceful stop is promised within 10 s, which tests of it ask for.
+# A graceful stop is promised within 10 s; a busy machine may need more.
 END_S = 30.0
 # When it stops, it waits for no client with an open connection.
 NO_DRAIN = {"SERVICE_REGISTRY_CONNECTION_DRAIN": "0"}
@@ -40,7 +40,7 @@ class ReplicaProcess:
     follow the command; all may be changed between two starts.
     """
 
-    # Whether it starts as a copy (see `fork`); tests/conftest.py says so.
+    # Whether replicas start as forks (see fork.py). Only tests/conftest.py sets it.
     is_forked = False
 
     def __init__(

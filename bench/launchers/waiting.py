@@ -1,11 +1,11 @@
-"""Waiting for a condition, under a deadline, in tests with real processes."""
+"""Waits for a condition of real processes, with a deadline."""
 
 import time
 from collections.abc import Callable
 from typing import TypeVar
 
 LOOK_EVERY_S = 0.02
-# Only what will never come is not there by then, on a machine with much else to do.
+# This is long enough even on a very busy machine.
 MAX_WAIT_S = 60.0
 # A time counts as the best of so many measurements. Each must give the right result.
 TRIES = 3

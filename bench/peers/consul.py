@@ -14,6 +14,7 @@ from uuid import uuid4
 import orjson
 
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import INSTALLED
 from bench.launchers.waiting import wait_until
 from bench.load.answers import body_of
 from bench.load.sockets import ask, try_ask
@@ -29,7 +30,6 @@ from bench.peers.processes import (
     wait_answers,
 )
 from bench.peers.url import answered, split
-from tests.clients.running import INSTALLED
 
 NAME = "consul"
 OK = 200

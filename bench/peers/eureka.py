@@ -8,12 +8,12 @@ from contextlib import contextmanager
 
 from bench.launchers.eureka_server import SERVER, START_S
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import INSTALLED, spring_command
 from bench.launchers.waiting import wait_until
 from bench.peers.clients import EurekaClient
 from bench.peers.peer import SERVICE, NotHere, Peer, Server, Setting
 from bench.peers.processes import ports, process, program
 from bench.peers.words import ConstantWords
-from tests.clients.running import INSTALLED, spring_command
 
 NAME = "eureka"
 # The tests trade the JVM's speed for a quick start. These options undo that.

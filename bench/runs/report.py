@@ -5,9 +5,9 @@ import statistics
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from bench.runs.markup import STYLE, Markup, badge, document, table, tag
 from bench.runs.plots import PERCENTILES, by_side, pictures
 from bench.runs.results import Figure, Made, Outcome, Run, Sample, number
-from tests.programs.chaos.page_parts import STYLE, Markup, badge, document, table, tag
 
 VERDICTS = {"aim": "aim met", "floor": "floor held", "missed": "missed"}
 GENERATORS = {"wrk": "wrk", "ours": "our own generator"}

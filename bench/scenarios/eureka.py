@@ -16,13 +16,13 @@ import msgspec
 from bench.launchers.cluster import process_cluster
 from bench.launchers.eureka_server import DEFAULTS, SERVER, eureka_server
 from bench.launchers.http import ask
+from bench.launchers.programs import INSTALLED, Program, is_installed
 from bench.launchers.waiting import wait_until
 from bench.peers import eureka_instances
 from bench.peers.processes import ports
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.sides import OURS
 from bench.scenarios.stage import Stage
-from tests.clients.running import INSTALLED, Program
 
 NAME = "eureka"
 WORKLOAD = (
@@ -71,7 +71,7 @@ class _Victim(msgspec.Struct):
 
 def run(stage: Stage) -> Outcome:
     """Start both servers and the living instances, then kill one after another."""
-    if not all((INSTALLED / one / ".installed").exists() for one in (SERVER, CLIENT)):
+    if not (is_installed(SERVER) and is_installed(CLIENT)):
         return Outcome(
             NAME, WORKLOAD, absent=("Eureka: `make install-clients` gets it",)
         )

@@ -1,15 +1,17 @@
 """How long one turn holds the loop while thousands of streams get a change.
 
-In CPU time of each callback, without sockets: a slice of the streams is written to in
-each, and what the kernel takes for it comes after, between the callbacks.
+Each callback writes to a slice of the streams, and its CPU time is measured. There are
+no sockets, because the kernel does its work between the callbacks.
 """
 
 import asyncio
 
+from bench.fakes.catalog import AgreedMachine
+from bench.fakes.watching import WatchedCatalog
+from bench.scenarios import large_catalog
 from bench.scenarios.stall import Stopwatch
 from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import Block
-from tests.support.watching import Replica
 
 CHANGES = 10
 
@@ -23,23 +25,22 @@ class _Counting:
         self.blocks = 0
 
     def write(self, block: Block) -> None:
-        """Count."""
         self.blocks += 1
 
     async def drained(self) -> None:
-        """It is."""
+        pass
 
 
 def longest_callback_ms(streams: int) -> float:
-    """Tell so many streams of some changes; return the longest callback."""
+    """Send some changes to this many streams; return the longest callback."""
     watch = Stopwatch()
     with watch.watching():
         return asyncio.run(_tell(streams, watch))
 
 
 async def _tell(streams: int, watch: Stopwatch) -> float:
-    replica = Replica()
-    replica.log.register("a")
+    replica = WatchedCatalog(AgreedMachine())
+    await _register(replica, port=8500)
     wires = [_Counting() for _ in range(streams)]
     following = [
         asyncio.create_task(replica.feed.follow(Stream(wire, frozenset({"web"}), 1)))
@@ -48,7 +49,7 @@ async def _tell(streams: int, watch: Stopwatch) -> float:
     await _until(wires, 1)
     watch.take_ms()
     for number in range(CHANGES):
-        replica.log.register("a", port=9000 + number)
+        await _register(replica, port=9000 + number)
         await _until(wires, 2 + number)
     longest_ms = watch.take_ms()
     for task in following:
@@ -57,8 +58,14 @@ async def _tell(streams: int, watch: Stopwatch) -> float:
     return longest_ms
 
 
+async def _register(replica: WatchedCatalog, port: int) -> None:
+    command = large_catalog.command(0, name="web", port=port, metadata={})
+    deadline_s = asyncio.get_running_loop().time() + 5.0
+    await replica.consensus.propose(command, deadline_s=deadline_s)
+
+
 async def _until(wires: list[_Counting], blocks: int) -> None:
-    """Wait until everybody was told so often, without a long look at all of them."""
+    """Wait until each wire has got this many blocks, without a long callback."""
     for wire in wires:
         while wire.blocks < blocks:
             await asyncio.sleep(0)

@@ -11,12 +11,12 @@ from pathlib import Path
 from bench.launchers.api_server import api_server
 from bench.launchers.http import ask
 from bench.launchers.namespace import Namespace
+from bench.launchers.programs import is_installed
 from bench.launchers.sync import sync_process
 from bench.launchers.waiting import wait_until
 from bench.peers.ours import starting
 from bench.runs.results import Figure, Outcome, cost, figure, ratio
 from bench.scenarios.stage import Stage
-from tests.clients.running import INSTALLED
 
 NAME = "sync-kubernetes"
 WORKLOAD = (
@@ -33,7 +33,7 @@ BETWEEN_S = 0.3
 
 def run(stage: Stage) -> Outcome:
     """Make the pods, start the sync, and time changes in both directions."""
-    if not (INSTALLED / "conda" / ".installed").exists():
+    if not is_installed("conda"):
         return Outcome(NAME, WORKLOAD, absent=("Kubernetes: `make install-clients`",))
     services = 1 if stage.quick else 50
     pods = services * PODS_EACH

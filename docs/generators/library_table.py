@@ -6,6 +6,7 @@ Run `python -m docs.generators.library_table` after you change a signature.
 import inspect
 import re
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any, get_args
 
 import msgspec
@@ -17,9 +18,8 @@ from registry.client.integrations import gunicorn, starlette
 from registry.client.integrations.requests import ServiceSession
 from registry.client.presence.claim import Claim, Details
 from registry.client.presence.registrations import TTL_S
-from tests.support.pages import TOP
 
-PAGE = TOP / "docs/reference/python-library.md"
+PAGE = Path(__file__).parents[1] / "reference/python-library.md"
 _TABLE = re.compile(r"(?<=library_table` -->\n).*(?=<!-- /library_table)", re.DOTALL)
 
 # A TypedDict has no defaults, so these come from the code that fills them in.

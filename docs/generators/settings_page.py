@@ -3,10 +3,11 @@
 The rows are those of `registry config reference`. This program sorts them by subject.
 """
 
-from registry.commands.operate.configuration import reference_lines
-from tests.support.pages import TOP
+from pathlib import Path
 
-PAGE = TOP / "docs/reference/configuration.md"
+from registry.commands.operate.configuration import reference_lines
+
+PAGE = Path(__file__).parents[1] / "reference/configuration.md"
 BEGIN = "<!-- `make settings` writes these tables from registry/config/table.py. -->\n"
 END = "<!-- /settings -->\n"
 

@@ -7,8 +7,8 @@ import orjson
 
 from bench.launchers.http import try_ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.programs import Program
 from bench.launchers.waiting import wait_until
-from tests.clients.running import Program
 
 
 def start_consul(

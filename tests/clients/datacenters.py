@@ -14,8 +14,8 @@ from contextlib import ExitStack, contextmanager
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import Program
 from bench.launchers.waiting import LOOK_EVERY_S
-from tests.clients.running import Program
 from tests.clients.site import Shop
 from tests.support.machine.lan import lan
 from tests.support.pages import TOP

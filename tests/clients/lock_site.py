@@ -12,10 +12,11 @@ from bench.launchers.certificates import Authority
 from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.http import ask, try_ask
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import END_S
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
-from tests.clients.running import END_S, on_path
+from tests.clients.running import on_path
 from tests.clients.site import Site
 from tests.programs.chaos.beds.relay import Relays
 from tests.support.pages import replaced, steps

@@ -11,9 +11,10 @@ import yaml
 
 from bench.launchers.http import try_ask
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import END_S
 from bench.launchers.waiting import wait_until
 from tests.clients.lock_site import LockSite
-from tests.clients.running import END_S, SOURCES, installed
+from tests.clients.running import SOURCES, installed
 
 # Patroni takes no shorter ttl, and wants loop_wait + 2 * retry_timeout to fit into it.
 # With this long retry_timeout, a cut-off primary takes writes for over half of the ttl.

@@ -22,11 +22,11 @@ from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.deadlines import expect_within
 from bench.launchers.http import Reply, ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.programs import Program
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, at_best_s, wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.clients.running import Program
 
 PAGE = "docs/guides/consul-clients.md"
 # Of the TTL checks on that page.

@@ -2,8 +2,9 @@
 
 import pytest
 
+from bench.launchers.programs import END_S
 from tests.clients.configuration import start_with_tokens
-from tests.clients.running import END_S, installed
+from tests.clients.running import installed
 
 pytestmark = pytest.mark.clients
 

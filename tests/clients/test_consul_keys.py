@@ -7,6 +7,7 @@ from pathlib import Path
 import orjson
 import pytest
 
+from bench.launchers.programs import Program
 from bench.launchers.waiting import wait_until
 from registry.keys.state.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from tests.clients.consul_twins import (
@@ -19,7 +20,7 @@ from tests.clients.consul_twins import (
     txn,
 )
 from tests.clients.key_histories import ALL_KEYS, History
-from tests.clients.running import SOURCES, Program, installed
+from tests.clients.running import SOURCES, installed
 from tests.support.examples import ALL_EXAMPLES
 
 pytestmark = [pytest.mark.clients, pytest.mark.gate]

@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from bench.launchers.programs import Program
 from registry.http.access.grants import Right
-from tests.clients.running import SOURCES, Program, installed
+from tests.clients.running import SOURCES, installed
 from tests.clients.site import PAGE, TTL_S, Site
 from tests.support.pages import block_with
 

@@ -9,9 +9,10 @@ import orjson
 import pytest
 
 from bench.launchers.deadlines import expect_within
+from bench.launchers.programs import Program
 from bench.launchers.waiting import TRIES, at_best_s, wait_until
 from tests.clients.lock_site import BALANCER_S, LockSite
-from tests.clients.running import SOURCES, Program, installed
+from tests.clients.running import SOURCES, installed
 from tests.clients.site import PROMISED_S
 
 pytestmark = pytest.mark.clients

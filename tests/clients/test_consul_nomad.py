@@ -10,11 +10,12 @@ import orjson
 import pytest
 
 from bench.launchers.certificates import Authority
+from bench.launchers.programs import Program
 from bench.launchers.replica import COMMAND, ReplicaProcess
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.clients.running import Program, installed
+from tests.clients.running import installed
 from tests.clients.site import PAGE
 from tests.support.machine.lan import Host, lan
 from tests.support.pages import block_with, replaced

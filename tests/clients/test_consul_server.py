@@ -25,10 +25,11 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts, reserved_port
+from bench.launchers.programs import END_S
 from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, wait_until
 from registry.protocols.consul.durations import duration
 from tests.clients.consul_server import start_consul
-from tests.clients.running import END_S, installed
+from tests.clients.running import installed
 
 pytestmark = pytest.mark.clients
 

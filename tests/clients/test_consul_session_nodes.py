@@ -9,10 +9,11 @@ import orjson
 import pytest
 
 from bench.launchers.certificates import Authority
+from bench.launchers.programs import Program
 from bench.launchers.replica import COMMAND, ReplicaProcess
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
-from tests.clients.running import Program, installed
+from tests.clients.running import installed
 from tests.support.machine.lan import lan
 
 pytestmark = pytest.mark.clients

@@ -4,9 +4,10 @@ import pytest
 
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import Program, spring_command
 from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
-from tests.clients.running import SPRING_START_S, Program, installed, spring_command
+from tests.clients.running import SPRING_START_S, installed
 from tests.clients.site import TTL_S, Site, answering
 from tests.support.pages import block_with, replaced
 

@@ -10,6 +10,7 @@ import yaml
 
 from bench.launchers.deadlines import expect_within
 from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.programs import spring_command
 from bench.launchers.waiting import at_best_s, wait_until
 from registry.client import Registry, RegistryError
 from tests.clients import xds_callers
@@ -21,7 +22,7 @@ from tests.clients.datacenters import (
     cut_between,
     linked_datacenters,
 )
-from tests.clients.running import SPRING_START_S, installed, on_path, spring_command
+from tests.clients.running import SPRING_START_S, installed, on_path
 from tests.clients.site import CALLS, PAGE, answering
 from tests.clients.traefik import OFFLINE, default_certificate
 from tests.support.pages import Shell, block_with, replaced

@@ -18,9 +18,10 @@ import pytest
 from bench.launchers.cluster import ProcessCluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import END_S, Program, spring_command
 from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
-from tests.clients.running import END_S, Program, installed, spring_command
+from tests.clients.running import installed
 from tests.clients.site import Site, Uses, answering
 from tests.support.pages import Shell, block_with, replaced
 

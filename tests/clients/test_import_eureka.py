@@ -10,8 +10,9 @@ from bench.launchers.cluster import process_cluster
 from bench.launchers.eureka_server import SERVER, eureka_server
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import Program
 from bench.launchers.waiting import wait_until
-from tests.clients.running import Program, installed
+from tests.clients.running import installed
 from tests.clients.site import Site
 from tests.support.pages import TOP
 from tests.support.processes.signals import heard

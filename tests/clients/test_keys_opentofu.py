@@ -8,6 +8,7 @@ from pathlib import Path
 import orjson
 import pytest
 
+from bench.launchers.programs import END_S, Program
 from bench.launchers.waiting import wait_until
 from tests.clients.configuration import (
     rights_of,
@@ -15,7 +16,7 @@ from tests.clients.configuration import (
     start_with_tokens,
     stored,
 )
-from tests.clients.running import END_S, Program, installed
+from tests.clients.running import installed
 from tests.clients.site import Site
 
 pytestmark = pytest.mark.clients

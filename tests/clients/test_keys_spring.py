@@ -7,6 +7,7 @@ import pytest
 from bench.launchers.deadlines import expect_within
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import END_S, spring_command
 from bench.launchers.waiting import wait_until
 from tests.clients.configuration import (
     expect,
@@ -19,7 +20,7 @@ from tests.clients.configuration import (
     write,
     write_unrelated_keys,
 )
-from tests.clients.running import END_S, SPRING_START_S, installed, spring_command
+from tests.clients.running import SPRING_START_S, installed
 from tests.clients.site import PROMISED_S, Site
 
 pytestmark = pytest.mark.clients

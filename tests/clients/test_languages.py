@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.programs import END_S, spring_command
 from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
-from tests.clients.running import END_S, SOURCES, installed, spring_command
+from tests.clients.running import SOURCES, installed
 from tests.clients.site import Site, answering
 from tests.support.pages import TOP, Shell, block_with, replaced
 

@@ -13,9 +13,10 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, reserved_port
+from bench.launchers.programs import Program
 from bench.launchers.waiting import MAX_WAIT_S, wait_for, wait_until
 from registry.client import Registry
-from tests.clients.running import Program, installed
+from tests.clients.running import installed
 from tests.support.pages import TOP
 
 pytestmark = pytest.mark.clients

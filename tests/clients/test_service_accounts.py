@@ -18,6 +18,7 @@ from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_until
 from registry.client import Registry
 from registry.http.access.accounts import AUDIENCE
+from tests.clients.running import installed
 from tests.clients.site import Site
 from tests.support.api.tokens import bearer
 from tests.support.processes.duties import try_register
@@ -44,6 +45,7 @@ SHORT_LIFE_S = 10
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+    installed("conda")
     with api_server(tmp_path_factory.mktemp("api")) as server:
         yield server
 

@@ -16,6 +16,7 @@ from bench.launchers.http import ask, instances
 from bench.launchers.namespace import SYNC, ZONE, Namespace
 from bench.launchers.sync import STANDS_BY, WRITES, sync_process
 from bench.launchers.waiting import wait_until
+from tests.clients.running import installed
 from tests.support.command_line import run
 from tests.support.processes.duties import register
 
@@ -28,6 +29,7 @@ NUMBERS = count()
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory):
+    installed("conda")
     with api_server(tmp_path_factory.mktemp("api")) as server:
         server.controllers = server.start_controllers()
         yield server

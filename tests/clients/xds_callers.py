@@ -18,7 +18,8 @@ import yaml
 
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
-from tests.clients.running import END_S, installed
+from bench.launchers.programs import END_S
+from tests.clients.running import installed
 from tests.support.pages import block_with, replaced
 
 ENVOY_PAGE, GRPC_PAGE = "docs/guides/envoy.md", "docs/guides/grpc.md"

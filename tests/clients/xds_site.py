@@ -19,9 +19,9 @@ from bench.launchers.certificates import Authority
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import TIMEOUT_S, metric
 from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.programs import SHOWN_CHARACTERS
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, wait_until
-from tests.clients.running import SHOWN_CHARACTERS
 from tests.clients.xds_callers import (
     CALLER_HEADER,
     LANGUAGES,

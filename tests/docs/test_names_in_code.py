@@ -11,7 +11,7 @@ import pytest
 from tests.docs.manual import CODE, PAGES
 from tests.support.pages import TOP
 
-FOLDERS = ("bench", "cluster", "deploy", "registry", "tests")
+FOLDERS = ("bench", "cluster", "deploy", "docs", "registry", "tests")
 # The pages explain why the project does not use these.
 FOREIGN = {"pthread_atfork"}
 NAME = re.compile(r"@?([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*)(\(.*\))?")

@@ -10,10 +10,11 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from markdown_it import MarkdownIt
 
-from bench.launchers.browser import browsing, shared_chromium  # noqa: F401
+from bench.launchers.browser import browsing
 from docs.generators.site.building import BrokenManual, build, on_site
 from registry.commands.get_started.manual.pages import Manual
 from tests.docs.questions import QUESTIONS, unanswered
+from tests.support.machine.chromium import shared_chromium  # noqa: F401
 from tests.support.pages import TOP
 
 # They share the site. `make test-browser` installs the generator.
@@ -117,3 +118,7 @@ def test_a_broken_link_fails_the_build(tmp_path: Path, link: str) -> None:
 
     with pytest.raises(BrokenManual, match=r"(?s)does not exist.*guides/one\.md:3"):
         build(tmp_path / "site", tmp_path)
+
+
+def test_the_site_leaves_out_the_generators(site: Path) -> None:
+    assert not (site / "generators").exists()

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
 
-OWN = ("registry", "cluster", "tests", "bench")
+OWN = ("registry", "cluster", "tests", "bench", "docs")
 STDLIB = frozenset(sys.stdlib_module_names)
 
 # The rooms of registry/, from the outside to the inside. A room imports only rooms of
@@ -362,7 +362,7 @@ def libraries_have_one_owner(module: Module) -> list[str]:
     ] + [
         f"{module.path} is part of the product and must not import {name}"
         for name in imports(module)
-        if under(name, ("tests", "bench"))
+        if under(name, ("tests", "bench", "docs"))
     ]
 
 
@@ -416,6 +416,17 @@ def programs_stand_apart(module: Module) -> list[str]:
     ]
 
 
+def tools_need_no_tests(module: Module) -> list[str]:
+    """Benchmarks and the manual's generators run without tests/ and pytest."""
+    if not module.within(("bench/", "docs/")):
+        return []
+    return [
+        f"{module.path} must not import {name}; shared code belongs in bench/"
+        for name in imports(module)
+        if under(name, ("tests", "pytest", "_pytest"))
+    ]
+
+
 def circles(modules: Iterable[Module]) -> list[str]:
     """Return the modules that import each other, if only through others."""
     known = {module.name: module for module in modules}
@@ -452,4 +463,5 @@ RULES: tuple[Rule, ...] = (
     tls_contexts_are_made_in_one_place,
     no_file_imports_a_test,
     programs_stand_apart,
+    tools_need_no_tests,
 )

@@ -1,14 +1,9 @@
 """Streams of events over a catalog in memory, and the clients at their ends."""
 
 import asyncio
-from types import SimpleNamespace
 
-from bench.fakes.clock import LoopClock, stepping_pacer
-from bench.fakes.consensus import FakeConsensus
-from registry.catalog.commands import Key
-from registry.discovery.reads import HEALTHY, Discovery
-from registry.discovery.watch import Watch
-from registry.protocols.native.stream.catch_up import Feed
+from bench.fakes.watching import WatchedCatalog
+from registry.discovery.reads import HEALTHY
 from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import Block
 from tests.support.catalog_driver import CatalogDriver
@@ -64,22 +59,12 @@ class Client:
         self._has_read.set()
 
 
-class Replica:
-    """A catalog, and the streams of its changes; on the running loop."""
+class Replica(WatchedCatalog):
+    """Adds a log to write to, and clients that follow the feed."""
 
     def __init__(self, max_remembered: int = 1_000) -> None:
         self.log = CatalogDriver()
-        self.consensus = FakeConsensus(self.log.machine, LoopClock())
-        self.discovery = Discovery(consensus=self.consensus, machine=self.log.machine)
-        self.watch = Watch(
-            self.log.machine, self.consensus, LoopClock(), max_remembered
-        )
-        context = SimpleNamespace(
-            clock=LoopClock(), pacer=stepping_pacer(), catalog=self.log.machine.catalog
-        )
-        # When instances became available, for their slow start.
-        self.since_s: dict[Key, float] = {}
-        self.feed = Feed(context, self.watch, self.discovery, since_s=self.since_s.get)
+        super().__init__(self.log.machine, max_remembered)
         self._tasks: list[asyncio.Task[None]] = []
 
     def follow(

@@ -35,7 +35,9 @@ def build(site: Path, top: Path = TOP) -> None:
     manual = Manual(top)
     with TemporaryDirectory() as folder:
         copy = Path(folder)
-        shutil.copytree(top / "docs", copy / "docs")
+        shutil.copytree(
+            top / "docs", copy / "docs", ignore=shutil.ignore_patterns("generators")
+        )
         paths = [str(file.relative_to(top)) for file in top.glob("docs/**/*.md")]
         for page in map(manual.page, [*paths, CHANGELOG]):
             (copy / on_site(page.path)).write_text(for_site(page))

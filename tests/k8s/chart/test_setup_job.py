@@ -14,6 +14,7 @@ from registry.http.access import token_file
 from registry.http.access.grants import EVERY, Right
 from registry.kubernetes.pod import Pod
 from registry.kubernetes.secrets import ApiFailed, Secrets
+from tests.clients.running import installed
 from tests.k8s.chart.rendering import rendered
 
 pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("set-up job")]
@@ -56,6 +57,7 @@ class Namespace:
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory):
+    installed("conda")
     with api_server(tmp_path_factory.mktemp("api")) as running:
         yield running
 

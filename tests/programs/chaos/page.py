@@ -7,18 +7,11 @@ long the run was.
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from bench.runs.markup import STYLE, Markup, badge, document, table, tag
 from tests.programs.chaos.evidence import Evidence, Fault
 from tests.programs.chaos.findings import Figure, Finding
 from tests.programs.chaos.moments import began_s, ended_s, fault_spans
-from tests.programs.chaos.page_parts import (
-    STYLE,
-    Markup,
-    badge,
-    clock,
-    document,
-    table,
-    tag,
-)
+from tests.programs.chaos.page_parts import clock
 from tests.programs.chaos.page_plot import plot
 
 SHOWN_FINDINGS = 200

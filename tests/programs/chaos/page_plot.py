@@ -6,10 +6,11 @@ Labels stand in an SVG of their own, left of the one that scrolls, so that they 
 import math
 from collections.abc import Callable, Iterator, Sequence
 
+from bench.runs.markup import Markup, join, tag
 from tests.programs.chaos.evidence import Call, Evidence
 from tests.programs.chaos.findings import Finding
 from tests.programs.chaos.moments import began_s, ended_s, fault_spans, leader_spans
-from tests.programs.chaos.page_parts import Bucket, Markup, buckets, clock, join, tag
+from tests.programs.chaos.page_parts import Bucket, buckets, clock
 
 LEFT = 70
 LEAST_WIDTH = 1180

@@ -3,7 +3,7 @@
 One file that needs nothing from elsewhere, in light and dark.
 """
 
-from tests.programs.chaos.page_parts import Markup, document, tag
+from bench.runs.markup import Markup, document, tag
 from tests.programs.demo.picture import STYLE as PICTURE_STYLE
 from tests.programs.demo.picture import picture
 from tests.programs.demo.recording import Episode, Recording

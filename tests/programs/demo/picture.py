@@ -6,7 +6,7 @@ wait is a bar as long as the wait, with its time where there is room for it.
 
 from collections.abc import Iterator
 
-from tests.programs.chaos.page_parts import Markup, tag
+from bench.runs.markup import Markup, tag
 from tests.programs.demo.recording import CALL, READ, UP, WRITE, Asked, Recording, Span
 
 WIDTH, LEFT, RIGHT, TOP = 1100, 92, 10, 30

@@ -1,3 +1,3 @@
 """Each module of this folder has one browser."""
 
-from bench.launchers.browser import shared_chromium  # noqa: F401
+from tests.support.machine.chromium import shared_chromium  # noqa: F401
