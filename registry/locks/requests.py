@@ -13,8 +13,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
-import msgspec
-
 from registry.catalog.instances.elections import LockEnd, claimant
 from registry.catalog.instances.name_claims import rights_that_matter
 from registry.catalog.outcomes import Code
@@ -41,6 +39,7 @@ from registry.names.addresses import host_port
 from registry.replication.command_groups import CommandGroups
 from registry.replication.context import ReplicaContext
 from registry.replication.write_queue import WriteQueue
+from registry.wire.locks import Lock
 
 # What has happened to the last holder, behind "the lock" or "the lead".
 ENDS = {
@@ -50,26 +49,6 @@ ENDS = {
     LockEnd.BROKEN: "was broken by an administrator",
     LockEnd.RESTORED: "has ended, as the cluster was restored",
 }
-
-
-class Lock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One lock. While it is delayed, the fields are those of its former holder."""
-
-    name: str
-    state: Literal["held", "delayed", "free"]
-    # The number of the grant. Each later grant has a higher one.
-    fence: int | None = None
-    # What the holder calls itself. Its id is never shown.
-    holder: str | None = None
-    # The name of the holder's token.
-    client: str | None = None
-    ttl_seconds: float | None = None
-    # The time since the grant, by wall clocks.
-    age_seconds: float | None = None
-    # Only in an election: the registration that leads.
-    service_id: str | None = None
-    # Only while it is delayed.
-    reason: LockEnd | None = None
 
 
 @dataclass(frozen=True, slots=True)

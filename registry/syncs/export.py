@@ -82,7 +82,7 @@ class Page(msgspec.Struct, frozen=True):
     is_complete: bool
 
 
-class Export:
+class ExportPages:
     """Makes the pages of one replica."""
 
     def __init__(

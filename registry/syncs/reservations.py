@@ -16,7 +16,7 @@ NO_ROOM = (
 )
 
 
-class ReservedNames:
+class NameReserver:
     """Serves one request. ``SyncWriter`` tells if the client may touch the sync."""
 
     def __init__(

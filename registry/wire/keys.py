@@ -2,6 +2,7 @@
 
 from msgspec import UNSET, Struct, UnsetType
 
+from registry.wire.reading import Essential
 from registry.wire.times import Time
 
 
@@ -44,21 +45,21 @@ class KeySession(Struct):
     It holds `key_count` keys. `keys` has the first ten that the client may read.
     """
 
-    id: str
-    name: str
-    node: str
-    owner: str
+    id: Essential[str]
+    name: Essential[str]
+    node: Essential[str]
+    owner: Essential[str]
     ttl: str
     checks: list[str]
     endless: bool
-    deletes_keys: bool
-    created: Time
-    keys: list[str]
-    key_count: int
+    deletes_keys: Essential[bool]
+    created: Essential[Time]
+    keys: Essential[list[str]]
+    key_count: Essential[int]
 
 
 class Sessions(Struct):
     """A page of sessions. It is empty for a client that may read no key."""
 
-    sessions: list[KeySession]
+    sessions: Essential[list[KeySession]]
     next: str | UnsetType = UNSET

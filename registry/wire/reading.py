@@ -51,9 +51,17 @@ def read(document: object, kind: type[T]) -> T:
         return fitted
 
 
+def decode(content: bytes, kind: type[T]) -> T:
+    """Like ``read``, but faster for a large answer. Raises msgspec.DecodeError."""
+    try:
+        return msgspec.json.decode(content, type=kind)
+    except ValidationError:
+        return read(msgspec.json.decode(content), kind)
+
+
 def _fitted(value: Any, shape: inspect.Type, path: str) -> Any:
     choices = _choices(shape)
-    if object in choices:
+    if object in choices or value is msgspec.UNSET:
         return value
     if type(value) is int and int not in choices and float in choices:
         return msgspec.convert(value, float)

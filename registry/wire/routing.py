@@ -1,4 +1,4 @@
-"""The answers about picks and circuit breakers."""
+"""The answers about picks, reports of calls and circuit breakers."""
 
 from typing import Annotated
 
@@ -7,6 +7,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.catalog.policies.policy import Retry
 from registry.model import BreakerState, MetadataValue
+from registry.wire.reading import Essential
 from registry.wire.references import reference
 from registry.wire.times import Time
 
@@ -33,7 +34,7 @@ class Breaker(Struct):
 class Breakers(Struct):
     """Circuit breakers. ``next`` is the ``after`` of the next page."""
 
-    breakers: list[Breaker]
+    breakers: Essential[list[Breaker]]
     next: str | UnsetType = UNSET
 
 
@@ -78,7 +79,7 @@ class Picked(Struct, kw_only=True):
     lease_ms: int | UnsetType = UNSET
     trial: bool | UnsetType = UNSET
     report_to: str | UnsetType = UNSET
-    instance: PickedInstance
+    instance: Essential[PickedInstance]
     alternates: list[PickedInstance] | UnsetType = UNSET
     retry: Retry
     candidates: list[Candidate] | UnsetType = UNSET
@@ -112,3 +113,26 @@ class TrialPermit(Struct):
     lease_ms: int | UnsetType = UNSET
     host: str | UnsetType = UNSET
     port: int | UnsetType = UNSET
+
+
+class ReportAnswer(Struct, frozen=True, gc=False):
+    """The number of reports by what was done with them."""
+
+    accepted: int = 0
+    # They name a pick or an instance that does not exist, or no longer.
+    unknown: int = 0
+    # The instance is cut off or gone, or its breaker has changed since the pick.
+    ignored: int = 0
+    # They were sent on to the replica that made the pick.
+    forwarded: int = 0
+    # Their picks have been reported before.
+    duplicates: int = 0
+
+    def __add__(self, other: "ReportAnswer") -> "ReportAnswer":
+        return ReportAnswer(
+            self.accepted + other.accepted,
+            self.unknown + other.unknown,
+            self.ignored + other.ignored,
+            self.forwarded + other.forwarded,
+            self.duplicates + other.duplicates,
+        )

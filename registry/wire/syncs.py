@@ -1,12 +1,13 @@
 """The answers for syncs and links."""
 
 from enum import StrEnum
-from typing import Any
+from typing import Annotated, Any
 
 from msgspec import UNSET, Struct, UnsetType
 
 from registry.model import Status
 from registry.wire.findings import Finding
+from registry.wire.reading import Essential, if_missing
 from registry.wire.times import Time
 
 
@@ -14,9 +15,9 @@ class SyncState(StrEnum):
     """How far the copies of a sync can be trusted."""
 
     CURRENT = "current"
-    # By `--once`: no process follows the source, and the copies never expire.
+    # The sync ran with `--once`: no process follows the source, and no copy expires.
     APPLIED = "applied"
-    # It runs, but cannot read its source, or a part of it.
+    # The sync runs, but cannot read its source, or a part of it.
     STALE = "stale"
     # No process reports. The copies stay until the lease ends.
     GONE = "gone"
@@ -46,6 +47,8 @@ class Sync(Struct):
     order: int | UnsetType = UNSET
 
 
+# The digest of a link's copy covers all these fields. So a link writes each copy again
+# that has a new one.
 class ExportedInstance(Struct):
     """An instance. `registration` is like the body of `POST /register`, without checks.
 
@@ -54,21 +57,22 @@ class ExportedInstance(Struct):
     whether an election has given it.
     """
 
-    service_id: str
-    registration: dict[str, Any]
-    status: Status
-    trouble: str
-    annotations: dict[str, str]
+    service_id: Essential[str]
+    registration: Essential[dict[str, Any]]
+    status: Essential[Status]
+    trouble: Essential[str]
+    annotations: Essential[dict[str, str]]
+    # Replicas of 0.4.0 never send it.
     elected: bool | UnsetType = UNSET
 
 
 class ExportedAddress(Struct):
     """All instances that a service has at an address now; perhaps none."""
 
-    name: str
-    host: str
-    port: int
-    instances: list[ExportedInstance]
+    name: Essential[str]
+    host: Essential[str]
+    port: Essential[int]
+    instances: Essential[list[ExportedInstance]]
 
 
 class Export(Struct):
@@ -79,20 +83,20 @@ class Export(Struct):
     everything. `denied` has the patterns of which the token may discover nothing.
     """
 
-    cluster_id: str
-    datacenter: str
-    cursor: str
-    first: bool
-    rewound: bool
-    complete: bool
-    denied: list[str]
-    addresses: list[ExportedAddress]
+    cluster_id: Essential[str]
+    datacenter: Essential[str]
+    cursor: Essential[str]
+    first: Essential[bool]
+    rewound: Essential[bool]
+    complete: Essential[bool]
+    denied: Essential[list[str]]
+    addresses: Essential[list[ExportedAddress]]
 
 
 class Syncs(Struct):
     """A page of syncs, by name."""
 
-    syncs: list[Sync]
+    syncs: Essential[list[Sync]]
     next: str | UnsetType = UNSET
 
 
@@ -106,9 +110,9 @@ class SyncTerm(Struct):
     0.4.0 is finalized.
     """
 
-    term: int
-    holder: str
-    checksum: int
+    term: Essential[int]
+    holder: Essential[str]
+    checksum: Essential[int]
     problems: list[str]
     keeps_machines: bool
     names_checksum: int | None
@@ -117,14 +121,14 @@ class SyncTerm(Struct):
 class ReservedName(Struct):
     """A name and the namespace that owns it. An empty `owner` means a free name."""
 
-    service_name: str
-    owner: str
+    service_name: Essential[str]
+    owner: Essential[str]
 
 
 class ReservedNames(Struct):
     """A page of a sync's reserved names, without those that the client may not use."""
 
-    names: list[ReservedName]
+    names: Essential[list[ReservedName]]
     next: str | UnsetType = UNSET
 
 
@@ -138,24 +142,25 @@ class SyncRemoved(Struct):
     """The number of copies that ended with the sync."""
 
     name: str
-    removed: int
+    removed: Essential[int]
 
 
-class Copy(Struct):
+class Copy(Struct, frozen=True, gc=False):
     """A registration that a sync keeps.
 
     If a link's copy has the tag `leader`, that field has its `registration`, `status`
     and `annotations`.
     """
 
-    service_id: str
-    service_name: str
-    host: str
-    port: int
-    origin: str
-    digest: str
-    trouble: str
-    machine: list[str]
+    service_id: Essential[str]
+    service_name: Essential[str]
+    host: Essential[str]
+    port: Essential[int]
+    origin: Essential[str]
+    digest: Essential[str]
+    # Replicas of 0.3.0 send neither, and empty values would be taken for facts.
+    trouble: Annotated[str | UnsetType, if_missing(UNSET)]
+    machine: Annotated[tuple[str, ...] | UnsetType, if_missing(UNSET)]
     waiting: bool
     leader: dict[str, Any] | UnsetType = UNSET
 
@@ -163,7 +168,7 @@ class Copy(Struct):
 class Copies(Struct):
     """A page of a sync's copies, by id."""
 
-    copies: list[Copy]
+    copies: Essential[list[Copy]]
     next: str | UnsetType = UNSET
 
 
@@ -173,7 +178,7 @@ class CopyRemark(Struct):
     One that is `waiting` is not listed while its instance has registered itself.
     """
 
-    service_id: str
+    service_id: Essential[str]
     waiting: bool | UnsetType = UNSET
     code: str | UnsetType = UNSET
     detail: str | UnsetType = UNSET
@@ -183,4 +188,4 @@ class CopyRemark(Struct):
 class CopyRemarks(Struct):
     """The copies without a remark were accepted."""
 
-    remarks: list[CopyRemark]
+    remarks: Essential[list[CopyRemark]]

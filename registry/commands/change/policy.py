@@ -40,8 +40,7 @@ from registry.commands.printing.output import (
 from registry.errors import NotFound
 from registry.parsing.text_files import decode, parse_json
 from registry.routing.policies.document import Document, difference, full
-from registry.routing.policies.history import ChangeOfPolicy, PolicyChanges
-from registry.routing.policies.preview import PolicyPreview
+from registry.wire.policies import ChangeOfPolicy, PolicyChanges, PolicyPreview
 from registry.wording.phrases import ago
 
 if TYPE_CHECKING:

@@ -5,8 +5,12 @@ from collections.abc import Iterator, Sequence
 from registry.catalog.policies.policy import Policy, Route
 from registry.catalog.policies.policy_texts import routes_of
 from registry.routing.policies import wording
-from registry.routing.policies.history import ChangeOfPolicy
-from registry.routing.policies.preview import PolicyPreview, RoutePreview, VersionShare
+from registry.wire.policies import (
+    ChangeOfPolicy,
+    PolicyPreview,
+    RoutePreview,
+    VersionShare,
+)
 from registry.wording.enumerations import listed
 
 NO_VERSION = "(no version)"

@@ -25,15 +25,10 @@ from registry.catalog import limits
 from registry.catalog.syncs.syncs import REPORT_EACH_S, checksum_of
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted, stored
-from registry.copying.sync.target_registry import (
-    Known,
-    Remark,
-    TargetRegistry,
-    batches,
-    is_too_large,
-)
+from registry.copying.sync.target_registry import TargetRegistry, batches, is_too_large
 from registry.errors import BodyTooLarge, CatalogFull, SelfRegistered
 from registry.names.remote_names import is_remote
+from registry.wire.syncs import Copy, CopyRemark
 
 # How many refused copies are tried again with each report.
 MAX_RETRIED = 500
@@ -46,7 +41,7 @@ class Change(msgspec.Struct, frozen=True):
     """What was done with one copy, or would be."""
 
     result: Result
-    copy: Known
+    copy: Copy
     health_problem: str = ""
     warnings: Sequence[str] = ()
 
@@ -77,11 +72,11 @@ class Reconciler:
         self._reported_identity = source.identity
         # True while the copies equal the last listing, except for those refused.
         self._is_in_step = False
-        self._refused: dict[str, tuple[Wanted, Remark]] = {}
+        self._refused: dict[str, tuple[Wanted, CopyRemark]] = {}
         self._duplicates: list[str] = []
         self._registry_problems: Sequence[str] = ()
         self.listing = SourceListing(())
-        self.known: dict[str, Known] = {}
+        self.known: dict[str, Copy] = {}
         self.report_due_s = 0.0
 
     def problems(self) -> list[str]:
@@ -90,7 +85,7 @@ class Reconciler:
 
     def _own_problems(self) -> list[str]:
         refusals = (
-            f"{wanted.origin}: {remark.detail}"
+            f"{wanted.origin}: {remark.detail or remark.code}"
             for wanted, remark in self._refused.values()
             if remark.code != SelfRegistered.code
         )
@@ -183,7 +178,8 @@ class Reconciler:
             if is_as_healthy and listing.lacks_details(one.origin):
                 continue
             if is_too_large(one):
-                remark = Remark(service_id, BodyTooLarge.code, "it is far too large")
+                why = "it is far too large"
+                remark = CopyRemark(service_id, code=BodyTooLarge.code, detail=why)
                 self._refused[service_id] = (one, remark)
             else:
                 put.append(one)
@@ -193,7 +189,7 @@ class Reconciler:
             await self._preview(())
         for batch in batches(put):
             await self._put(batch)
-        by_crash: dict[str, list[Known]] = {}
+        by_crash: dict[str, list[Copy]] = {}
         for known in self._ended(wanted, listing):
             by_crash.setdefault(stored(listing.crash_of(known.origin)), []).append(
                 known
@@ -205,17 +201,22 @@ class Reconciler:
         # A report in between may have read the copies again.
         self._is_in_step = self.known is copies
 
-    def _known_in(self, listing: SourceListing) -> Mapping[str, Known]:
+    def _known_in(self, listing: SourceListing) -> Mapping[str, Copy]:
         """Return the copies that a listing tells of."""
         if listing.only is None:
             return self.known
         return {i: self.known[i] for i in listing.only if i in self.known}
 
-    def _is_right(self, known: Known, wanted: Wanted) -> bool:
+    def _is_right(self, known: Copy, wanted: Wanted) -> bool:
+        """True if the copy need not be written again."""
+        is_same = known.digest == wanted.digest
         # A dry run may be made on another machine, and is about the source alone.
-        if self._is_dry_run:
-            return known.digest == wanted.digest
-        return known.equals(wanted)
+        if not is_same or self._is_dry_run or known.machine is msgspec.UNSET:
+            return is_same
+        if not wanted.machine:
+            return not known.machine
+        # A copy keeps an address that the sync cannot find while its machine starts.
+        return set(known.machine).issuperset(wanted.machine)
 
     def _by_id(self, wanted: Sequence[Wanted]) -> dict[str, Wanted]:
         """If two copies have one id, the one that is listed already stays."""
@@ -248,13 +249,13 @@ class Reconciler:
             return wanted
         return {i: one for i, one in wanted.items() if i not in kept}
 
-    def _ended(self, wanted: dict[str, Wanted], listing: SourceListing) -> list[Known]:
+    def _ended(self, wanted: dict[str, Wanted], listing: SourceListing) -> list[Copy]:
         undecided: set[object] = set()
         for one, remark in self._refused.values():
             if remark.code != SelfRegistered.code and not one.health_problem:
                 # In a full catalog, the former copies must make room.
                 is_full = remark.code in _FULL
-                undecided |= {one.service_id} if is_full else _traits(Known.of(one))
+                undecided |= {one.service_id} if is_full else _traits(one.as_copy())
         return [
             known
             for service_id, known in self._known_in(listing).items()
@@ -269,8 +270,8 @@ class Reconciler:
             answered = await self._write(batch, ())
         remarks = {one.service_id: one for one in answered}
         for wanted in batch:
-            service_id, copy = wanted.service_id, Known.of(wanted)
-            remark = remarks.get(service_id) or Remark(service_id)
+            service_id, copy = wanted.service_id, wanted.as_copy()
+            remark = remarks.get(service_id) or CopyRemark(service_id)
             if remark.code:
                 self._refused[service_id] = (wanted, remark)
                 if remark.code == SelfRegistered.code:
@@ -279,12 +280,12 @@ class Reconciler:
             result: Result = "changed" if service_id in self.known else "added"
             if remark.waiting:
                 result = "self_registered"
-            self.known[service_id] = replace(copy, waiting=remark.waiting)
+            self.known[service_id] = replace(copy, waiting=bool(remark.waiting))
             self._on_change(
-                Change(result, copy, wanted.health_problem, remark.warnings)
+                Change(result, copy, wanted.health_problem, remark.warnings or ())
             )
 
-    async def _remove(self, batch: list[Known], crashed: str) -> None:
+    async def _remove(self, batch: list[Copy], crashed: str) -> None:
         refused: set[str] = set()
         if not self._is_dry_run:
             remarks = await self._write((), [one.service_id for one in batch], crashed)
@@ -295,13 +296,13 @@ class Reconciler:
             if known.service_id not in refused:
                 self._on_change(Change("removed", known))
 
-    async def _preview(self, batch: Sequence[Wanted]) -> list[Remark]:
+    async def _preview(self, batch: Sequence[Wanted]) -> list[CopyRemark]:
         source = self._source
         return await self._target.preview(source.name, source.identity, batch)
 
     async def _write(
         self, put: Sequence[Wanted], ids: Sequence[str], crashed: str = ""
-    ) -> list[Remark]:
+    ) -> list[CopyRemark]:
         # Keep the term from before the report. If it changes, another process may have
         # written a newer list, so this batch is outdated and must be refused.
         term = self._term
@@ -310,7 +311,7 @@ class Reconciler:
         return await self._target.write(self._source.name, term, put, ids, crashed)
 
 
-def _traits(copy: Known) -> set[object]:
+def _traits(copy: Copy) -> set[object]:
     """An edited definition shares at least one of these with its former copy."""
     origin = copy.origin
     return {

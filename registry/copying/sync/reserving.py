@@ -5,7 +5,8 @@ from contextlib import suppress
 
 from registry.catalog import limits
 from registry.client import Refused
-from registry.copying.sync.target_registry import Known, TargetRegistry
+from registry.copying.sync.target_registry import TargetRegistry
+from registry.wire.syncs import Copy
 
 
 class Reserved:
@@ -15,7 +16,7 @@ class Reserved:
         # The owner of each reserved name, such as a namespace.
         self.owners: Mapping[str, str] = {}
         # The sync's copies, which show the owner that is listed under each name.
-        self.copies: Collection[Known] = ()
+        self.copies: Collection[Copy] = ()
         self.problems: list[str] = []
         self._checksum: int | None = 0
         # The names that were asked for since the last report.

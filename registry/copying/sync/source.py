@@ -8,7 +8,8 @@ from collections.abc import Iterable
 
 from registry.copying.sync.reserving import Reserved
 from registry.copying.sync.source_listing import SourceListing, Wanted
-from registry.copying.sync.target_registry import Known, TargetRegistry
+from registry.copying.sync.target_registry import TargetRegistry
+from registry.wire.syncs import Copy
 
 NOT_READ = "the first list is not complete yet"
 
@@ -54,7 +55,7 @@ class Source(ABC):
         """Like ``listing``, but it may leave out what the last listing has told."""
         return self.listing()
 
-    def deposed(self, listing: SourceListing, copies: Iterable[Known]) -> list[Wanted]:
+    def deposed(self, listing: SourceListing, copies: Iterable[Copy]) -> list[Wanted]:
         """Return those of the copies that must lose the tag ``leader``, without it."""
         return []
 
@@ -62,7 +63,7 @@ class Source(ABC):
         """Return the fields that this source adds to each report, or replaces."""
         return {}
 
-    def recall(self, copies: Iterable[Known]) -> None:
+    def recall(self, copies: Iterable[Copy]) -> None:
         """Take the copies that the registry has, perhaps from an earlier process."""
         return
 
@@ -81,7 +82,7 @@ class Source(ABC):
         self.error = cause
         self.updated.set()
 
-    def outdates(self, copies: Iterable[Known]) -> bool:
+    def outdates(self, copies: Iterable[Copy]) -> bool:
         """True if the part that cannot be read has one of these copies."""
         return True
 

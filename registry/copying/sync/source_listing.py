@@ -11,6 +11,9 @@ import msgspec
 from registry.catalog import limits
 from registry.catalog.indexes import host_value
 from registry.catalog.instances.elections import is_leader_tag
+from registry.names.remote_names import datacenter_of, remote_name
+from registry.parsing import scalars
+from registry.wire.syncs import Copy
 from registry.wording.visible import visible
 
 _DIGEST_CHARS = 12
@@ -62,6 +65,25 @@ class Wanted(msgspec.Struct, frozen=True, gc=False):
         """Return it as an instance on the sync's machine. Empty names are left out."""
         names = map(host_value, filter(None, (*machine, str(self.body["host"]))))
         return msgspec.structs.replace(self, machine=tuple(dict.fromkeys(names)))
+
+    def as_copy(self) -> Copy:
+        """Return the copy that the registry lists once it has accepted this one."""
+        name, host, port = map(self.body.get, ("name", "host", "port"))
+        if datacenter := datacenter_of(self.service_id):
+            name = remote_name(str(name), datacenter)
+        leads = datacenter and self.has_leader_tag
+        return Copy(
+            service_id=self.service_id,
+            service_name=str(name),
+            host=str(host),
+            port=scalars.whole_number(port) or 0,
+            origin=self.origin,
+            digest=self.digest,
+            trouble=self.health_problem,
+            machine=self.machine,
+            waiting=False,
+            leader={"registration": self.body, **self.more} if leads else msgspec.UNSET,
+        )
 
 
 def unique_name(readable: str, *parts: str) -> str:

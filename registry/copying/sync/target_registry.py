@@ -2,7 +2,7 @@
 
 import ssl
 from collections.abc import Iterator, Sequence
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import msgspec
 
@@ -17,8 +17,17 @@ from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.copying.sync.source_listing import Wanted
 from registry.errors import NotFound, SyncHeld, TokenRequired, UnknownToken
-from registry.names.remote_names import datacenter_of, link_name, remote_name
-from registry.parsing import scalars
+from registry.names.remote_names import link_name
+from registry.wire.reading import decode
+from registry.wire.syncs import (
+    Copies,
+    Copy,
+    CopyRemark,
+    CopyRemarks,
+    NamesReserved,
+    ReservedNames,
+    SyncTerm,
+)
 
 TIMEOUT_S = 8.0
 _HINTS = {
@@ -28,98 +37,7 @@ _HINTS = {
 }
 
 T = TypeVar("T")
-
-
-class Known(msgspec.Struct, frozen=True, gc=False):
-    """A copy that the registry has."""
-
-    service_id: str
-    origin: str
-    digest: str
-    service_name: str
-    host: str
-    port: int
-    # Its ``health_problem``; None from a replica of 0.3.0.
-    trouble: str | None = None
-    # None, too, from such a replica.
-    machine: tuple[str, ...] | None = None
-    # True if its instance had registered itself when this was read or written.
-    waiting: bool = False
-    # Only for a link's copy with the tag ``leader``: the fields that were written.
-    leader: dict[str, Any] | None = None
-
-    @classmethod
-    def of(cls, wanted: Wanted) -> "Known":
-        """Return what the registry has once it has taken this."""
-        name, host, port = map(wanted.body.get, ("name", "host", "port"))
-        if datacenter := datacenter_of(wanted.service_id):
-            name = remote_name(str(name), datacenter)
-        where = (str(name), str(host), scalars.whole_number(port) or 0)
-        known = (wanted.service_id, wanted.origin, wanted.digest)
-        leader = None
-        if datacenter and wanted.has_leader_tag:
-            leader = {"registration": wanted.body, **wanted.more}
-        return cls(*known, *where, wanted.health_problem, wanted.machine, leader=leader)
-
-    def equals(self, wanted: Wanted) -> bool:
-        """True if the copy need not be written again.
-
-        It keeps an address that the sync cannot find now, as while its machine starts.
-        """
-        if self.digest != wanted.digest or self.machine is None:
-            return self.digest == wanted.digest
-        if not wanted.machine:
-            return not self.machine
-        return set(self.machine).issuperset(wanted.machine)
-
-
-class Held(msgspec.Struct, frozen=True):
-    """The answer to the report of the process that writes."""
-
-    term: int
-    holder: str
-    checksum: int
-    # What only the registry knows, such as copies that the token has lost.
-    problems: tuple[str, ...] = ()
-    # False from a replica of 0.3.0, which drops the machine of a copy.
-    keeps_machines: bool = False
-    # Changes with the reserved names; None: the registry cannot reserve names yet.
-    names_checksum: int | None = None
-
-
-class Remark(msgspec.Struct, frozen=True):
-    """What the registry says about one copy. With a ``code`` it was refused."""
-
-    service_id: str
-    code: str = ""
-    detail: str = ""
-    warnings: tuple[str, ...] = ()
-    waiting: bool = False
-
-
-class _Page(msgspec.Struct, kw_only=True):
-    next: str = ""
-
-
-P = TypeVar("P", bound=_Page)
-
-
-class _Copies(_Page):
-    copies: list[Known]
-
-
-class _Name(msgspec.Struct):
-    service_name: str
-    owner: str
-
-
-class _Names(_Page):
-    names: list[_Name] = []
-    problems: list[str] = []
-
-
-class _Remarks(msgspec.Struct):
-    remarks: list[Remark]
+P = TypeVar("P", Copies, ReservedNames)
 
 
 class TargetRegistry:
@@ -136,9 +54,9 @@ class TargetRegistry:
         self.asker = Asker(urls, self.transport, timeout_s=TIMEOUT_S)
         self._step = 0
 
-    async def report(self, sync: str, report: dict[str, object]) -> Held:
+    async def report(self, sync: str, report: dict[str, object]) -> SyncTerm:
         """Begin or renew the lease of a sync."""
-        held = await self._ask(Held, "PUT", path_of("syncs", sync), report)
+        held = await self._ask(SyncTerm, "PUT", path_of("syncs", sync), report)
         if not held.term:
             detail = (
                 f"{held.holder} holds the sync {sync}, until it is stopped or has been"
@@ -147,9 +65,9 @@ class TargetRegistry:
             raise Refused(". ".join((detail, *held.problems)), code=SyncHeld.code)
         return held
 
-    async def copies(self, sync: str) -> dict[str, Known]:
+    async def copies(self, sync: str) -> dict[str, Copy]:
         """Return all copies of a sync by their ids."""
-        pages = await self._pages(_Copies, sync, "copies")
+        pages = await self._pages(Copies, sync, "copies")
         return {one.service_id: one for page in pages for one in page.copies}
 
     async def write(
@@ -159,35 +77,36 @@ class TargetRegistry:
         put: Sequence[Wanted],
         remove: Sequence[str] = (),
         crashed: str = "",
-    ) -> list[Remark]:
+    ) -> list[CopyRemark]:
         """Make or replace some copies, or end some."""
         self._step += 1
         body = {"term": term, "step": self._step, "remove": remove, "crashed": crashed}
         path, items = path_of("syncs", sync, "copies"), list(map(_item, put))
-        return (await self._ask(_Remarks, "POST", path, body | {"put": items})).remarks
+        answer = await self._ask(CopyRemarks, "POST", path, body | {"put": items})
+        return answer.remarks
 
     async def preview(
         self, sync: str, identity: str, put: Sequence[Wanted]
-    ) -> list[Remark]:
+    ) -> list[CopyRemark]:
         """Return what ``write`` would answer."""
         path = path_of("syncs", sync, "preview")
         body = {"identity": identity, "put": list(map(_item, put))}
-        return (await self._ask(_Remarks, "POST", path, body)).remarks
+        return (await self._ask(CopyRemarks, "POST", path, body)).remarks
 
     async def names(self, sync: str) -> dict[str, str]:
         """Return the owner of each name that a sync has reserved."""
-        pages = await self._pages(_Names, sync, "names")
+        pages = await self._pages(ReservedNames, sync, "names")
         return {one.service_name: one.owner for page in pages for one in page.names}
 
     async def reserve(
         self, sync: str, term: int, owners: Sequence[tuple[str, str]]
     ) -> list[str]:
-        """Reserve those of some names that are free. Return the problems."""
+        """Reserve each of these names that is free. Return the problems."""
         self._step += 1
         names = [{"service_name": name, "owner": owner} for name, owner in owners]
         body = {"term": term, "step": self._step, "names": names}
         path = path_of("syncs", sync, "names")
-        return (await self._ask(_Names, "POST", path, body)).problems
+        return (await self._ask(NamesReserved, "POST", path, body)).problems
 
     async def _pages(self, kind: type[P], sync: str, what: str) -> list[P]:
         pages: list[P] = []
@@ -195,9 +114,9 @@ class TargetRegistry:
         while True:
             path = path_of("syncs", sync, what, after=after, consistent="true")
             pages.append(await self._ask(kind, "GET", path))
-            if pages[-1].next <= (after or ""):
+            if (following := pages[-1].next or "") <= (after or ""):
                 return pages
-            after = pages[-1].next
+            after = following
 
     async def _ask(
         self, kind: type[T], method: str, path: str, body: object = None
@@ -207,7 +126,7 @@ class TargetRegistry:
                 answer = await self.asker.look(path, timeout_s=TIMEOUT_S)
             else:
                 answer = await self.asker.write(method, path, body)
-            return msgspec.json.decode(answer.body, type=kind)
+            return decode(answer.body, kind)
         except msgspec.DecodeError:
             raise Unavailable(NOT_A_REGISTRY) from None
         except Refused as error:

@@ -48,6 +48,7 @@ from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
 from registry.traffic.counter import CallCounter
+from registry.wire.routing import ReportAnswer
 
 CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 # From here on, a status may be an error by the policy of a service that is not known.
@@ -98,30 +99,6 @@ class Report:
     def took_ms(self) -> float:
         """The time from the start of the first call to the end of the last."""
         return self.window_ms + max(self.sample_ms, default=self.latency_ms)
-
-
-@dataclass(frozen=True, slots=True)
-class ReportAnswer:
-    """The number of reports by what was done with them."""
-
-    accepted: int = 0
-    # They name a pick or an instance that does not exist, or no longer.
-    unknown: int = 0
-    # The instance is cut off or gone, or its breaker has changed since the pick.
-    ignored: int = 0
-    # Sent on to the replica that picked.
-    forwarded: int = 0
-    # Reported before.
-    duplicates: int = 0
-
-    def __add__(self, other: "ReportAnswer") -> "ReportAnswer":
-        return ReportAnswer(
-            self.accepted + other.accepted,
-            self.unknown + other.unknown,
-            self.ignored + other.ignored,
-            self.forwarded + other.forwarded,
-            self.duplicates + other.duplicates,
-        )
 
 
 class Reports(Listener):

@@ -1,13 +1,7 @@
-"""What a policy would do with the instances that are there. It writes nothing.
-
-The structs are the API's answer.
-"""
+"""What a policy would do with the instances that are there. It writes nothing."""
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
-
-from msgspec import Struct
 
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.catalog.policies.policy_texts import (
@@ -18,61 +12,24 @@ from registry.catalog.policies.policy_texts import (
 )
 from registry.names.remote_names import datacenter_of
 from registry.parsing.spelling import Names
+from registry.replication.context import ReplicaContext
 from registry.routing.policies import wording
 from registry.selection.shares import RouteShares
 from registry.selection.steps import is_in
-
-if TYPE_CHECKING:  # The command line reads the structs, and starts without the server.
-    from registry.replication.context import ReplicaContext
+from registry.wire.policies import PolicyPreview, RoutePreview, VersionShare
 
 # The versions that one route shows. The largest shares are kept.
 MAX_VERSIONS = 100
 MAX_WARNINGS = 20
 
 
-class VersionShare(Struct):
-    """What a version gets of a route's calls. Empty: the instances without a version.
-
-    `present_pct` is what it gets today; null if the present policy has no such route.
-    """
-
-    version: str
-    share_pct: float
-    present_pct: float | None
-
-
-class RoutePreview(Struct):
-    """Where the calls of one route go, for callers without a zone or a filter.
-
-    If the route finds no instance, its calls go to the service `failover`, or it
-    `fails`.
-    """
-
-    match: dict[str, str]
-    versions: list[VersionShare]
-    fails: bool
-    failover: str | None
-
-
-class PolicyPreview(Struct):
-    """What a policy would do. `changes` says what differs from the present one.
-
-    The last of the `routes` takes the calls that match no condition.
-    """
-
-    service_name: str
-    changes: list[str]
-    routes: list[RoutePreview]
-    warnings: list[str]
-
-
 class Previewer:
     """Previews one policy. A large service takes long, so this pauses in between."""
 
     def __init__(
-        self, context: "ReplicaContext", name: str, policy: Policy, strategy: str
+        self, context: ReplicaContext, name: str, policy: Policy, strategy: str
     ) -> None:
-        """``strategy``: where a policy does not say."""
+        """``strategy`` balances the calls if the policy names none."""
         self._catalog, self._lane = context.catalog, context.pacer.lane("previews")
         self._name, self._policy, self._strategy = name, policy, strategy
         self._present = self._catalog.policy_in_force(name)

@@ -56,7 +56,7 @@ from registry.leases.expiry import LeaseExpiry
 from registry.leases.expiry_queue import ExpiryQueue, Timer
 from registry.leases.sessions.expiry import SessionExpiry
 from registry.leases.sessions.lock_expiry import LockExpiry
-from registry.locks.requests import Lock, Locks
+from registry.locks.requests import Locks
 from registry.locks.state.commands import ExpireLocks, ReleaseLock, TakeLock
 from registry.locks.state.machine import LocksMachine
 from registry.model import Breaker, Status
@@ -69,6 +69,7 @@ from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
 from registry.syncs.coordinator import silence_s
 from registry.telemetry.catalog_events import CatalogEventLogger
+from registry.wire.locks import Lock
 from tests.programs.simulation.seeds import Seed, run_seed
 
 SECONDS = 20.0

@@ -24,9 +24,10 @@ from registry.catalog.outcomes import Code
 from registry.errors import LockHeld, LockNotHeld
 from registry.keys.state.commands import Operation, Transact, Verb
 from registry.keys.state.snapshot import without_keys
-from registry.locks.requests import Contender, Lock, Locks
+from registry.locks.requests import Contender, Locks
 from registry.model import ServiceId, ServiceName, Status
 from registry.replication.proposals import Proposable
+from registry.wire.locks import Lock
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.lease_calm import replica_of

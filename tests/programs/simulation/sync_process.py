@@ -17,7 +17,7 @@ from registry.client import Unavailable
 from registry.copying.sync import following, reconciler, source
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted
-from registry.copying.sync.target_registry import Known, Remark, TargetRegistry
+from registry.copying.sync.target_registry import TargetRegistry
 from registry.discovery.reads import CONSISTENT
 from registry.errors import NotPermitted, SelfRegistered, ServiceIdTaken
 from registry.http.warnings import ignore
@@ -25,7 +25,9 @@ from registry.protocols.native.messages import syncs as messages
 from registry.protocols.registrations.registration import Terms
 from registry.registration.registrar import Registrar, Settings
 from registry.syncs.coordinator import SyncWriter
-from registry.syncs.reservations import ReservedNames
+from registry.syncs.reservations import NameReserver
+from registry.wire.reading import decode
+from registry.wire.syncs import Copy, CopyRemark
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.sync_judge import NAMES
 
@@ -66,9 +68,9 @@ class Client:
             deadline_s=deadline_s,
         )
 
-    def names_at(self, replica: DutyReplica, deadline_s: float) -> ReservedNames:
+    def names_at(self, replica: DutyReplica, deadline_s: float) -> NameReserver:
         covers = partial(self.covers, replica.context.view().node_id)
-        return ReservedNames(
+        return NameReserver(
             replica.context, self.sync, covers=covers, deadline_s=deadline_s
         )
 
@@ -135,7 +137,7 @@ class SyncProcess(TargetRegistry):
         request = partial(handler, self._client, msgspec.json.encode(body))
         if self._is_killed or (answer := await self._send(request)) is None:
             raise Unavailable("no answer")
-        return msgspec.convert(answer, kind)
+        return decode(msgspec.json.encode(answer), kind)
 
 
 # The handlers of `protocols/native/endpoints/syncs.py`, without HTTP.
@@ -171,9 +173,11 @@ async def _copies(client: Client, _: bytes, replica: DutyReplica, deadline_s: fl
     await replica.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     ids = sorted(client.writer_at(replica, deadline_s).copies())
     found = [
-        Known(
-            *(r.service_id, r.copy.origin, r.copy.digest, r.name, r.host, r.port),
+        Copy(
+            *(r.service_id, r.name, r.host, r.port, r.copy.origin, r.copy.digest),
+            trouble=r.copy.trouble,
             machine=r.machine,
+            waiting=False,
         )
         for r in map(replica.catalog.copy, ids)
     ]
@@ -186,7 +190,7 @@ async def _write(client: Client, body: bytes, replica: DutyReplica, deadline_s: 
     await writer.demand_holder(fence)
     answer = await _put_all(client, items, fence, replica, deadline_s)
     for service_id in await writer.end_copies(fence, ids, crashed):
-        answer["remarks"].append(Remark(service_id, NotPermitted.code))
+        answer["remarks"].append(CopyRemark(service_id, code=NotPermitted.code))
     return answer
 
 
@@ -212,10 +216,10 @@ async def _put_all(client, items, fence, replica: DutyReplica, deadline_s: float
         )
         may = client.covers(replica.context.view().node_id, copy.name)
         if not may or writer.forbidden(item.service_id):
-            remarks.append(Remark(item.service_id, NotPermitted.code))
+            remarks.append(CopyRemark(item.service_id, code=NotPermitted.code))
             continue
         try:
             await registrar.register_copy(copy, fence, deadline_s=deadline_s)
         except (SelfRegistered, ServiceIdTaken) as error:
-            remarks.append(Remark(item.service_id, error.code))
+            remarks.append(CopyRemark(item.service_id, code=error.code))
     return {"remarks": remarks}

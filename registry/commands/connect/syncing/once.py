@@ -11,8 +11,9 @@ from registry.commands.printing.output import plain, print_json, say
 from registry.commands.printing.waiting import waiting_for
 from registry.copying.sync.reconciler import Change, Reconciler
 from registry.copying.sync.source import Source
-from registry.copying.sync.target_registry import Known, TargetRegistry
+from registry.copying.sync.target_registry import TargetRegistry
 from registry.names.addresses import host_port
+from registry.wire.syncs import Copy
 
 FIRST_LIST_S = 120.0
 _SIGNS = {"added": "+", "changed": "~", "removed": "-", "self_registered": "="}
@@ -89,7 +90,7 @@ async def _read(source: Source) -> None:
         raise failures.CommandFailed(source.error)
 
 
-def _fields(copy: Known) -> dict[str, object]:
+def _fields(copy: Copy) -> dict[str, object]:
     return {name: getattr(copy, name) for name in _FIELDS}
 
 

@@ -7,7 +7,6 @@ import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 from http import HTTPStatus
-from typing import Any
 
 import aiohttp
 import msgspec
@@ -22,6 +21,8 @@ from registry.client.errors import problem_of
 from registry.copying.errors import UnusableSetting
 from registry.errors import NotFound, TokenRequired, UnknownToken
 from registry.outbound import client_tls
+from registry.wire.reading import decode
+from registry.wire.syncs import Export
 from registry.wording.visible import visible
 
 TOKEN_OPTION, CA_OPTION = "--from-token-file", "--from-ca-file"
@@ -39,43 +40,8 @@ _REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND
 _MAX_REASON_CHARS = 300
 
 
-class Exported(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An instance of the source. Our registry checks its fields."""
-
-    service_id: str
-    registration: dict[str, Any]
-    status: str
-    trouble: str
-    annotations: dict[str, str]
-    # Whether an election has given it the tag ``leader``. None: it lacks the tag, or
-    # the source has version 0.4.0.
-    elected: bool | None = None
-
-
-class Address(msgspec.Struct, frozen=True):
-    """All instances that a service has at one address."""
-
-    name: str
-    host: str
-    port: int
-    instances: list[Exported]
-
-
-class Page(msgspec.Struct, frozen=True):
-    """An answer of ``GET /export``."""
-
-    cluster_id: str
-    datacenter: str
-    cursor: str
-    first: bool
-    rewound: bool
-    complete: bool
-    denied: list[str]
-    addresses: list[Address]
-
-
 class Unreadable(Exception):
-    """No replica has given a page. ``is_final``: all refuse, so waiting is no use."""
+    """No replica has given a page. With ``is_final``, all have refused the request."""
 
     def __init__(self, why: str, *, is_final: bool = False) -> None:
         super().__init__(why)
@@ -119,7 +85,7 @@ class Replicas:
         said = (f"{', '.join(urls)}: {why}" for why, urls in by_reason.items())
         return "; ".join(said) or f"{self._urls[0]}: no complete list in time"
 
-    async def page(self, cursor: str | None, *, waits: bool) -> Page:
+    async def page(self, cursor: str | None, *, waits: bool) -> Export:
         """Ask each replica at most once. Raises Unreadable."""
         is_final = True
         for _ in range(len(self._urls)):
@@ -142,7 +108,7 @@ class Replicas:
             session, self._session = self._session, None
             await session.close()
 
-    async def _ask(self, url: str, path: str) -> Page:
+    async def _ask(self, url: str, path: str) -> Export:
         if self._token_file:
             with suppress(ValueError):  # While the file is being replaced.
                 self._token = header_from(self._token_file, TOKEN_OPTION)
@@ -163,7 +129,7 @@ class Replicas:
         if status != HTTPStatus.OK:
             raise _refusal(status, body)
         try:
-            return msgspec.json.decode(body, type=Page)
+            return decode(body, Export)
         except (msgspec.DecodeError, UnicodeError, RecursionError):
             raise Unreadable(NOT_A_REGISTRY, is_final=True) from None
 

@@ -19,12 +19,7 @@ from typing import Any
 
 from registry.catalog import limits
 from registry.catalog.instances.elections import without_leader_tag
-from registry.copying.sync.datacenter.replicas import (
-    Exported,
-    Page,
-    Replicas,
-    Unreadable,
-)
+from registry.copying.sync.datacenter.replicas import Replicas, Unreadable
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.source_listing import (
     SourceListing,
@@ -32,8 +27,8 @@ from registry.copying.sync.source_listing import (
     digest_of,
     stored,
 )
-from registry.copying.sync.target_registry import Known
 from registry.names.remote_names import LINK_KIND, link_name, plain_name, remote_name
+from registry.wire.syncs import Copy, Export, ExportedInstance
 from registry.wording.visible import visible
 
 # How long there may be no page, of which a replica holds each back for up to 5 s, and
@@ -76,7 +71,7 @@ class DatacenterSource(Source):
         self._now_s = now_s
         self._cursor: str | None = None
         # The addresses of the pages since the last complete one.
-        self._pending: dict[Key, list[Exported]] = {}
+        self._pending: dict[Key, list[ExportedInstance]] = {}
         self._is_new_list = False
         self._rewinds = 0
         # The list: each copy with its address, and the ids at each address.
@@ -148,7 +143,7 @@ class DatacenterSource(Source):
         if why != self.error:
             self.failed(why)
 
-    def _complete(self, page: Page) -> None:
+    def _complete(self, page: Export) -> None:
         has_changed = bool(self._pending or self._is_new_list or self.error)
         if self._is_new_list:
             self._begin_list(page)
@@ -174,7 +169,7 @@ class DatacenterSource(Source):
         if has_changed:
             self.changed()
 
-    def _begin_list(self, page: Page) -> None:
+    def _begin_list(self, page: Export) -> None:
         self._wanted, self._ids, self._touched = {}, {}, None
         self.identity = visible(page.cluster_id)[: limits.MAX_LABEL_LENGTH]
         mark = digest_of(page.cluster_id, self._rewinds)[:_MARK_CHARS]
@@ -194,7 +189,7 @@ class DatacenterSource(Source):
                 " there"
             )
 
-    def _copy_of(self, one: Exported) -> Wanted:
+    def _copy_of(self, one: ExportedInstance) -> Wanted:
         return Wanted(
             remote_name(one.service_id, self._datacenter),
             stored(f"{one.service_id} in the datacenter {self._datacenter}"),
@@ -244,9 +239,9 @@ class DatacenterSource(Source):
             self._grace_ends_s = self._now_s() + self._grace_s
         return kept if self._now_s() < self._grace_ends_s else ()
 
-    def deposed(self, listing: SourceListing, copies: Iterable[Known]) -> list[Wanted]:
+    def deposed(self, listing: SourceListing, copies: Iterable[Copy]) -> list[Wanted]:
         """See rule 5. A partial listing has all copies at each of its addresses."""
-        tagged = [Known.of(one) for one in listing.wanted if one.has_leader_tag]
+        tagged = [one.as_copy() for one in listing.wanted if one.has_leader_tag]
         addresses = {(one.service_name, one.host, one.port) for one in tagged}
         electing = {one.service_name for one in tagged if _is_elected(one)}
         return [
@@ -266,11 +261,11 @@ class DatacenterSource(Source):
         }
 
 
-def _is_elected(tagged: Known) -> bool:
+def _is_elected(tagged: Copy) -> bool:
     return not tagged.digest.endswith(_OWN_TAG)
 
 
-def _as_follower(copy: Known, written: dict[str, Any]) -> Wanted:
+def _as_follower(copy: Copy, written: dict[str, Any]) -> Wanted:
     more = dict(written)
     body = dict(more.pop("registration"))
     body["tags"] = without_leader_tag(tuple(map(str, body["tags"])))

@@ -33,7 +33,7 @@ from registry.copying.sync.docker.sharing import join_owner
 from registry.copying.sync.own_machine import own_address
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, Wanted, unique_name
-from registry.copying.sync.target_registry import Known
+from registry.wire.syncs import Copy
 
 ROUND_S = 30.0
 RETRY_S = 1.0
@@ -290,7 +290,7 @@ class DockerSource(Source):
         self._owners.setdefault(container_id, set()).add(owner)
         return await engine.inspect(owner)
 
-    def recall(self, copies: Iterable[Known]) -> None:
+    def recall(self, copies: Iterable[Copy]) -> None:
         self._recalled = {one.service_id: (one.host, one.port) for one in copies}
 
     def _notify(self) -> None:

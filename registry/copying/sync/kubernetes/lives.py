@@ -19,6 +19,8 @@ from itertools import chain
 from math import inf
 from typing import NamedTuple
 
+from msgspec import UnsetType
+
 from registry.catalog.causes.cause_texts import POD_STARTS
 from registry.copying.sync.kubernetes.objects import Slice
 
@@ -194,14 +196,14 @@ class Lives:
         while len(self.losses) > MAX_LOSSES + len(self._lingering):
             del self.losses[next(iter(self.losses))]
 
-    def recall(self, pod: Pod, trouble: str | None, now_s: float) -> None:
+    def recall(self, pod: Pod, trouble: str | UnsetType, now_s: float) -> None:
         """Learn from the copy of a pod what happened before this process began."""
         if not pod.is_serving and trouble in ("", NOT_READY, NEVER_READY):
             self._starting.pop(pod.uid, None)
             if trouble != NEVER_READY:
                 self._failed.setdefault(pod.uid, -inf if trouble else now_s)
 
-    def recall_gone(self, origin: str, trouble: str | None) -> None:
+    def recall_gone(self, origin: str, trouble: str | UnsetType) -> None:
         """Learn the same from a copy that has no pod any more."""
         if trouble == NOT_READY:
             self._lose(origin, VANISHED)

@@ -22,7 +22,7 @@ from registry.copying.sync.kubernetes.pod_labels import UNKNOWN, Labels
 from registry.copying.sync.kubernetes.schemes import scheme_of
 from registry.copying.sync.kubernetes.settings import Reading, Settings, read
 from registry.copying.sync.source_listing import Wanted, stored
-from registry.copying.sync.target_registry import Known
+from registry.wire.syncs import Copy
 
 # How many ports the metadata names, as its keys are limited.
 MAX_PORTS = 16
@@ -121,7 +121,7 @@ class Joined:
         """Call this when the labels of its pods may have changed."""
         self._is_current = False
 
-    def recall(self, copies: Iterable[Known], now_s: float) -> None:
+    def recall(self, copies: Iterable[Copy], now_s: float) -> None:
         """Learn from the registry's copies what happened before this process began."""
         wanted = self.copies().wanted
         pods = {one.service_id: pod for pod, one in wanted.items()}

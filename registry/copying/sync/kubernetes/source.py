@@ -19,7 +19,8 @@ from registry.copying.sync.kubernetes.slices import left_over
 from registry.copying.sync.kubernetes.watch import Watch
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.source_listing import SourceListing, Wanted
-from registry.copying.sync.target_registry import Known, TargetRegistry
+from registry.copying.sync.target_registry import TargetRegistry
+from registry.wire.syncs import Copy
 
 ALL = ""
 
@@ -47,7 +48,7 @@ class KubernetesSource(Source):
         # The Services among them that have a label or an annotation of ours.
         self._marked: dict[Key, Service] = {}
         # The registry's copies by their Services, until their namespace can be read.
-        self._recalled: dict[Key, list[Known]] = {}
+        self._recalled: dict[Key, list[Copy]] = {}
         self._names = Names(name, self.reserved)
         self._gaps = Gaps()
         # False in a dry run, which cannot wait for the end of a gap.
@@ -86,11 +87,11 @@ class KubernetesSource(Source):
         """Write the slices of the Services that ask for them."""
         await self._exporter.run(target)
 
-    def recall(self, copies: Iterable[Known]) -> None:
+    def recall(self, copies: Iterable[Copy]) -> None:
         """See Source."""
         self._recalled = _by_service(copies)
 
-    def outdates(self, copies: Iterable[Known]) -> bool:
+    def outdates(self, copies: Iterable[Copy]) -> bool:
         """The slices that it writes count like copies."""
         used = {*self._writable, *(service_in(copy.origin)[0] for copy in copies)}
         return not used.isdisjoint(self._errors())
@@ -110,7 +111,7 @@ class KubernetesSource(Source):
             if (joined := self._joined.get(key)) and joined.listed_name:
                 joined.recall(copies, now_s)
 
-    def _copies_in_gaps(self) -> list[Known]:
+    def _copies_in_gaps(self) -> list[Copy]:
         gaps = self._gaps.ends_s
         copies = self.reserved.copies if gaps else ()
         return [copy for copy in copies if service_in(copy.origin) in gaps]
@@ -284,8 +285,8 @@ class KubernetesSource(Source):
             self._announce()
 
 
-def _by_service(copies: Iterable[Known]) -> dict[Key, list[Known]]:
-    found: dict[Key, list[Known]] = {}
+def _by_service(copies: Iterable[Copy]) -> dict[Key, list[Copy]]:
+    found: dict[Key, list[Copy]] = {}
     for copy in copies:
         found.setdefault(service_in(copy.origin), []).append(copy)
     return found

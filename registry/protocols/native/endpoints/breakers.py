@@ -6,9 +6,10 @@ catches up with all acknowledged writes, such as a registration at another repli
 
 from functools import partial
 
-import orjson
+import msgspec
 from aiohttp import web
 
+from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.causes.cause_texts import BreakerCause
 from registry.discovery.reads import CONSISTENT
 from registry.http.answers import INDEX_HEADER, json_response, read_headers
@@ -17,8 +18,9 @@ from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
-from registry.protocols.native.messages.render import cause_fields, timestamp
+from registry.protocols.native.messages.render import timestamp
 from registry.syncs.linked import refuse_copy
+from registry.wire import routing as wire
 
 
 class BreakerApi(Endpoints):
@@ -26,18 +28,16 @@ class BreakerApi(Endpoints):
 
     @handles("GET /breakers")
     async def listed(self, request: web.Request) -> web.Response:
-        """By default, those that are not closed."""
+        """By default, list the breakers that are not closed."""
         wanted, consistency = options.breakers_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         answer = await self._context.breakers.listed(wanted)
-        document: dict[str, object] = {
-            "breakers": [breaker_fields(i) for i in answer.instances]
-        }
+        page = wire.Breakers([*map(_breaker_of, answer.instances)])
         if answer.next is not None:
             name, host, port = answer.next
-            document["next"] = f"{name}/{host}:{port}"
+            page.next = f"{name}/{host}:{port}"
         headers = read_headers(answer.index, provenance)
-        return json_response(orjson.dumps(document), headers)
+        return json_response(msgspec.json.encode(page), headers)
 
     @handles("POST /breakers/{service_name}/{instance}/{action}")
     async def order(self, request: web.Request) -> web.Response:
@@ -55,7 +55,7 @@ class BreakerApi(Endpoints):
         ordered = await self._context.breakers.order(
             name, meant or sent_id, order, deadline_s=deadline_s
         )
-        body = orjson.dumps(breaker_fields(ordered.instance))
+        body = msgspec.json.encode(_breaker_of(ordered.instance))
         return json_response(body, {INDEX_HEADER: str(ordered.index)})
 
     def _refuse_stand_in(self, name: ServiceName, instance: str) -> None:
@@ -67,25 +67,26 @@ class BreakerApi(Endpoints):
         refuse_copy(catalog, instance)
 
 
-def breaker_fields(instance: Instance) -> dict[str, object]:
-    """Return the fields of an instance's breaker. Without a record it is closed."""
+def _breaker_of(instance: Instance) -> wire.Breaker:
+    """Return an instance's breaker. Without a record it is closed."""
     registration = instance.registration
     breaker = instance.breaker or _NEVER
-    return {
-        "service": registration.name,
-        "service_id": registration.service_id,
-        "host": registration.host,
-        "port": registration.port,
-        "state": breaker.state.value,
-        **cause_fields(breaker.cause),
-        "since": timestamp(breaker.since_ms) if breaker.since_ms else None,
-        "ejections": breaker.ejections,
-        "open_ms": breaker.open_ms,
-        "limit_ms": breaker.limit_ms if breaker.state in _LIMITED else 0,
-        "until": _until(breaker),
-        "permits": dict(breaker.permits),
-        "epoch": breaker.epoch,
-    }
+    return wire.Breaker(
+        service=registration.name,
+        service_id=registration.service_id,
+        host=registration.host,
+        port=registration.port,
+        state=breaker.state,
+        cause=breaker.cause,
+        cause_kind=kind_of(breaker.cause),
+        since=timestamp(breaker.since_ms) if breaker.since_ms else None,
+        ejections=breaker.ejections,
+        open_ms=breaker.open_ms,
+        limit_ms=breaker.limit_ms if breaker.state in _LIMITED else 0,
+        until=_until(breaker),
+        permits=dict(breaker.permits),
+        epoch=breaker.epoch,
+    )
 
 
 # In these states an operator has set the time limit. In others it limits trial calls.

@@ -1,8 +1,10 @@
-"""`GET /export`: what the link of another datacenter reads. It is no caller."""
+"""`GET /export`: what links of other datacenters read. They do not count as callers."""
 
 import asyncio
 from functools import partial
+from typing import cast
 
+import msgspec
 from aiohttp import web
 
 from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted
@@ -12,7 +14,8 @@ from registry.http.guard import admit_again, judged_grant
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import export
-from registry.syncs.export import Cursor, Export, Page, Scope
+from registry.syncs.export import Cursor, ExportPages, Page, Scope
+from registry.wire.syncs import Export, ExportedAddress
 
 # After a change that the reader does not get, it looks again so much later. Otherwise
 # each write would cost something for each link.
@@ -26,7 +29,7 @@ class ExportApi(Endpoints):
         super().__init__(context)
         render = partial(export.address, context.catalog)
         lane = context.pacer.lane("export")
-        self._export = Export(context.catalog, context.watch, lane, render)
+        self._export = ExportPages(context.catalog, context.watch, lane, render)
 
     @handles("GET /export")
     async def page(self, request: web.Request) -> web.Response:
@@ -45,17 +48,19 @@ class ExportApi(Endpoints):
                 wait_s = 0.0
             admit_again(request, context.gate, request.headers.get("Authorization"))
             page, scope = await self._next(request, wanted, page.cursor)
-        fields: dict[str, object] = {
-            "cluster_id": page.cursor.cluster_id,
-            "datacenter": context.config.consul.datacenter,
-            "cursor": export.cursor_text(page.cursor),
-            "first": page.is_first,
-            "rewound": is_rewound,
-            "complete": page.is_complete,
-            "denied": scope.denied(),
-        }
+        answer = Export(
+            cluster_id=page.cursor.cluster_id,
+            datacenter=context.config.consul.datacenter,
+            cursor=export.cursor_text(page.cursor),
+            first=page.is_first,
+            rewound=is_rewound,
+            complete=page.is_complete,
+            denied=scope.denied(),
+            # They are rendered already, since their size decides where a page ends.
+            addresses=cast(list[ExportedAddress], [*map(msgspec.Raw, page.addresses)]),
+        )
         headers = {INDEX_HEADER: str(page.cursor.seen)}
-        return json_response(export.body(fields, page.addresses), headers)
+        return json_response(msgspec.json.encode(answer), headers)
 
     async def _is_rewound(self, cursor: Cursor | None) -> bool:
         """Catch up with a cursor. True if the cluster has never got so far."""

@@ -11,7 +11,7 @@ from heapq import nsmallest
 from itertools import islice
 from operator import attrgetter
 
-import orjson
+import msgspec
 from aiohttp import web
 
 from registry.http.access.grants import EVERY, Right
@@ -24,10 +24,11 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.render import timestamp
+from registry.wire.keys import KeyFolder, KeyHolder, KeyName, Keys, KeySession, Sessions
 
 # The default limit of a page.
 SHOWN = 100
-# The keys that are named for each session.
+# An answer names at most so many keys of each session.
 MAX_NAMED_KEYS = 10
 
 
@@ -50,26 +51,20 @@ class KeysApi(Endpoints):
         provenance = await context.reach(options.consistency(request.rel_url))
         headers = read_headers(context.catalog.index, provenance)
         tree = Folders(context.keys, readable_keys(request), self._lane)
-        keys: list[dict[str, object]] = []
-        folders: list[dict[str, object]] = []
-        document: dict[str, object] = {
-            "folders": folders,
-            "keys": keys,
-            "whole": tree.is_whole(prefix),
-        }
+        page = Keys(folders=[], keys=[], whole=tree.is_whole(prefix))
         async for one in self._lane.paced(tree.entries(prefix, after)):
-            if len(keys) + len(folders) == limit:
-                document["next"] = after
+            if len(page.keys) + len(page.folders) == limit:
+                page.next = after
                 break
             if isinstance(one, Pair):
-                keys.append(self._key_fields(one))
+                page.keys.append(self._key(one))
                 after = one.key
             else:
-                folders.append({"name": one, "key_count": tree.count(one)})
+                page.folders.append(KeyFolder(one, key_count=tree.count(one)))
                 if with_sizes:
-                    folders[-1]["size_bytes"] = await tree.size_bytes(one)
+                    page.folders[-1].size_bytes = await tree.size_bytes(one)
                 after = one
-        return json_response(orjson.dumps(document), headers)
+        return json_response(msgspec.json.encode(page), headers)
 
     @handles("GET /sessions")
     async def sessions(self, request: web.Request) -> web.Response:
@@ -86,26 +81,19 @@ class KeysApi(Endpoints):
         elif readable_keys(request):
             sessions = list(context.keys.store.sessions.values())
         start = bisect_right(sessions, after, key=attrgetter("created_at"))
-        page = self._lane.paced(islice(sessions, start, start + limit))
-        document: dict[str, object] = {
-            "sessions": [await self._session_fields(request, one) async for one in page]
-        }
+        shown = self._lane.paced(islice(sessions, start, start + limit))
+        page = Sessions([await self._session(request, one) async for one in shown])
         if start + limit < len(sessions):
-            document["next"] = str(sessions[start + limit - 1].created_at)
-        return json_response(orjson.dumps(document), headers)
+            page.next = str(sessions[start + limit - 1].created_at)
+        return json_response(msgspec.json.encode(page), headers)
 
-    def _key_fields(self, pair: Pair) -> dict[str, object]:
-        fields: dict[str, object] = {"name": pair.key, "size_bytes": len(pair.value)}
-        if (
-            holder := self._context.keys.store.sessions.get(pair.session_id)
-        ) is not None:
-            terms = holder.terms
-            fields["holder"] = {"id": holder.id, "name": terms.name, "node": terms.node}
-        return fields
+    def _key(self, pair: Pair) -> KeyName:
+        key = KeyName(pair.key, size_bytes=len(pair.value))
+        if holder := self._context.keys.store.sessions.get(pair.session_id):
+            key.holder = KeyHolder(holder.id, holder.terms.name, holder.terms.node)
+        return key
 
-    async def _session_fields(
-        self, request: web.Request, session: Session
-    ) -> dict[str, object]:
+    async def _session(self, request: web.Request, session: Session) -> KeySession:
         terms = session.terms
         checks = (*terms.checks, *terms.node_checks, *terms.service_checks)
         held = list(self._context.keys.store.held.get(session.id, ()))
@@ -119,19 +107,19 @@ class KeysApi(Endpoints):
         shares_right = (grant is not None and grant.name == terms.owner) or any(
             may(request, Right.WRITE_KEYS, key) for key in (EVERY, *named)
         )
-        return {
-            "id": session.id,
-            "name": terms.name,
-            "node": terms.node,
-            "owner": token_name_for(terms.owner, sees, shares_right=shares_right),
-            "ttl": terms.ttl_text if terms.lasts_s else "",
-            "checks": list(dict.fromkeys(checks)),
-            "endless": not session.can_end,
-            "deletes_keys": terms.deletes_keys,
-            "created": timestamp(session.created_ms),
-            "keys": named,
-            "key_count": len(held),
-        }
+        return KeySession(
+            id=session.id,
+            name=terms.name,
+            node=terms.node,
+            owner=token_name_for(terms.owner, sees, shares_right=shares_right),
+            ttl=terms.ttl_text if terms.lasts_s else "",
+            checks=list(dict.fromkeys(checks)),
+            endless=not session.can_end,
+            deletes_keys=terms.deletes_keys,
+            created=timestamp(session.created_ms),
+            keys=named,
+            key_count=len(held),
+        )
 
 
 def readable_keys(request: web.Request) -> Sequence[str]:

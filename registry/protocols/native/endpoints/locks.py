@@ -27,24 +27,16 @@ from registry.http.request import Client
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
 from registry.keys.watches import ALL_SESSIONS, Kind, Subject
-from registry.locks.requests import Contender, Lock
+from registry.locks.requests import Contender
 from registry.locks.state.limits import elected_service
 from registry.locks.state.machine import EVERY_LOCK
 from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import locks, options, parameters
+from registry.wire.locks import Lock, LockList
 
 _encode = msgspec.json.Encoder().encode
-
-
-class LockList(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """The locks that are held or delayed, by name."""
-
-    locks: list[Lock]
-    # True while a restored cluster grants no lock.
-    all_delayed: bool
-    next: str | None = None
 
 
 class LocksApi(Endpoints):

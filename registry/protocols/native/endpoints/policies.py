@@ -50,9 +50,10 @@ from registry.routing.policies.document import full
 from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
 from registry.routing.policies.preview import Previewer
+from registry.wire.policies import PolicyHeader
 
 # Fields that an answer has in addition to the policy.
-_ANSWERED = Names(("service_name", "default", "position", "updated_at", "warnings"))
+_ANSWERED = Names((*PolicyHeader.__struct_fields__, "warnings"))
 
 
 class PolicyApi(Endpoints):
@@ -60,7 +61,7 @@ class PolicyApi(Endpoints):
 
     @handles("GET /services/{service_name}/policy")
     async def get(self, request: web.Request) -> web.Response:
-        """Its own policy, or the defaults."""
+        """Return the service's own policy, or the defaults."""
         name = parameters.ANY_NAME.read(request)
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
@@ -102,7 +103,7 @@ class PolicyApi(Endpoints):
 
     @handles("DELETE /services/{service_name}/policy")
     async def delete(self, request: web.Request) -> web.Response:
-        """May be repeated."""
+        """This request is safe to retry."""
         name = own_name(request)
         deadline_s = self._context.deadline_s()
         expected = await expected_of(self._context, request, name, deadline_s)
@@ -229,12 +230,11 @@ def _taken(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:
 
 
 def _document(name: ServiceName, record: PolicyRecord | None) -> bytes:
-    document: dict[str, object] = {
-        "service_name": name,
-        "default": record is None,
-        "position": NONE if record is None else record.position,
-    }
-    if record is not None:
-        document["updated_at"] = timestamp(record.at_ms)
+    header = PolicyHeader(
+        service_name=name,
+        default=record is None,
+        position=NONE if record is None else record.position,
+        updated_at=msgspec.UNSET if record is None else timestamp(record.at_ms),
+    )
     policy = DEFAULT if record is None else record.policy
-    return orjson.dumps(document | full(policy))
+    return orjson.dumps(msgspec.to_builtins(header) | full(policy))

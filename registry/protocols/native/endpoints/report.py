@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from functools import lru_cache, partial
 from itertools import compress
 
+import msgspec
 import orjson
 
 from registry.callers.lookups import PICK
@@ -26,12 +27,13 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
-from registry.routing.outcomes.reports import AddTraffic, Report, ReportAnswer
+from registry.routing.outcomes.reports import AddTraffic, Report
+from registry.wire.routing import ReportAnswer
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
 MAX_SINGLE_BYTES = 4 * 1024
-# The clients whose way into the traffic figures is kept.
+# For so many clients, the function that counts their traffic is cached.
 MAX_CLIENTS = 4_096
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
 _LF, _CR = b"\n\r"
@@ -45,7 +47,7 @@ class ReportApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._traffic_of = lru_cache(MAX_CLIENTS)(partial(_traffic_of, context))
-        # Only then are reports taken. It stays true until the replica ends (I10).
+        # Reports are taken only once the replica has caught up, which is final (I10).
         self._has_caught_up = False
         context.metrics.register_settling(context.reports.settle)
 
@@ -144,7 +146,7 @@ def _single(line: bytes) -> Report | None:
 
 
 def _reported(answer: ReportAnswer) -> Reply:
-    return Reply(202, (JSON_TYPE,), orjson.dumps(answer))
+    return Reply(202, (JSON_TYPE,), msgspec.json.encode(answer))
 
 
 _ONE_ACCEPTED = _reported(ReportAnswer(accepted=1))

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+import msgspec
 import orjson
 from aiohttp import web
 from msgspec.structs import asdict
@@ -44,6 +45,7 @@ from registry.protocols.native.messages import (
 from registry.routing.picks.request import Candidacy, Picked, PickRequest
 from registry.selection.pools import ROUND_ROBIN
 from registry.syncs.linked import source_of
+from registry.wire.routing import TrialPermit
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
@@ -128,13 +130,12 @@ class RouteApi(Endpoints):
         instances = route_options.ON_TRIAL.read(request.query) or ()
         await self._context.reach()
         lease = self._context.picker.permit_ahead(name, instances)
-        document: dict[str, object] = {}
+        answer = TrialPermit()
         if lease is not None:
             _, host, port = lease.key
             lease_ms = round((lease.ends_s - lease.began_s) * 1000)
-            document = {"pick": lease.pick, "lease_ms": lease_ms}
-            document |= {"host": host, "port": port}
-        return json_response(orjson.dumps(document), NO_STORE)
+            answer = TrialPermit(lease.pick, lease_ms, host, port)
+        return json_response(msgspec.json.encode(answer), NO_STORE)
 
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:
         """After a failover, the caller is noted for both services, and misses none."""

@@ -5,8 +5,10 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from heapq import nsmallest
 
-import orjson
+import msgspec
 from aiohttp import web
+from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from registry.catalog import limits
 from registry.catalog.commands import Fence
@@ -38,13 +40,13 @@ from registry.protocols.native.messages import export, options, parameters, sync
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, with_secrets
 from registry.syncs.coordinator import SyncWriter, sync_metrics
-from registry.syncs.reservations import NO_ROOM, ReservedNames
+from registry.syncs.reservations import NO_ROOM, NameReserver
+from registry.wire import syncs as wire
+from registry.wire.syncs import CopyRemark
 
 MAX_WARNINGS = 10
 # These errors concern one copy. Any other error fails the whole request.
 _OF_ONE = (BadRequest, CatalogFull, NotPermitted, SelfRegistered, ServiceIdTaken)
-
-Remark = dict[str, object]
 
 
 class SyncsApi(Endpoints):
@@ -61,9 +63,9 @@ class SyncsApi(Endpoints):
         page, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
-        names, more = _page_of(catalog.syncs.names(), page)
-        found = [syncs.sync_fields(catalog, name, now_ms) for name in names]
-        body = orjson.dumps({"syncs": found, **more})
+        names, after = _page_of(catalog.syncs.names(), page)
+        found = [syncs.sync_of(catalog, name, now_ms) for name in names]
+        body = msgspec.json.encode(wire.Syncs(found, next=after))
         return json_response(body, read_headers(catalog.index, provenance))
 
     @handles("PUT /syncs/{sync}")
@@ -77,14 +79,15 @@ class SyncsApi(Endpoints):
         await self._admit_link(request, report.identity)
         writer = self._writer(request)
         term, record = await writer.report(report), writer.record()
-        return self._written(
+        answer = wire.SyncTerm(
             term=term,
             holder=record.report.holder if record else "",
             checksum=writer.checksum(),
-            problems=writer.problems,
+            problems=[*writer.problems],
             keeps_machines=True,
             names_checksum=self._names(request).checksum(),
         )
+        return self._written(answer)
 
     @handles("DELETE /syncs/{sync}")
     async def remove(self, request: web.Request) -> web.Response:
@@ -94,7 +97,7 @@ class SyncsApi(Endpoints):
             force=bool(options.FORCE.read(request.query)),
         )
         await self._names(request).release_all()
-        return self._written(name=parameters.SYNC.read(request), removed=removed)
+        return self._written(wire.SyncRemoved(parameters.SYNC.read(request), removed))
 
     @handles("GET /syncs/{sync}/names")
     async def names(self, request: web.Request) -> web.Response:
@@ -102,10 +105,11 @@ class SyncsApi(Endpoints):
         provenance = await self._context.reach(consistency)
         self._writer(request).record()
         owners = self._names(request).owners()
-        names, more = _page_of(owners, page)
-        found = [{"service_name": n, "owner": owners[ServiceName(n)]} for n in names]
+        names, after = _page_of(owners, page)
+        found = [wire.ReservedName(name, owners[ServiceName(name)]) for name in names]
+        body = msgspec.json.encode(wire.ReservedNames(found, next=after))
         headers = read_headers(self._context.catalog.index, provenance)
-        return json_response(orjson.dumps({"names": found, **more}), headers)
+        return json_response(body, headers)
 
     @handles("POST /syncs/{sync}/names")
     async def reserve(self, request: web.Request) -> web.Response:
@@ -115,7 +119,7 @@ class SyncsApi(Endpoints):
         fence, owners = syncs.names(body, partial(warn, request))
         await self._writer(request).demand_holder(fence)
         has_room = await self._names(request).reserve(fence, owners)
-        return self._written(problems=() if has_room else (NO_ROOM,))
+        return self._written(wire.NamesReserved(problems=[] if has_room else [NO_ROOM]))
 
     @handles("DELETE /syncs/{sync}/names/{service_name}")
     async def release(self, request: web.Request) -> web.Response:
@@ -125,7 +129,7 @@ class SyncsApi(Endpoints):
         await self._context.reach(CONSISTENT)
         self._writer(request).record()
         await self._names(request).release(name, to)
-        return self._written(service_name=name, owner=to)
+        return self._written(wire.ReservedName(name, owner=to))
 
     @handles("GET /syncs/{sync}/copies")
     async def copies(self, request: web.Request) -> web.Response:
@@ -133,24 +137,24 @@ class SyncsApi(Endpoints):
         provenance = await self._context.reach(consistency)
         writer, catalog = self._writer(request), self._context.catalog
         writer.record()
-        ids, more = _page_of(writer.copies(), page)
+        ids, after = _page_of(writer.copies(), page)
         found = [
-            {
-                "service_id": r.service_id,
-                "service_name": r.name,
-                "host": r.host,
-                "port": r.port,
-                "origin": r.copy.origin,
-                "digest": r.copy.digest,
-                "trouble": r.copy.trouble,
-                "machine": r.machine,
-                "waiting": r.service_id in catalog.syncs.waiting.leases,
-                **export.leader_fields(r),
-            }
+            wire.Copy(
+                service_id=r.service_id,
+                service_name=r.name,
+                host=r.host,
+                port=r.port,
+                origin=r.copy.origin,
+                digest=r.copy.digest,
+                trouble=r.copy.trouble,
+                machine=r.machine,
+                waiting=r.service_id in catalog.syncs.waiting.leases,
+                leader=export.leader_fields(r),
+            )
             for r in map(catalog.copy, ids)
             if r and r.copy
         ]
-        body = orjson.dumps({"copies": found, **more})
+        body = msgspec.json.encode(wire.Copies(found, next=after))
         return json_response(body, read_headers(catalog.index, provenance))
 
     @handles("POST /syncs/{sync}/copies")
@@ -161,10 +165,8 @@ class SyncsApi(Endpoints):
         await writer.demand_holder(fence)
         remarks = await self._put_all(request, writer, items, fence)
         for service_id, why in (await writer.end_copies(fence, ids, crashed)).items():
-            remarks.append(
-                {"service_id": service_id, "code": NotPermitted.code, "detail": why}
-            )
-        return self._written(remarks=remarks)
+            remarks.append(CopyRemark(service_id, code=NotPermitted.code, detail=why))
+        return self._written(wire.CopyRemarks(remarks))
 
     @handles("POST /syncs/{sync}/preview")
     async def preview(self, request: web.Request) -> web.Response:
@@ -174,7 +176,8 @@ class SyncsApi(Endpoints):
         await self._admit_link(request, identity)
         writer = self._writer(request)
         writer.record()
-        return self._written(remarks=await self._put_all(request, writer, items, None))
+        remarks = await self._put_all(request, writer, items, None)
+        return self._written(wire.CopyRemarks(remarks))
 
     async def _put_all(
         self,
@@ -182,24 +185,25 @@ class SyncsApi(Endpoints):
         writer: SyncWriter,
         items: Sequence[syncs.Item],
         fence: Fence | None,
-    ) -> list[Remark]:
+    ) -> list[CopyRemark]:
         """Write copies, or without a fence only check them."""
         context, rights = self._context, Rights(request)
         name, deadline_s = parameters.SYNC.read(request), context.deadline_s()
         terms, peer = Terms(context.registrar.settings), request.remote or ""
 
-        async def put(item: syncs.Item) -> Remark:
+        async def put(item: syncs.Item) -> CopyRemark:
+            remark = CopyRemark(item.service_id)
             warnings: list[str] = []
             try:
                 copy = syncs.copy_of(item, name, warnings.append, peer, terms)
                 rights.permit(copy.name)
                 if why := writer.forbidden(item.service_id):
                     raise NotPermitted(why)
-                if is_remote(name):  # It meets nothing of ours.
+                if is_remote(name):  # A link's copy cannot clash with our instances.
                     await context.registrar.register_copy(
                         copy, fence, deadline_s=deadline_s
                     )
-                    return {"warnings": warnings[:MAX_WARNINGS]} if warnings else {}
+                    return replace(remark, warnings=warnings[:MAX_WARNINGS] or UNSET)
                 if is_written_back(copy):
                     copy = await with_secrets(
                         copy, context, rights, warnings.append, deadline_s
@@ -216,19 +220,18 @@ class SyncsApi(Endpoints):
                 warnings += barred_warnings(made)
                 warnings += maintenance_warnings(context.catalog, made)
             except _OF_ONE as error:
-                return {"code": error.code, "detail": error.detail}
-            remark = _waiting(request, item, warnings.append, is_new) if waits else {}
-            if warnings:
-                remark["warnings"] = warnings[:MAX_WARNINGS]
-            return remark
+                return replace(remark, code=error.code, detail=error.detail)
+            if waits:
+                remark = _waiting(request, item, warnings.append, is_new)
+            return replace(remark, warnings=warnings[:MAX_WARNINGS] or UNSET)
 
         results = await asyncio.gather(*map(put, items), return_exceptions=True)
         remarks = []
-        for item, result in zip(items, results, strict=True):
+        for result in results:
             if isinstance(result, BaseException):
                 raise result
-            if result:
-                remarks.append({"service_id": item.service_id, **result})
+            if result.code or result.waiting or result.warnings:
+                remarks.append(result)
         return remarks
 
     async def _admit_link(self, request: web.Request, identity: str) -> None:
@@ -281,8 +284,8 @@ class SyncsApi(Endpoints):
             deadline_s=self._context.deadline_s(),
         )
 
-    def _names(self, request: web.Request) -> ReservedNames:
-        return ReservedNames(
+    def _names(self, request: web.Request) -> NameReserver:
+        return NameReserver(
             self._context,
             parameters.SYNC.read(request),
             covers=Rights(request).covers,
@@ -295,27 +298,28 @@ class SyncsApi(Endpoints):
         rule = f"the copies of one request may have at most {max_bytes} bytes"
         return await self._context.read_large_body(request, max_bytes, rule)
 
-    def _written(self, **fields: object) -> web.Response:
+    def _written(self, answer: msgspec.Struct) -> web.Response:
         headers = {INDEX_HEADER: str(self._context.catalog.index)}
-        return json_response(orjson.dumps(fields), headers)
+        return json_response(msgspec.json.encode(answer), headers)
 
 
 def _waiting(
     request: web.Request, item: syncs.Item, noted: Warn, is_new: bool
-) -> Remark:
+) -> CopyRemark:
     """Return the remark about a copy that waits.
 
     Programs of 0.3.0 know only the code `self_registered`. But every released `registry
     sync` takes a code for a refusal, and removes the stored copy, which then could not
     return. So a sync gets the code only if it needs it and has no copy to remove.
     """
+    remark = CopyRemark(item.service_id, waiting=True)
     if item.machine is not None:  # Version 0.4.0 added both `machine` and `waiting`.
-        return {"waiting": True}
+        return remark
     detail = "the instance has registered itself, and needs no copy"
     if not is_new and request.headers.get("User-Agent") == "registry-sync":
         noted(detail)
-        return {"waiting": True}
-    return {"waiting": True, "code": SelfRegistered.code, "detail": detail}
+        return remark
+    return replace(remark, code=SelfRegistered.code, detail=detail)
 
 
 def _permit(request: web.Request) -> None:
@@ -328,7 +332,7 @@ def _permit(request: web.Request) -> None:
 
 def _page_of(
     names: Iterable[str], page: options.Page
-) -> tuple[list[str], dict[str, str]]:
+) -> tuple[list[str], str | UnsetType]:
     """Return the names of a page, and the field ``next`` if there are more."""
     found = nsmallest(page.limit + 1, (name for name in names if name > page.after))
-    return found[: page.limit], {"next": found[-2]} if len(found) > page.limit else {}
+    return found[: page.limit], found[-2] if len(found) > page.limit else UNSET

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import msgspec
-import orjson
+from msgspec import UNSET, UnsetType
 
 from registry.catalog import limits
 from registry.catalog.commands import Key
@@ -20,8 +20,9 @@ from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN
 from registry.protocols.registrations import shared_annotations
 from registry.syncs.export import Cursor
+from registry.wire.syncs import ExportedAddress, ExportedInstance
 
-# A link notices a dead line soon after this time.
+# How long a request waits for a change. Soon after, a link notices a dead connection.
 WAIT_S = 5.0
 _CURSOR = text(2_048)
 _CUT_OFF = "cut off by its circuit breaker"
@@ -67,13 +68,13 @@ def address(catalog: Catalog, key: Key) -> bytes:
     name, host, port = key
     is_panic = catalog.is_panic(name)
     found = (_instance(one, is_panic=is_panic) for one in catalog.instances_at(key))
-    fields = {"name": name, "host": host, "port": port}
-    # Each result of orjson occupies at least 4 KiB, and a page has thousands.
-    return msgspec.json.encode(fields | {"instances": list(filter(None, found))})
+    return msgspec.json.encode(
+        ExportedAddress(name, host, port, [*filter(None, found)])
+    )
 
 
-def _instance(instance: Instance, *, is_panic: bool) -> dict[str, object] | None:
-    """Copies claim no names, so what is barred from a name here does not cross."""
+def _instance(instance: Instance, *, is_panic: bool) -> ExportedInstance | None:
+    """Leave out barred instances and tags, since nothing would bar their copies."""
     r = instance.registration
     barred = {bar.tag for bar in r.bars if bar.name == r.name}
     if r.datacenter or barred & _OF_NAME:
@@ -82,16 +83,14 @@ def _instance(instance: Instance, *, is_panic: bool) -> dict[str, object] | None
     if not is_listed(instance, is_panic=is_panic):
         trouble = _CUT_OFF if instance.status is Status.HEALTHY else instance.cause
     tags = [tag for tag in r.tags if tag.lower() not in barred]
-    fields: dict[str, object] = {
-        "service_id": r.service_id,
-        "registration": _registration(r, tags),
-        "status": instance.status,
-        "trouble": trouble,
-        "annotations": shared_annotations.exported(instance),
-    }
-    if any(map(is_leader_tag, tags)):
-        fields["elected"] = instance.is_elected
-    return fields
+    return ExportedInstance(
+        service_id=r.service_id,
+        registration=_registration(r, tags),
+        status=instance.status,
+        trouble=trouble,
+        annotations=shared_annotations.exported(instance),
+        elected=instance.is_elected if any(map(is_leader_tag, tags)) else UNSET,
+    )
 
 
 def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
@@ -101,19 +100,12 @@ def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
     return body | {name: value for name, value in more.items() if value}
 
 
-def leader_fields(copy: Registration) -> dict[str, object]:
+def leader_fields(copy: Registration) -> dict[str, object] | UnsetType:
     """Return what a link needs to take the tag ``leader`` from a copy that has it."""
     if not copy.datacenter or not any(map(is_leader_tag, copy.tags)):
-        return {}
-    written = {
+        return UNSET
+    return {
         "registration": _registration(copy, copy.tags),
         "status": copy.initial_status,
         "annotations": dict(copy.annotations),
     }
-    return {"leader": written}
-
-
-def body(fields: dict[str, object], addresses: list[bytes]) -> bytes:
-    """Return an answer with these fields and the rendered addresses."""
-    joined = orjson.Fragment(b"[%b]" % b",".join(addresses))
-    return orjson.dumps(fields | {"addresses": joined})

@@ -1,4 +1,4 @@
-"""The bodies that `registry sync` sends, and the fields of a sync in answers."""
+"""The bodies that `registry sync` sends, and a sync as answers show it."""
 
 import re
 from collections.abc import Mapping
@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 import orjson
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from registry.catalog import limits
 from registry.catalog.commands import Fence, SyncReport
@@ -40,7 +40,6 @@ from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, St
 from registry.names.remote_names import (
     LINK_KIND,
     datacenter_of,
-    is_remote,
     link_name,
     plain_name,
     remote_name,
@@ -48,6 +47,7 @@ from registry.names.remote_names import (
 from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations import registration, shared_annotations
 from registry.syncs.coordinator import age_s, state_of, sync_findings
+from registry.wire.syncs import Sync
 
 _MAX_NUMBER = 2**63 - 1
 _SHORT = text(limits.MAX_LABEL_LENGTH, 1)
@@ -331,27 +331,25 @@ def _remote_copy_of(
     )
 
 
-def sync_fields(catalog: Catalog, name: str, now_ms: int) -> dict[str, object]:
+def sync_of(catalog: Catalog, name: str, now_ms: int) -> Sync:
     """Return a sync as ``GET /syncs`` shows it."""
     record = catalog.syncs.records[name]
     last = record.report
-    link = {
-        "datacenter": datacenter_of(name),
-        "failover": last.failover,
-        "order": last.order,
-    }
-    return {
-        "name": name,
-        "kind": last.kind,
-        "state": state_of(record, now_ms).value,
-        "copies": len(catalog.syncs.copies_of(name)),
-        "holder": last.holder,
-        "reported_at": timestamp(record.at_ms),
-        "age_seconds": round(age_s(record, now_ms)),
-        "ttl_seconds": last.ttl_seconds,
-        "source_error": last.source_error,
-        "problems": last.problems,
-        "problem_count": last.problem_count,
-        "findings": list(map(asdict, sync_findings(catalog, name, now_ms))),
-        **(link if is_remote(name) else {}),
-    }
+    sync = Sync(
+        name=name,
+        kind=last.kind,
+        state=state_of(record, now_ms),
+        copies=len(catalog.syncs.copies_of(name)),
+        holder=last.holder,
+        reported_at=timestamp(record.at_ms),
+        age_seconds=round(age_s(record, now_ms)),
+        ttl_seconds=last.ttl_seconds,
+        source_error=last.source_error,
+        problems=[*last.problems],
+        problem_count=last.problem_count,
+        findings=[*sync_findings(catalog, name, now_ms)],
+    )
+    if datacenter := datacenter_of(name):
+        sync.datacenter = datacenter
+        sync.failover, sync.order = [*last.failover], last.order
+    return sync

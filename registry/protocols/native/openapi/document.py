@@ -38,6 +38,7 @@ from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.native.rules import BACKUP, METRICS, RULES
 from registry.routing.policies import rules as policy_rules
 from registry.wire.instances import Service
+from registry.wire.policies import PolicyHeader
 from registry.wire.problems import Problem
 from registry.wire.references import TEMPLATE, reference
 
@@ -295,24 +296,11 @@ def _with_references(part: Any, schemas: dict[str, Schema]) -> Any:
 
 def _policy() -> Schema:
     """Return the schema of a policy. What is read can be sent back unchanged."""
-    answered = {
-        "service_name": {"type": "string"},
-        "default": {
-            "type": "boolean",
-            "description": "The service has no policy of its own",
-        },
-        "position": {
-            "type": "integer",
-            "minimum": 0,
-            "description": "If sent back: 412 if the policy has changed since",
-        },
-        "updated_at": {"type": "string", "format": "date-time"},
-        **_WARNINGS,
-    }
+    header = msgspec.json.schema(PolicyHeader)["$defs"][PolicyHeader.__name__]
     schema: Schema = dict(policy_rules.SCHEMA)
     about = "Fields that are left out have their defaults. Unknown fields are refused."
     return {
         "description": about,
         **schema,
-        "properties": answered | schema["properties"],
+        "properties": header["properties"] | _WARNINGS | schema["properties"],
     }

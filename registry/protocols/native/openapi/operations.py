@@ -51,9 +51,7 @@ from registry.errors import (
     UpgradePending,
 )
 from registry.fields import Schema, Table
-from registry.locks.requests import Lock
 from registry.protocols.native.endpoints import policy_conditions
-from registry.protocols.native.endpoints.locks import LockList
 from registry.protocols.native.messages import (
     export,
     heartbeat,
@@ -67,9 +65,6 @@ from registry.protocols.native.messages import (
 from registry.protocols.native.openapi import problems
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.registrations import registration
-from registry.routing.outcomes.reports import ReportAnswer
-from registry.routing.policies.history import PolicyChanges
-from registry.routing.policies.preview import PolicyPreview
 from registry.wire.cluster import (
     Access,
     Activity,
@@ -93,6 +88,7 @@ from registry.wire.instances import (
     Written,
 )
 from registry.wire.keys import Keys, Sessions
+from registry.wire.locks import Lock, LockList
 from registry.wire.machines import (
     Failures,
     Machines,
@@ -100,7 +96,15 @@ from registry.wire.machines import (
     MachineWritten,
 )
 from registry.wire.outages import Dismissed, Edges, OutageList, ServiceCallers
-from registry.wire.routing import Breaker, Breakers, Picked, Picks, TrialPermit
+from registry.wire.policies import PolicyChanges, PolicyPreview
+from registry.wire.routing import (
+    Breaker,
+    Breakers,
+    Picked,
+    Picks,
+    ReportAnswer,
+    TrialPermit,
+)
 from registry.wire.states import Expectation, Expectations, HealthList, ServiceHealth
 from registry.wire.syncs import (
     Copies,

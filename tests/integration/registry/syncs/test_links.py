@@ -10,7 +10,7 @@ from registry.catalog import limits
 from registry.catalog.commands import LINKS
 from registry.http.access.grants import Right
 from registry.protocols.native.messages import export
-from registry.syncs.export import Export, Scope
+from registry.syncs.export import ExportPages, Scope
 from tests.integration.registry.copying.sync.datacenter.sites import permit
 from tests.support.api.harness import running
 from tests.support.api.links import Link
@@ -132,7 +132,7 @@ async def test_small_pages_between_writes_add_up_to_the_catalog(remembered):
         context.watch._max_remembered = remembered
         render = partial(export.address, context.catalog)
         lane = context.pacer.lane("export")
-        pages = Export(context.catalog, context.watch, lane, render, page_bytes=1)
+        pages = ExportPages(context.catalog, context.watch, lane, render, page_bytes=1)
         for step in range(400):
             name, number = dice.choice(["a", "ab", "b", "c"]), dice.randint(1, 2)
             if step % 50 < 12:

@@ -27,9 +27,10 @@ from registry.model import BreakerState, ServiceName
 from registry.ports import Clock
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.gatherer import OutcomeGatherer
-from registry.routing.outcomes.reports import Report, ReportAnswer, Reports
+from registry.routing.outcomes.reports import Report, Reports
 from registry.routing.picks.leases import PickLease, PickLeases
 from registry.traffic.counter import CallCounter
+from registry.wire.routing import ReportAnswer
 from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder
 

@@ -11,7 +11,8 @@ from registry.catalog.commands import Counts, Deregister, PickReport
 from registry.catalog.policies.policy import BreakerSettings, Window, WindowType
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes.counting import UNREPORTED
-from registry.routing.outcomes.reports import Report, ReportAnswer
+from registry.routing.outcomes.reports import Report
+from registry.wire.routing import ReportAnswer
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import KEY, World
 

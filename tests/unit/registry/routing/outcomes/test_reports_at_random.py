@@ -11,7 +11,8 @@ from registry.catalog.commands import Outcomes, PickReport
 from registry.catalog.machine import Listener
 from registry.errors import NoLeader
 from registry.model import BreakerState
-from registry.routing.outcomes.reports import Report, ReportAnswer
+from registry.routing.outcomes.reports import Report
+from registry.wire.routing import ReportAnswer
 from tests.support.examples import examples
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import World, key_of

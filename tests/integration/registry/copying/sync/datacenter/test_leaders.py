@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from registry.catalog.machine import Listener
-from registry.syncs.export import Export, Scope
+from registry.syncs.export import ExportPages, Scope
 from tests.integration.registry.copying.sync.datacenter.sites import copies, datacenters
 
 LOCK = "/locks/leader:db/0123456789abcdef"
@@ -107,7 +107,9 @@ async def test_a_page_is_not_complete_if_the_lead_passes_on_while_it_is_made():
                 yield item
 
     async with datacenters() as (_, _, west):
-        export = Export(west.context.catalog, west.context.watch, Lane(), lambda _: b"")
+        export = ExportPages(
+            west.context.catalog, west.context.watch, Lane(), lambda _: b""
+        )
         scope = Scope(("*",), ("*",))
         first = await export.page("w", scope, None)
         await west.add("db", 2)

@@ -2,7 +2,6 @@
 
 import pytest
 
-from registry.copying.sync.target_registry import Known
 from tests.integration.registry.copying.sync.docker.fake_engine import (
     STARTED_S,
     FakeEngine,
@@ -58,7 +57,7 @@ async def test_a_container_without_its_owners_network_is_unhealthy(
         await until(lambda: f"container vpn, which {told}" in trouble(source))
 
     async with engine.followed() as restarted:
-        restarted.recall([Known.of(listed)])
+        restarted.recall([listed.as_copy()])
         assert told in trouble(restarted)
 
 

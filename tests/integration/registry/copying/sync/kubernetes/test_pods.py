@@ -8,7 +8,6 @@ import pytest
 
 from registry.copying.sync.kubernetes.lives import EXIT_S, LINGER_S, MAX_LOSSES
 from registry.copying.sync.kubernetes.objects import Conditions, Slice
-from registry.copying.sync.target_registry import Known
 from tests.integration.registry.copying.sync.kubernetes.fake import (
     A,
     B,
@@ -146,7 +145,7 @@ def test_mistake_is_told_and_loses_no_ready_pod_and_keeps_no_ended_one(notes, to
         assert joined.listed_name
     assert dict(health(running)) == {A: True, C: False}
     if notes.keys() & {"colour", "weight", "tags"}:
-        restarted.recall(map(Known.of, wanted(running)), 0)
+        restarted.recall([one.as_copy() for one in wanted(running)], 0)
         assert wanted(restarted) == wanted(running)
     else:
         assert (wanted(restarted), restarted.copies().kept) == ([], {origin})

@@ -1,0 +1,37 @@
+"""The answers about locks and elections."""
+
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.catalog.instances.elections import LockEnd
+from registry.wire.reading import Essential
+
+
+class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One lock. While it is delayed, the fields are those of its former holder."""
+
+    name: Essential[str]
+    state: Essential[Literal["held", "delayed", "free"]]
+    # The number of the grant. Each later grant has a higher one.
+    fence: int | None = None
+    # What the holder calls itself. Its id is never shown.
+    holder: str | None = None
+    # The name of the holder's token.
+    client: str | None = None
+    ttl_seconds: float | None = None
+    # The time since the grant, by wall clocks.
+    age_seconds: float | None = None
+    # Only in an election: the registration that leads.
+    service_id: str | None = None
+    # Only while it is delayed.
+    reason: LockEnd | None = None
+
+
+class LockList(Struct, kw_only=True, omit_defaults=True):
+    """The locks that are held or delayed, by name."""
+
+    locks: Essential[list[Lock]]
+    # True while a restored cluster grants no lock.
+    all_delayed: bool
+    next: str | None = None

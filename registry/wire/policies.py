@@ -1,0 +1,85 @@
+"""The answers about a policy, its history and its preview."""
+
+from typing import Annotated, Any
+
+from msgspec import UNSET, Meta, Struct, UnsetType
+
+from registry.wire.reading import Essential
+from registry.wire.times import Time
+
+_IF_SENT_BACK = "If sent back: 412 if the policy has changed since"
+_DATE_TIME = Meta(extra_json_schema={"format": "date-time"})
+
+
+class PolicyHeader(Struct):
+    """The fields that an answer has in front of those of the policy itself."""
+
+    service_name: str
+    default: Annotated[bool, Meta(description="The service has no policy of its own")]
+    position: Annotated[int, Meta(ge=0, description=_IF_SENT_BACK)]
+    updated_at: Annotated[Time, _DATE_TIME] | UnsetType = UNSET
+
+
+class ChangeOfPolicy(Struct):
+    """One change, and the `policy` that it has left; null stands for the defaults.
+
+    `by` is the name of a token, or an address; empty if it is not known.
+    `is_automatic`: the leader has adapted the split of a release. An undo `restores`
+    the policy of another position. The oldest item is what there was before the others:
+    if that is the defaults, its `position` may be 0, and `at` null.
+    """
+
+    position: Essential[int]
+    at: Essential[Time | None]
+    by: Essential[str]
+    is_automatic: Essential[bool]
+    summary: Essential[list[str]]
+    policy: Essential[dict[str, Any] | None]
+    restores: Essential[int | None]
+
+
+class PolicyChanges(Struct):
+    """The last changes of a policy, newest first.
+
+    Until `upgrade finalize`, `is_recorded` is false, and only the present one is known.
+    """
+
+    service_name: Essential[str]
+    changes: Essential[list[ChangeOfPolicy]]
+    is_recorded: Essential[bool]
+
+
+class VersionShare(Struct):
+    """What a version gets of a route's calls. Empty: the instances without a version.
+
+    `present_pct` is what it gets today; null if the present policy has no such route.
+    """
+
+    version: Essential[str]
+    share_pct: Essential[float]
+    present_pct: Essential[float | None]
+
+
+class RoutePreview(Struct):
+    """Where the calls of one route go, for callers without a zone or a filter.
+
+    If the route finds no instance, its calls go to the service `failover`, or it
+    `fails`.
+    """
+
+    match: Essential[dict[str, str]]
+    versions: Essential[list[VersionShare]]
+    fails: Essential[bool]
+    failover: Essential[str | None]
+
+
+class PolicyPreview(Struct):
+    """What a policy would do. `changes` says what differs from the present one.
+
+    The last of the `routes` takes the calls that match no condition.
+    """
+
+    service_name: Essential[str]
+    changes: Essential[list[str]]
+    routes: Essential[list[RoutePreview]]
+    warnings: Essential[list[str]]
