@@ -25,15 +25,11 @@ from registry.callers.lookups import DNS, FOUND, WATCH, Lookups, Seen
 from registry.callers.naming import Naming
 from registry.callers.protocols import stamp, without_stamps
 from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
-from registry.catalog.commands import (
-    Dependency,
-    DependencyKey,
-    NoteCallers,
-    NoteLooks,
-)
+from registry.catalog.commands import Dependency, DependencyKey, NoteCallers, NoteLooks
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.outages.callers import EVERYTHING, OTHERS, all_ways
-from registry.catalog.outages.outages import Outage, Reason, ServiceState
+from registry.catalog.outages.outage_kinds import Reason, ServiceState
+from registry.catalog.outages.outages import Outage
 from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
 from registry.fields import ANY_NAME

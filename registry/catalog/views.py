@@ -46,7 +46,8 @@ from registry.catalog.outages.declarations import (
     contact_in,
     newest_of,
 )
-from registry.catalog.outages.outages import Outage, Outages, ServiceState
+from registry.catalog.outages.outage_kinds import ServiceState
+from registry.catalog.outages.outages import Outage, Outages
 from registry.catalog.outages.setbacks import Setbacks
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import DEFAULT, Policy

@@ -11,7 +11,7 @@ from registry.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
 from registry.catalog.commands import Key
 from registry.catalog.instances.machines import site_of
 from registry.catalog.instances.tombstones import Gone
-from registry.catalog.outages.outages import ServiceState
+from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.records import is_forced_open, is_machine, key_of
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration, Status

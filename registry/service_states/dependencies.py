@@ -23,7 +23,8 @@ from registry.catalog.outages.callers import (
     SERVICE,
     TOKEN,
 )
-from registry.catalog.outages.outages import Outage, ServiceState
+from registry.catalog.outages.outage_kinds import ServiceState
+from registry.catalog.outages.outages import Outage
 from registry.diagnosis.advice import ADVICE, finding
 from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
@@ -43,12 +44,7 @@ from registry.wire.outages import (
     ServiceCallers,
     UnknownName,
 )
-from registry.wire.states import (
-    MAX_NAMED_CALLERS,
-    Caller,
-    HealthState,
-    ProblemCode,
-)
+from registry.wire.states import MAX_NAMED_CALLERS, Caller, HealthState, ProblemCode
 from registry.wire.times import time_of
 from registry.wire.traffic import CallerWithoutPolicies, Protocol
 from registry.wording.enumerations import listed

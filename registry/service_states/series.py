@@ -15,7 +15,7 @@ from msgspec.structs import asdict
 
 from registry.canaries.versions import Versions
 from registry.catalog.outages.declarations import NO_CONTACT
-from registry.catalog.outages.outages import Reason, ServiceState
+from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.model import ServiceName
 from registry.names.remote_names import is_remote, link_name, plain_name
 from registry.replication.context import ReplicaContext

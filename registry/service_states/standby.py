@@ -1,6 +1,6 @@
 """Whether the calls of a service need another datacenter, and can trust it."""
 
-from registry.catalog.outages.outages import ServiceState
+from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.syncs.syncs import GONE_S
 from registry.catalog.views import Catalog
 from registry.names.prefix_patterns import matches

@@ -23,7 +23,8 @@ from registry.catalog.causes.cause_texts import LEAD_ENDED
 from registry.catalog.failovers.failovers import Failover
 from registry.catalog.instances.elections import LockEnd
 from registry.catalog.outages.declarations import Expectation
-from registry.catalog.outages.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.outages.outage_kinds import Reason, ServiceState
+from registry.catalog.outages.outages import Outage, fails
 from registry.catalog.outages.setbacks import began_ms
 from registry.catalog.policies.policy import Route
 from registry.catalog.records import Service, is_forced_open

@@ -3,7 +3,7 @@
 import shlex
 
 from registry.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
-from registry.catalog.outages.outages import Reason, ServiceState
+from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.policies.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE

@@ -19,7 +19,7 @@ from registry.canaries.verdicts.comparisons import Comparisons
 from registry.catalog.commands import CallCounts, DependencyKey, NoteTraffic
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
-from registry.catalog.outages.outages import ServiceState
+from registry.catalog.outages.outage_kinds import ServiceState
 from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode

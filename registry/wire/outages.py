@@ -1,11 +1,12 @@
 """The answers about outages and callers."""
 
+from collections.abc import Callable
 from typing import Literal
 
 from msgspec import Struct
 
 from registry.catalog.causes.cause_kinds import CauseKind
-from registry.catalog.outages.outages import Reason, ServiceState
+from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.wire.reading import Essential
 from registry.wire.states import Caller, HealthState, ProblemCode, Together
 from registry.wire.times import Time
@@ -58,6 +59,23 @@ class OutageList(Struct):
     unknown_count: int
     together: Together | None
 
+    @property
+    def names(self) -> list[str]:
+        """The services that are down, newest first."""
+        return [one.service_name for one in self.down]
+
+    def only(self, is_wanted: Callable[[str], bool]) -> "OutageList":
+        """Filter by name. What the answer has left out is still counted."""
+        down = [one for one in self.down if is_wanted(one.service_name)]
+        unknown = [n for n in self.unknown_names if is_wanted(n.service_name)]
+        return OutageList(
+            down,
+            self.down_count - len(self.down) + len(down),
+            unknown,
+            self.unknown_count - len(self.unknown_names) + len(unknown),
+            self.together if down else None,
+        )
+
 
 class Called(Struct, omit_defaults=True):
     """A service that another one looks up. `dismissed` is the same as for a caller."""
@@ -86,6 +104,11 @@ class ServiceCallers(Struct):
     traffic: Traffic | None
     health: HealthState
     notes: tuple[str, ...] = NOTES
+
+    @property
+    def count(self) -> int:
+        """The number of callers, with those that the token may not discover."""
+        return len(self.callers) + self.hidden_callers
 
 
 class Edge(Struct):

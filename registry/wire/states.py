@@ -1,9 +1,11 @@
 """The answers about the states of services, and about expectations."""
 
+from collections.abc import Callable
 from enum import StrEnum, auto
 from typing import Literal
 
 from msgspec import Struct
+from msgspec.structs import asdict
 
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.wire.reading import Essential
@@ -121,6 +123,22 @@ class ServiceHealth(Struct):
     notes: list[str]
     failed_over_to: str | None
 
+    @property
+    def others(self) -> int:
+        """The number of its instances that are registered, but not listed."""
+        return self.unhealthy + self.cut_off + self.starting + self.drained
+
+    @property
+    def is_excused(self) -> bool:
+        """True if an operator has accepted that it lists no instance."""
+        return self.health == "dismissed" or (self.expected == 0 and not self.problems)
+
+    @property
+    def has_ended_drained(self) -> bool:
+        """True if its last instance has ended during a drain or a maintenance."""
+        kind = self.last_change.cause_kind if self.last_change else ""
+        return kind == CauseKind.DRAINED and not self.others
+
 
 class HealthCounts(Struct):
     """The services that have an instance or a problem, by their state."""
@@ -151,6 +169,25 @@ class HealthList(Struct):
     left_out: int
     counts: Essential[HealthCounts]
     together: Together | None
+
+    def having(self, health: str) -> list[ServiceHealth]:
+        """Return the listed services that are in this state."""
+        return [one for one in self.services if one.health == health]
+
+    def count(self, health: HealthState) -> int:
+        """Count the services in this state, also those that are left out."""
+        return int(getattr(self.counts, health))
+
+    def only(self, is_wanted: Callable[[str], bool]) -> "HealthList":
+        """Filter by name. What the answer has left out is still counted."""
+        counts, kept = asdict(self.counts), []
+        for one in self.services:
+            if is_wanted(one.service_name):
+                kept.append(one)
+            elif one.health in counts:
+                counts[one.health] -= 1
+        together = self.together if counts[HealthState.DOWN] else None
+        return HealthList(kept, self.left_out, HealthCounts(**counts), together)
 
 
 class Expectation(Struct):

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 from msgspec import Struct
 
 from registry.catalog.policies.policy_history import ReleasePhase
-from registry.wire.reading import Essential, if_missing
+from registry.wire.reading import Essential, if_missing, read
 from registry.wire.times import Time
 
 # The most instances that `GET /services/NAME/traffic` lists.
@@ -85,6 +85,11 @@ class Canary(Struct):
     since: Time | None
     step_age_seconds: float | None
 
+    @property
+    def step(self) -> tuple[object, ...]:
+        """Identifies the step. It stays the same if the leader adapts the split."""
+        return self.version, self.phase, self.pct, self.since
+
 
 class CallerWithoutPolicies(Struct):
     """A caller that gets each version at its share of the instances.
@@ -115,6 +120,21 @@ class ServiceTraffic(Struct):
     callers_without_policies: list[CallerWithoutPolicies]
     callers_without_policies_count: int
     versions_left_out: int = 0
+
+    def of(self, version: str) -> VersionTraffic:
+        """Return a version; an unknown one has no instances and no calls."""
+        found = (one for one in self.versions if one.version == version)
+        return next(found, None) or read({"version": version}, VersionTraffic)
+
+    @property
+    def retired(self) -> list[VersionTraffic]:
+        """The versions that are listed, and get no calls."""
+        return [one for one in self.versions if one.listed and not one.share_pct]
+
+    @property
+    def calls(self) -> int:
+        """The calls behind all verdicts."""
+        return sum(one.calls for one in self.versions)
 
 
 class ChartMark(Struct):

@@ -17,7 +17,7 @@ from cluster.storage.files import DirectoryFiles
 from cluster.storage.recovery import EndMarker
 from registry.catalog.causes.cause_texts import CRASHED, REPLACED
 from registry.catalog.indexes import stands_for
-from registry.catalog.outages.outages import ServiceState
+from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.snapshots.sections import SECTIONS
 from registry.catalog.state import State
 from registry.replication.state_machine import ReplicatedCatalog

@@ -4,7 +4,8 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import Dismiss, NoteCallers
 from registry.catalog.outages.callers import Pulse
-from registry.catalog.outages.outages import Outage, ServiceState, idle_since
+from registry.catalog.outages.outage_kinds import ServiceState
+from registry.catalog.outages.outages import Outage, idle_since
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State

@@ -17,7 +17,6 @@
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from enum import StrEnum
 
 import msgspec
 from msgspec.structs import replace
@@ -31,28 +30,10 @@ from registry.catalog.causes.cause_kinds import (
 )
 from registry.catalog.instances.elections import Election
 from registry.catalog.outages.declarations import NO_CONTACT, Contact
+from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.records import Service, When
 from registry.model import Instance, ServiceName, Status, Transition
 from registry.names.addresses import host_port
-
-
-class ServiceState(StrEnum):
-    """How a service is doing. Only the first three are stored."""
-
-    DOWN = "down"
-    DISMISSED = "dismissed"
-    IDLE = "idle"
-    UP = "up"
-    # As far as the catalog remembers, no service has had this name.
-    UNKNOWN = "unknown"
-
-
-class Reason(StrEnum):
-    """Why a service is down."""
-
-    ENDED = "ended"
-    FAILING = "failing"
-    MISSED = "missed"
 
 
 class Outage(

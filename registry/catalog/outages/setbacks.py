@@ -19,7 +19,8 @@ from registry.catalog.causes.cause_kinds import EXPIRIES, LOSSES, CauseKind, kin
 from registry.catalog.commands import Key
 from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.instances.history import History
-from registry.catalog.outages.outages import Outage, Reason, ServiceState, fails
+from registry.catalog.outages.outage_kinds import Reason, ServiceState
+from registry.catalog.outages.outages import Outage, fails
 from registry.catalog.records import Service, When
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.names.addresses import host_port

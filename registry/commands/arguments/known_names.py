@@ -5,6 +5,7 @@ errors: after an error, `completion` suggests nothing.
 """
 
 import os
+import threading
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from http import HTTPStatus
@@ -19,10 +20,12 @@ from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
 from registry.client.asking.plain_http import FAILURES
 from registry.commands.arguments import login_files
 from registry.commands.asking.replicas import authorization_for, parse_urls, request
-from registry.commands.change.canary.traffic import ServiceTraffic
-from registry.commands.look.outages import MAX_OUTAGES, Outages
-from registry.commands.look.states import States
+from registry.commands.look.outages import NO_OUTAGES
 from registry.locks.state.limits import elected_service
+from registry.wire.outages import MAX_OUTAGES, OutageList
+from registry.wire.reading import read
+from registry.wire.states import Expectations, HealthList
+from registry.wire.traffic import ServiceTraffic
 
 # More than anybody reads.
 MAX_SHOWN = 100
@@ -35,6 +38,9 @@ ANSWER_TIMEOUT_S = 1.0
 LAST = "\U0010ffff"
 
 T = TypeVar("T")
+
+# msgspec crashes if several threads use a new type at the same time.
+_reading = threading.Lock()
 
 
 class _Service(msgspec.Struct):
@@ -53,14 +59,6 @@ class _Machine(msgspec.Struct):
 
 class _Machines(msgspec.Struct):
     machines: list[_Machine]
-
-
-class _Expectation(msgspec.Struct):
-    service_name: str
-
-
-class _Expectations(msgspec.Struct):
-    expectations: list[_Expectation] = []
 
 
 class _Lock(msgspec.Struct):
@@ -105,7 +103,8 @@ def dismissable_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
     """Suggest ``down_names``, and services that have lost instances."""
-    states = _if_known(context, path_of("states", limit=MAX_OUTAGES), States).services
+    found = _if_known(context, path_of("states", limit=MAX_OUTAGES), HealthList)
+    states = found.services if found else ()
     names = {*down_names(context, parameter, incomplete)}
     names.update(one.service_name for one in states if one.can_dismiss)
     names.difference_update(one.service_name for one in states if not one.can_dismiss)
@@ -116,8 +115,8 @@ def expected_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
     """Suggest services, also those that have nothing but an expectation."""
-    found = _if_known(context, "/expectations", _Expectations).expectations
-    names = _some((one.service_name for one in found), incomplete)
+    found = _if_known(context, "/expectations", Expectations) or Expectations([])
+    names = _some((one.service_name for one in found.expectations), incomplete)
     return sorted({*names, *service_names(context, parameter, incomplete)})
 
 
@@ -129,16 +128,17 @@ def called_names(
     return sorted({*found, *down_names(context, parameter, incomplete)})
 
 
-def _outages(context: click.Context) -> Outages:
-    return _if_known(context, path_of("outages", limit=MAX_OUTAGES), Outages)
+def _outages(context: click.Context) -> OutageList:
+    path = path_of("outages", limit=MAX_OUTAGES)
+    return _if_known(context, path, OutageList) or NO_OUTAGES
 
 
-def _if_known(context: click.Context, path: str, wanted: type[T]) -> T:
+def _if_known(context: click.Context, path: str, wanted: type[T]) -> T | None:
     """Older replicas lack some paths, which must not cost the other suggestions."""
     try:
         return _ask(context, path, wanted)
     except (*FAILURES, msgspec.MsgspecError):
-        return wanted()
+        return None
 
 
 def _registered(context: click.Context, incomplete: str) -> list[str]:
@@ -277,8 +277,6 @@ def _typed(context: click.Context) -> dict[str, object]:
 
 def _first_answer(urls: list[str], path: str, wanted: type[T]) -> T:
     token = authorization_for(urls)
-    # Made here, as msgspec crashes if several threads use a new type at the same time.
-    decoder = msgspec.json.Decoder(wanted)
 
     def ask_one(url: str) -> T:
         status, content = request(
@@ -286,7 +284,8 @@ def _first_answer(urls: list[str], path: str, wanted: type[T]) -> T:
         )
         if status != HTTPStatus.OK:
             raise ConnectionError(f"answered {status}")
-        return decoder.decode(content)
+        with _reading:
+            return read(msgspec.json.decode(content), wanted)
 
     pool = ThreadPoolExecutor(len(urls))
     questions = [pool.submit(ask_one, url) for url in urls]

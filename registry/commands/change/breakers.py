@@ -7,7 +7,7 @@ from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import instance_names, service_names
 from registry.commands.arguments.options import for_option, reason_option
 from registry.commands.asking.replicas import ask, ask_pages, parse_urls, target_options
-from registry.commands.look.outages import callers_of
+from registry.commands.look.outages import callers_of, outage_lines
 from registry.commands.look.services import NOTHING_REGISTERED, is_known
 from registry.commands.printing.output import (
     address_of,
@@ -56,7 +56,7 @@ def breakers(service: str | None, state: str | None, url: str, output: str) -> N
     elif listed:
         print_objects(COLUMNS, [one | {"limit": time_limit(one)} for one in listed])
     elif service and not is_known(urls, service):
-        down = callers_of(urls, service).outage_lines()
+        down = outage_lines(callers_of(urls, service))
         first, *details = down or [f"{service}: unknown; {NOTHING_REGISTERED}"]
         say(first)
         note(*details)

@@ -12,16 +12,17 @@ from registry.commands.arguments.known_names import expected_names
 from registry.commands.arguments.login_files import to_copy
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.failures import WrongSetting
-from registry.commands.look.outages import ask_upgraded, parsed
+from registry.commands.look.outages import ask_upgraded
 from registry.commands.look.services import similar_names
-from registry.commands.look.states import State, say_state, state_of
+from registry.commands.look.states import say_state, state_of
 from registry.commands.printing.output import (
     note,
     print_json,
-    print_objects,
     print_result,
+    print_table,
     say,
 )
+from registry.wire.states import Expectations, ServiceHealth
 
 COLUMNS = ("service", "expected")
 RULE = f"NUMBER must be a whole number from 0 to {MAX_EXPECTED}"
@@ -87,15 +88,15 @@ def _list(urls: list[str], output: str) -> None:
     answer = _ask(urls, "GET", "/expectations", has="expectations")
     if output == "json":
         print_json(answer.body)
-    elif found := answer.items("expectations"):
-        print_objects(COLUMNS, found, service="service_name", expected="instances")
+    elif found := answer.read(Expectations).expectations:
+        print_table(COLUMNS, [(one.service_name, one.instances) for one in found])
     else:
         say("no operator has set an expectation; `registry expect NAME 3` sets one")
 
 
 def _show(urls: list[str], name: str, output: str) -> None:
     path = path_of("services", name, "state")
-    state = parsed(_ask(urls, "GET", path, has="health"), State)
+    state = _ask(urls, "GET", path, has="health").read(ServiceHealth)
     line = _in_words(name, state.expected)
     if state.expected_by:
         line += f" (set by {SOURCES.get(state.expected_by, state.expected_by)})"

@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from registry.catalog.policies.policy import DEFAULT, Policy
-from registry.catalog.policies.policy_history import MAX_UNDONE
+from registry.catalog.policies.policy_history import MAX_UNDONE, ReleasePhase
 from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
 from registry.client.asking.reasons import NOT_A_REGISTRY
@@ -19,7 +19,6 @@ from registry.commands.arguments.login_files import command_line
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.change.canary.asking import Service
-from registry.commands.change.canary.traffic import RUNNING
 from registry.commands.change.policy_lines import (
     author,
     policy_lines,
@@ -441,7 +440,7 @@ def _warn_of_canary(urls: list[str]) -> None:
     """An undo can bring back a canary, but not the command that has watched it."""
     with suppress(CommandFailed):
         canary = Service(urls, _name()).read().canary
-        if canary is not None and canary.phase == RUNNING:
+        if canary is not None and canary.phase == ReleasePhase.RUNNING:
             note(
                 f"registry: {canary.version} is a canary with {canary.pct:g} % of the"
                 f" calls; to judge it: {command_line('canary', _name())}"

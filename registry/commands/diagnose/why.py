@@ -23,10 +23,9 @@ from registry.commands.diagnose.why_groups import grouped, warnings_once
 from registry.commands.failures import Silence, WrongSetting, all_silent, silence_of
 from registry.commands.look.outages import say_problem, some_of
 from registry.commands.look.states import (
-    DOWN,
-    HEALTHY,
-    State,
+    colour_of,
     descriptions,
+    state_lines,
     status_word,
 )
 from registry.commands.printing.output import (
@@ -42,6 +41,8 @@ from registry.diagnosis.client_troubles import CLUSTER_REPLACED, CODES
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
 from registry.names.remote_names import datacenter_of
 from registry.wire.findings import Finding
+from registry.wire.reading import read
+from registry.wire.states import HealthState, ServiceHealth
 from registry.wording.phrases import age
 
 MAX_LINES = 60
@@ -105,37 +106,42 @@ def _index(answer: dict[str, object]) -> tuple[int, bool]:
     return index if isinstance(index, int) else 0, "states" in answer
 
 
-def _states_in(answer: dict[str, object]) -> list[State]:
+def _states_in(answer: dict[str, object]) -> list[ServiceHealth]:
     """Return the states that are worth saying, the worst first."""
     try:
-        states = msgspec.convert(answer.get("states", []), list[State])
+        states = read(answer.get("states", []), list[ServiceHealth])
     except msgspec.ValidationError:
         return []
     if len(states) > 1:
         states = [one for one in states if one.problems or one.has_ended_drained]
     return sorted(
-        states, key=lambda s: (s.health != DOWN, not s.problems, not s.caller_count)
+        states,
+        key=lambda s: (
+            s.health != HealthState.DOWN,
+            not s.problems,
+            not s.caller_count,
+        ),
     )
 
 
-def _say_states(states: Sequence[State], answer: dict[str, object]) -> None:
+def _say_states(states: Sequence[ServiceHealth], answer: dict[str, object]) -> None:
     registrations = objects_in(answer.get("instances"))
     registrations += objects_in(answer.get("gone"))[:MAX_GONE]
     told = {(address_of(one), str(one.get("cause"))) for one in registrations}
     first = descriptions(states, MAX_DESCRIBED)
     for one in first:
         lines = one.lines(told=told, with_advice=len(states) == 1)
-        say_problem(lines, one.state.colour, err=False)
+        say_problem(lines, colour_of(one.state), err=False)
     named = {name for one in first for name in (one.state.service_name, *one.alike)}
     if others := [s.service_name for s in states if s.service_name not in named]:
         say(f"also {some_of(others, len(others))}")
 
 
-def _note_states(states: Sequence[State]) -> None:
+def _note_states(states: Sequence[ServiceHealth]) -> None:
     """Say the states on stderr, since the lines of a pipe only count instances."""
     for one in states[:MAX_DESCRIBED]:
-        if one.health != HEALTHY:
-            note(*one.lines(with_advice=True))
+        if one.health != HealthState.HEALTHY:
+            note(*state_lines(one, with_advice=True))
 
 
 # -- the findings
@@ -144,7 +150,7 @@ def _note_states(states: Sequence[State]) -> None:
 def merged_lines(
     answers: dict[str, dict[str, object]],
     silent: dict[str, str],
-    said: Sequence[State] = (),
+    said: Sequence[ServiceHealth] = (),
 ) -> list[str]:
     """Merge the answers: common lines once, the others with the replicas' names.
 
@@ -177,7 +183,9 @@ def merged_lines(
     return lines
 
 
-def answer_lines(answer: dict[str, object], said: Sequence[State] = ()) -> list[str]:
+def answer_lines(
+    answer: dict[str, object], said: Sequence[ServiceHealth] = ()
+) -> list[str]:
     """Render the answer of one replica, without what the ``said`` states contain."""
     instances = objects_in(answer.get("instances"))
     machines = objects_in(answer.get("machines"))
@@ -273,7 +281,9 @@ def _healthy(
 
 
 def _for_people(
-    answer: dict[str, object], findings: Sequence[Finding], said: Sequence[State]
+    answer: dict[str, object],
+    findings: Sequence[Finding],
+    said: Sequence[ServiceHealth],
 ) -> tuple[list[Finding], set[str]]:
     """Say each fact once. Also return the places that a group stands for."""
     is_service = answer.get("matched") == "service"
@@ -303,7 +313,7 @@ def _for_people(
     return kept, represented
 
 
-def _reworded(finding: Finding, said: Sequence[State]) -> Finding:
+def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
     """Use the words of the states, and say causes without their codes."""
     if not (found := _AFTER_TIME.fullmatch(finding.text)):
         return finding

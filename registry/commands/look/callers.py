@@ -10,18 +10,14 @@ from registry.commands.arguments.known_names import called_names, dismissable_na
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.outages import (
-    Called,
-    Caller,
-    ServiceCallers,
-    Traffic,
     ask_upgraded,
     caller_names,
     callers_of,
-    parsed,
+    outage_lines,
     say_problem,
     some_of,
 )
-from registry.commands.look.states import DEGRADED, Problem, State, say_state, state_of
+from registry.commands.look.states import say_state, state_of
 from registry.commands.printing.output import (
     is_terminal,
     note,
@@ -31,6 +27,9 @@ from registry.commands.printing.output import (
     say,
     wide_option,
 )
+from registry.wire.outages import Called, ServiceCallers
+from registry.wire.states import Caller, HealthState, ServiceHealth, ServiceProblem
+from registry.wire.traffic import Traffic
 from registry.wording.phrases import ago
 
 STATES = {
@@ -62,10 +61,10 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
     if output == "json":
         print_json(answer.body)
         return
-    found = parsed(answer, ServiceCallers)
+    found = answer.read(ServiceCallers)
     state = None if found.state == "unknown" else state_of(urls, name)
     # The table names the callers. A pipe keeps its first line, which may say "up".
-    if state and (is_terminal() or state.health == DEGRADED):
+    if state and (is_terminal() or state.health == HealthState.DEGRADED):
         say_state(state, with_callers=False)
     if not (state and is_terminal()):
         _say_released_state(name, found)
@@ -93,7 +92,7 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
 
 def _say_released_state(name: str, found: ServiceCallers) -> None:
     if found.outage:
-        say_problem(found.outage_lines()[:-1], err=False)
+        say_problem(outage_lines(found)[:-1], err=False)
     else:
         say(f"{name} {STATES.get(found.state, f'is {found.state}')}{_meant(found)}")
 
@@ -204,14 +203,18 @@ def dismiss(names: tuple[str, ...], url: str, output: str) -> None:
         raise CommandFailed(text, first.problem, refused=list(refused))
 
 
-def _ended(before: State | None, after: State | None) -> list[Problem]:
+def _ended(
+    before: ServiceHealth | None, after: ServiceHealth | None
+) -> list[ServiceProblem]:
     if before is None or after is None:
         return []
     left = {one.code for one in after.problems}
     return [one for one in before.problems if one.code not in left]
 
 
-def _say_dismissed(name: str, ended: list[Problem], after: State | None) -> None:
+def _say_dismissed(
+    name: str, ended: list[ServiceProblem], after: ServiceHealth | None
+) -> None:
     if after and after.listed:
         say(f"{name} dismissed; it is {after.health}: {after.summary}")
     else:

@@ -4,196 +4,46 @@ Most commands only add this to what they show. They must keep working if the rep
 are too old to know it, or if the token may not ask.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from http import HTTPStatus
-from typing import TypeVar
 
-import msgspec
 from msgspec import Struct
+from msgspec.structs import asdict
 
 from registry.catalog.causes.cause_wording import without_codes
 from registry.client.asking.addresses import path_of
-from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask
-from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import plain, say
+from registry.wire.outages import (
+    MAX_OUTAGES,
+    DownService,
+    OutageList,
+    ServiceCallers,
+    UnknownName,
+)
+from registry.wire.reading import read
+from registry.wire.states import MAX_NAMED_CALLERS, Caller, ServiceHealth, Together
 from registry.wording.phrases import ago
 
 # These reads only add to what a command says, so they must not hold it up for long.
 READ_TIMEOUT_S = 3.0
-# The most that `GET /outages` lists.
-MAX_OUTAGES = 1_000
 MAX_NAMED = 5
-# An outage lists so many callers at most.
-MAX_LISTED_CALLERS = 10
 UNKNOWN = "it is unknown whether a service is down"
 TOO_OLD = "this replica is too old to know {}"
 NOT_FINALIZED = "{} are known only after `registry upgrade finalize`"
+NO_OUTAGES = OutageList([], 0, [], 0, None)
 _REMARKS = {
     "crashing": "; it keeps crashing",
     "failed_over": "; it is failed over, but the link is not current",
 }
-
-T = TypeVar("T")
-
-
-class Traffic(Struct, frozen=True):
-    """The calls that clients have reported in the last minute."""
-
-    calls_per_second: float
-    error_ratio: float
-    p50_ms: float | None = None
-    p95_ms: float | None = None
-    p99_ms: float | None = None
-
-
-class Caller(Struct, frozen=True):
-    """A program that asks for a service."""
-
-    name: str
-    named_by: str = ""
-    address: str = ""
-    services_at_address: tuple[str, ...] = ()
-    ways: tuple[str, ...] = ()
-    last_seen: str = ""
-    traffic: Traffic | None = None
-
-
-class Outage(Struct, frozen=True):
-    """A service that is down."""
-
-    service_name: str
-    since: str
-    reason: str
-    cause: str = ""
-    address: str = ""
-    instances: int = 0
-    callers: tuple[Caller, ...] = ()
-    caller_count: int = 0
-    # Empty from an older replica.
-    problem: str = ""
-
-    def lines(self, *, is_dismissed: bool = False) -> list[str]:
-        """Say since when, why, and which callers it hits; the callers come last."""
-        since = f"since {self.since} ({plain(ago(self.since))})"
-        cause = without_codes(self.cause) or "nothing is listed"
-        where = f"{self.address}: " if self.address else ""
-        is_missed = (self.problem or self.reason) == "missed"
-        missed = ", but callers have asked for it" if is_missed else ""
-        again = _REMARKS.get(self.problem, "")
-        return [
-            f"{self.service_name} is down {since}{', and dismissed' * is_dismissed}",
-            f"  cause: {where}{cause}{missed}{again}",
-            f"  callers: {caller_names(self.callers, self.caller_count)}",
-        ]
-
-
-class UnknownName(Struct, frozen=True):
-    """A name that callers ask for, and that no service had."""
-
-    service_name: str
-    nearest: str | None = None
-    last_seen: str = ""
-    callers: tuple[Caller, ...] = ()
-    caller_count: int = 0
-
-    def lines(self) -> list[str]:
-        """Say which name is nearest, and which callers ask."""
-        nearest = f"; the nearest name is {self.nearest}" if self.nearest else ""
-        names = caller_names(self.callers, self.caller_count)
-        return [
-            f"{self.service_name} is asked for, but unknown{nearest}",
-            f"  callers: {names} (last seen {plain(ago(self.last_seen))})",
-        ]
-
-
-class Together(Struct, frozen=True):
-    """Many services that went down within one minute."""
-
-    count: int
-    since: str
-    text: str
-
-    @property
-    def line(self) -> str:
-        """The text, with the age of its time."""
-        return self.text.replace(self.since, f"{self.since}, {plain(ago(self.since))}")
-
-
-class Outages(Struct, frozen=True):
-    """The answer to ``GET /outages``."""
-
-    down: tuple[Outage, ...] = ()
-    down_count: int = 0
-    unknown_names: tuple[UnknownName, ...] = ()
-    unknown_count: int = 0
-    together: Together | None = None
-
-    @property
-    def names(self) -> list[str]:
-        """The services that are down, newest first."""
-        return [one.service_name for one in self.down]
-
-    @property
-    def count_text(self) -> str:
-        """Such as "2 services are down"."""
-        return services_are(self.down_count, "down")
-
-    @property
-    def headline(self) -> str:
-        """One line for a view of the cluster; empty if no service is down."""
-        names = some_of(self.names, self.down_count)
-        return f"{self.count_text}: {names}" if self.down else ""
-
-    def only(self, is_wanted: Callable[[str], bool]) -> "Outages":
-        """Filter by name. What the answer has left out is still counted."""
-        down = tuple(one for one in self.down if is_wanted(one.service_name))
-        unknown = tuple(n for n in self.unknown_names if is_wanted(n.service_name))
-        return Outages(
-            down,
-            self.down_count - len(self.down) + len(down),
-            unknown,
-            self.unknown_count - len(self.unknown_names) + len(unknown),
-            self.together if down else None,
-        )
-
-
-class Called(Struct, frozen=True):
-    """A service that another one asks for."""
-
-    service_name: str
-    state: str
-    ways: tuple[str, ...] = ()
-    last_seen: str = ""
-    traffic: Traffic | None = None
-    # Empty from an older replica.
-    health: str = ""
-
-
-class ServiceCallers(Struct, frozen=True):
-    """The answer to ``GET /services/NAME/callers``."""
-
-    state: str = ""
-    outage: Outage | None = None
-    nearest: str | None = None
-    callers: tuple[Caller, ...] = ()
-    hidden_callers: int = 0
-    has_more: bool = False
-    fetch_everything: tuple[Caller, ...] = ()
-    calls: tuple[Called, ...] = ()
-    traffic: Traffic | None = None
-    notes: tuple[str, ...] = ()
-
-    @property
-    def count(self) -> int:
-        """The number of callers, with those that the token may not discover."""
-        return len(self.callers) + self.hidden_callers
-
-    def outage_lines(self) -> list[str]:
-        """Describe the outage; empty if there is none."""
-        is_dismissed = self.state == "dismissed"
-        return self.outage.lines(is_dismissed=is_dismissed) if self.outage else []
+# The released JSON of `services` and `doctor` does not have these fields.
+_NOT_IN_JSON: dict[type, tuple[str, ...]] = {
+    Caller: ("dismissed",),
+    DownService: ("cause_kind",),
+    ServiceHealth: ("traffic", "runbook_url"),
+}
 
 
 # -- asking
@@ -219,21 +69,13 @@ def ask_upgraded(
     return answer
 
 
-def parsed(answer: JsonAnswer, kind: type[T]) -> T:
-    """Return the body of an answer. Raises Unavailable if it has another shape."""
-    try:
-        return msgspec.convert(answer.body, kind)
-    except msgspec.ValidationError:
-        raise Unavailable(NOT_A_REGISTRY) from None
-
-
 def outages_of(
     urls: list[str], limit: int = MAX_OUTAGES, timeout_s: float = READ_TIMEOUT_S
-) -> Outages:
+) -> OutageList:
     """Ask which services are down. Raises CommandFailed."""
     path = path_of("outages", limit=limit)
     answer = ask_upgraded(urls, "GET", path, has="down", timeout_s=timeout_s)
-    return parsed(answer, Outages)
+    return answer.read(OutageList)
 
 
 def callers_of(
@@ -243,12 +85,61 @@ def callers_of(
     path = path_of("services", name, "callers")
     try:
         answer = ask(urls, "GET", path, has="callers", timeout_s=timeout_s)
-        return parsed(answer, ServiceCallers)
+        return answer.read(ServiceCallers)
     except CommandFailed:
-        return ServiceCallers()
+        return no_callers()
+
+
+def no_callers() -> ServiceCallers:
+    """Return an answer in which every field is empty, also the state."""
+    return read({"notes": []}, ServiceCallers)
 
 
 # -- words
+
+
+def as_json(value: object) -> object:
+    """Return answers as they appear inside the JSON of `services` and `doctor`."""
+    if isinstance(value, Struct):
+        hidden = _NOT_IN_JSON.get(type(value), ())
+        return {k: as_json(v) for k, v in asdict(value).items() if k not in hidden}
+    return list(map(as_json, value)) if isinstance(value, list) else value
+
+
+def down_lines(down: DownService, *, is_dismissed: bool = False) -> list[str]:
+    """Say since when, why, and which callers it hits; the callers come last."""
+    since = f"since {down.since} ({plain(ago(down.since))})"
+    cause = without_codes(down.cause) or "nothing is listed"
+    where = f"{down.address}: " if down.address else ""
+    is_missed = (down.problem or down.reason) == "missed"
+    missed = ", but callers have asked for it" if is_missed else ""
+    again = _REMARKS.get(down.problem, "")
+    return [
+        f"{down.service_name} is down {since}{', and dismissed' * is_dismissed}",
+        f"  cause: {where}{cause}{missed}{again}",
+        f"  callers: {caller_names(down.callers, down.caller_count)}",
+    ]
+
+
+def outage_lines(found: ServiceCallers) -> list[str]:
+    """Describe the outage; empty if there is none."""
+    is_dismissed = found.state == "dismissed"
+    return down_lines(found.outage, is_dismissed=is_dismissed) if found.outage else []
+
+
+def unknown_lines(asked: UnknownName) -> list[str]:
+    """Say which name is nearest, and which callers ask."""
+    nearest = f"; the nearest name is {asked.nearest}" if asked.nearest else ""
+    names = caller_names(asked.callers, asked.caller_count)
+    return [
+        f"{asked.service_name} is asked for, but unknown{nearest}",
+        f"  callers: {names} (last seen {plain(ago(asked.last_seen))})",
+    ]
+
+
+def together_line(group: Together) -> str:
+    """Say that many services went down together, and how long ago."""
+    return group.text.replace(group.since, f"{group.since}, {plain(ago(group.since))}")
 
 
 def unknown_text(error: CommandFailed) -> str:
@@ -274,7 +165,7 @@ def caller_names(callers: Sequence[Caller], count: int) -> str:
     if not callers:
         return f"{count} that your token may not discover" if count else "none seen"
     names = ["the token " * (one.named_by == "token") + one.name for one in callers]
-    if count <= len(names) or len(names) == MAX_LISTED_CALLERS:
+    if count <= len(names) or len(names) == MAX_NAMED_CALLERS:
         return some_of(names, count)
     return f"{some_of(names, len(names))}, and {caller_names((), count - len(names))}"
 

@@ -8,7 +8,7 @@ from registry.commands.arguments.options import key_and_value
 from registry.commands.asking.answer import objects_in
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
-from registry.commands.look.outages import callers_of, say_problem
+from registry.commands.look.outages import callers_of, outage_lines, say_problem
 from registry.commands.printing.output import (
     address_of,
     is_terminal,
@@ -83,7 +83,7 @@ def route(
         picked = ask(urls, "GET", path, has="instance").fields()
     except CommandFailed as error:
         if output != "json" and error.problem.get("code") == "unknown_service":
-            say_problem(callers_of(urls, name).outage_lines())
+            say_problem(outage_lines(callers_of(urls, name)))
         raise
     if output == "json":
         if not explain:

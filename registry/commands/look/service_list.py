@@ -6,29 +6,30 @@ problems go to stderr; so does a terminal if the replicas know no states.
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-import msgspec
+from msgspec.structs import asdict
 
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.asking.replicas import ask_pages
 from registry.commands.failures import CommandFailed
 from registry.commands.look.outages import (
-    MAX_OUTAGES,
-    Outages,
+    NO_OUTAGES,
+    as_json,
+    down_lines,
     outages_of,
     say_problem,
+    together_line,
+    unknown_lines,
     unknown_text,
 )
 from registry.commands.look.states import (
     COLOURS,
-    DEGRADED,
-    HEALTHY,
-    MAX_STATES,
-    State,
-    States,
     ask_states,
+    colour_of,
+    count_line,
     descriptions,
+    details_of,
 )
 from registry.commands.printing.output import (
     is_terminal,
@@ -40,6 +41,8 @@ from registry.commands.printing.output import (
 )
 from registry.model import CUT_OFF
 from registry.names.remote_names import is_remote
+from registry.wire.outages import MAX_OUTAGES, OutageList
+from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHealth
 
 SERVICE_COLUMNS = ("service", "instances", "healthy")
 # How many problems, and how many unknown names, are described above the table.
@@ -56,9 +59,9 @@ _Object = Mapping[str, object]
 class _Problems:
     """What is known about the problems of the wanted services."""
 
-    outages: Outages = field(default_factory=Outages)
+    outages: OutageList
     # None: the replica has not told them.
-    states: States | None = None
+    states: HealthList | None = None
     # Why it has not told the outages.
     unknown: str = ""
 
@@ -85,9 +88,8 @@ def list_services(
     shown = _troubled(urls, listed) if troubled else listed
     found = _problems(urls, is_wanted)
     if output == "json":
-        fields = {"outages": None if found.unknown else found.outages}
-        more = {"states": found.states}
-        print_json(msgspec.to_builtins({"services": shown, **fields, **more}))
+        fields = {"outages": None if found.unknown else as_json(found.outages)}
+        print_json({"services": shown, **fields, "states": as_json(found.states)})
         return
     if found.unknown:
         note(f"registry: {found.unknown}")
@@ -133,7 +135,7 @@ def list_remote(
         note("no link has such a service; `registry sync list` shows the links")
 
 
-def _what_is_told(found: _Problems, states: States, *, is_filtered: bool) -> str:
+def _what_is_told(found: _Problems, states: HealthList, *, is_filtered: bool) -> str:
     """Say what a token for only some services has learnt."""
     services = f"the {'matching ' * is_filtered}services that your token may discover"
     if states.left_out:
@@ -162,7 +164,7 @@ def _problems(urls: list[str], is_wanted: Callable[[str], bool]) -> _Problems:
     try:
         found = _Problems(outages_of(urls).only(is_wanted))
     except CommandFailed as error:
-        return _Problems(unknown=unknown_text(error))
+        return _Problems(NO_OUTAGES, unknown=unknown_text(error))
     with suppress(CommandFailed):
         found.states = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S).only(is_wanted)
     return found
@@ -172,20 +174,20 @@ def _problems(urls: list[str], is_wanted: Callable[[str], bool]) -> _Problems:
 
 
 def _show_states(
-    listed: Sequence[_Object] | None, states: States, outages: Outages, limit: int,
-    *, every: bool = False, wide: bool,
+    listed: Sequence[_Object] | None, states: HealthList, outages: OutageList,
+    limit: int, *, every: bool = False, wide: bool,
 ) -> None:  # fmt: skip
     """Describe the first problems, and give each other service a row.
 
     ``listed`` is None if the token may not list all services.
     """
     if states.together:
-        say(states.together.line, colour="red")
+        say(together_line(states.together), colour="red")
     first = descriptions(
         [one for one in states.services if one.problems], MAX_DESCRIBED
     )
     for one in first:
-        say_problem(one.lines(), one.state.colour, err=False)
+        say_problem(one.lines(), colour_of(one.state), err=False)
     _say_unknown_names(outages, limit)
     described = {one.state.service_name for one in first}
     counted = {_name(one): one for one in listed or ()}
@@ -195,13 +197,13 @@ def _show_states(
         for one in states.services
     ]
     # The answer does not tell healthy services from those that it has left out.
-    rest = None if states.left_out else HEALTHY
+    rest = None if states.left_out else HealthState.HEALTHY
     rows += (_row(name, rest, one, None) for name, one in counted.items())
     table = [row for row in rows if row["service"] not in described]
-    healthy = sum(row["state"] == HEALTHY for row in rows)
+    healthy = sum(row["state"] == HealthState.HEALTHY for row in rows)
     is_short = bool(first) and healthy > MAX_HEALTHY_ROWS and not every
     if is_short:
-        table = [row for row in table if row["state"] != HEALTHY]
+        table = [row for row in table if row["state"] != HealthState.HEALTHY]
     if table and (first or outages.unknown_count):
         say("")
     print_rows(table, optional=(), wide=wide)
@@ -212,7 +214,7 @@ def _show_states(
 
 
 def _row(
-    name: str, health: str | None, counts: _Object, state: State | None
+    name: str, health: str | None, counts: _Object, state: ServiceHealth | None
 ) -> _Object:
     there = counts.get("failed_over_to")
     return {
@@ -220,12 +222,12 @@ def _row(
         "state": health,
         "instances": counts.get("instances"),
         "healthy": counts.get("healthy"),
-        "details": state.details if state else there and f"failed over to {there}",
+        "details": details_of(state) if state else there and f"failed over to {there}",
     }
 
 
-def _sum_up(states: States, healthy: int, *, is_short: bool) -> None:
-    counts = states.counts | {HEALTHY: healthy}
+def _sum_up(states: HealthList, healthy: int, *, is_short: bool) -> None:
+    counts = asdict(states.counts) | {HealthState.HEALTHY: healthy}
     text = ", ".join(f"{count} {word}" for word, count in counts.items() if count)
     worst = next((word for word in COLOURS if counts.get(word)), "")
     if is_short:
@@ -251,19 +253,19 @@ def _show_counts(listed: Sequence[_Object], found: _Problems, limit: int) -> Non
 def _say_outages(found: _Problems, limit: int) -> None:
     outages = found.outages
     if outages.together:
-        say_problem([outages.together.line])
+        say_problem([together_line(outages.together)])
     for one in outages.down[:limit]:
-        say_problem(one.lines())
+        say_problem(down_lines(one))
     _say_more(outages.down_count - len(outages.down[:limit]), "down", limit, "red")
-    if found.states and (degraded := found.states.headline(DEGRADED)):
+    if found.states and (degraded := count_line(found.states, HealthState.DEGRADED)):
         say_problem([degraded], "yellow")
     _say_unknown_names(outages, limit)
 
 
-def _say_unknown_names(outages: Outages, limit: int) -> None:
+def _say_unknown_names(outages: OutageList, limit: int) -> None:
     shown = outages.unknown_names[:limit]
     for one in shown:
-        say_problem(one.lines(), "yellow")
+        say_problem(unknown_lines(one), "yellow")
     _say_more(outages.unknown_count - len(shown), "unknown", limit, "yellow")
 
 

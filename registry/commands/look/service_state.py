@@ -13,14 +13,10 @@ from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask
 from registry.commands.change.targets import Target, look_up_id
 from registry.commands.failures import CommandFailed
-from registry.commands.look.outages import (
-    READ_TIMEOUT_S,
-    ServiceCallers,
-    caller_names,
-    callers_of,
-)
+from registry.commands.look.outages import READ_TIMEOUT_S, caller_names, callers_of
 from registry.commands.printing.output import plain, say
 from registry.model import CUT_OFF, BreakerState
+from registry.wire.outages import ServiceCallers
 from registry.wording.enumerations import in_words
 
 MAX_NAMED = 5

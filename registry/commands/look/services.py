@@ -9,7 +9,6 @@ from fnmatch import fnmatchcase
 from functools import partial
 
 import click
-import msgspec
 
 from registry.catalog.causes.cause_wording import cause_text
 from registry.client.asking.addresses import path_of
@@ -17,19 +16,15 @@ from registry.commands.arguments.known_names import service_names
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.look.outages import (
-    ServiceCallers,
+    as_json,
     caller_names,
     callers_of,
+    no_callers,
+    outage_lines,
     say_problem,
 )
 from registry.commands.look.service_list import list_remote, list_services
-from registry.commands.look.states import (
-    DEGRADED,
-    DOWN,
-    say_state,
-    state_of,
-    status_word,
-)
+from registry.commands.look.states import say_state, state_of, status_word
 from registry.commands.printing.output import (
     address_of,
     is_terminal,
@@ -43,6 +38,8 @@ from registry.commands.printing.output import (
 )
 from registry.model import CUT_OFF, Status
 from registry.names.labels import LABEL_NAMES, PLAIN_NAMES
+from registry.wire.outages import ServiceCallers
+from registry.wire.states import HealthState
 from registry.wording.phrases import ago, state_text
 
 INSTANCE_COLUMNS = (
@@ -127,21 +124,21 @@ def services(
     ]
     state = state_of(urls, name)
     health = state.health if state else None
-    is_up = health != DOWN and any(map(_gets_calls, found))
-    known = ServiceCallers() if is_up else callers_of(urls, name)
+    is_up = health != HealthState.DOWN and any(map(_gets_calls, found))
+    known = no_callers() if is_up else callers_of(urls, name)
     if output == "json":
         fields = answer.fields() | {"instances": instances}
         if health:
             fields["health"] = health
         if known.outage:
-            fields |= {"state": known.state, "outage": known.outage}
-        print_json(msgspec.to_builtins(fields))
+            fields |= {"state": known.state, "outage": as_json(known.outage)}
+        print_json(fields)
         return
     is_told = is_terminal() and health not in (None, "unknown")
-    if state and (is_told or health == DEGRADED or state.failed_over_to):
+    if state and (is_told or health == HealthState.DEGRADED or state.failed_over_to):
         say_state(state)
     else:
-        say_problem(known.outage_lines())
+        say_problem(outage_lines(known))
     if instances and is_terminal():
         rows = [_instance_row(one, wide=wide) for one in instances]
         print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)

@@ -22,8 +22,8 @@ from registry.commands.asking.replicas import (
     target_options,
     waiting_for_cluster,
 )
-from registry.commands.look.outages import callers_of
-from registry.commands.look.states import State, state_of
+from registry.commands.look.outages import callers_of, outage_lines
+from registry.commands.look.states import colour_of, state_lines, state_of
 from registry.commands.printing.live_view import Frame, show
 from registry.commands.printing.output import (
     json_text,
@@ -36,6 +36,7 @@ from registry.commands.printing.output import (
 from registry.commands.printing.tables import compact_lines
 from registry.commands.printing.waiting import end_notices
 from registry.names.labels import PLAIN_NAMES
+from registry.wire.states import ServiceHealth
 
 if TYPE_CHECKING:
     from registry.client import BlockingView, Change, Instance
@@ -157,7 +158,7 @@ class ServiceView:
 
 def _frames(view: "BlockingView", urls: list[str], name: str) -> Iterator[Frame]:
     """Return the list again and again: its age grows even if it does not change."""
-    state: State | None = None
+    state: ServiceHealth | None = None
     lines: list[str] = []
     # Older replicas know only outages.
     has_states, ask_at_s = state_of(urls, name) is not None, 0.0
@@ -167,12 +168,12 @@ def _frames(view: "BlockingView", urls: list[str], name: str) -> Iterator[Frame]
             state = state_of(urls, name, OUTAGE_REFRESH_S) if has_states else None
             lines = []
             if state and (state.problems or state.failed_over_to or not instances):
-                lines = state.lines()
+                lines = state_lines(state)
             elif not instances:
-                lines = callers_of(urls, name, OUTAGE_REFRESH_S).outage_lines()
+                lines = outage_lines(callers_of(urls, name, OUTAGE_REFRESH_S))
             ask_at_s = time.monotonic() + OUTAGE_REFRESH_S
         yield ServiceView(
-            instances, view.age_s, lines, state.colour if state else "red"
+            instances, view.age_s, lines, colour_of(state) if state else "red"
         )
         time.sleep(REFRESH_S)
 

@@ -7,9 +7,9 @@ from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask
-from registry.commands.change.canary.traffic import ServiceTraffic
 from registry.commands.failures import CommandFailed, Unavailable
-from registry.commands.look.outages import ask_upgraded, parsed
+from registry.commands.look.outages import ask_upgraded
+from registry.wire.traffic import ServiceTraffic
 
 # The field by which an answer is recognized.
 FIELD = "policy_etag"
@@ -64,7 +64,7 @@ class Service:
         )
 
     def _keep(self, answer: JsonAnswer) -> ServiceTraffic:
-        self._last, self.document = parsed(answer, ServiceTraffic), answer.body
+        self._last, self.document = answer.read(ServiceTraffic), answer.body
         first = self._urls.index(answer.url)
         self._urls = self._urls[first:] + self._urls[:first]
         return self._last
@@ -77,7 +77,7 @@ def _read(urls: list[str], path: str) -> JsonAnswer:
 
 
 def _calls(answer: JsonAnswer) -> int:
-    return parsed(answer, ServiceTraffic).calls
+    return answer.read(ServiceTraffic).calls
 
 
 def is_outdated(error: CommandFailed) -> bool:

@@ -6,6 +6,7 @@ from itertools import pairwise
 
 import click
 
+from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.arguments.known_names import service_names, version_names
 from registry.commands.arguments.options import Seconds
 from registry.commands.asking.replicas import parse_urls, target_options
@@ -13,22 +14,19 @@ from registry.commands.change.canary import words
 from registry.commands.change.canary.asking import Service, is_outdated
 from registry.commands.change.canary.rollout import Schedule, default_timeout_s
 from registry.commands.change.canary.steps import Steps
-from registry.commands.change.canary.traffic import (
-    PROMOTED,
-    ROLLED_BACK,
-    RUNNING,
-    Canary,
-    ServiceTraffic,
-)
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.services import similar_names
 from registry.commands.printing.output import note, print_json, print_result
 from registry.names.remote_names import datacenter_of
 from registry.parsing import scalars
+from registry.wire.traffic import (
+    MAX_INSTANCES,
+    MAX_PCT,
+    MIN_PCT,
+    Canary,
+    ServiceTraffic,
+)
 
-# The bounds of the API. Its parser takes too long to import; a test compares them.
-MIN_PCT, MAX_PCT = 0.1, 99.9
-MAX_INSTANCES = 5_000
 EVERY_S = 300.0
 DAY_S = 86_400.0
 # How often a change is sent, if the policy keeps changing under it.
@@ -91,12 +89,15 @@ def canary(
         click.get_current_context().exit(code)
     elif promote or abort:
         write = service.promote if promote else service.roll_back
-        goal = Canary(version or "", PROMOTED if promote else ROLLED_BACK, 0.0)
+        phase = ReleasePhase.PROMOTED if promote else ReleasePhase.ROLLED_BACK
+        goal = Canary(version or "", phase, 0.0, None, None)
         _change(service, partial(write, version), goal, output)
     elif version is None:
         _show(service, urls, output, instances=instances)
     elif pct is not None:
-        goal = Canary(version, RUNNING, _pct(name, version, pct))
+        goal = Canary(
+            version, ReleasePhase.RUNNING, _pct(name, version, pct), None, None
+        )
         _change(service, partial(service.share, version, goal.pct), goal, output)
     else:
         raise _incomplete(name, version)
@@ -174,10 +175,11 @@ def _change(
     service: Service, write: Callable[[], ServiceTraffic], goal: Canary, output: str
 ) -> None:
     traffic = _written(service, write, goal)
-    if goal.phase == ROLLED_BACK and (failure := words.failed_rollback(traffic)):
+    is_rollback = goal.phase == ReleasePhase.ROLLED_BACK
+    if is_rollback and (failure := words.failed_rollback(traffic)):
         raise CommandFailed(failure, code="not_rolled_back", traffic=service.document)
     print_result(output, service.document, words.release_line(traffic))
-    if goal.phase == ROLLED_BACK:
+    if is_rollback:
         note(f"registry: {words.shares_line(traffic)}")
     note(*(f"registry: {text}" for text in words.warnings(traffic)))
 
@@ -217,12 +219,13 @@ def _with_way_out(
 ) -> CommandFailed:
     """A version that has been retired gets calls again only by its name."""
     canary = traffic.canary
-    if canary is None or canary.phase == RUNNING:
+    if canary is None or canary.phase == ReleasePhase.RUNNING:
         return error
     retired = [one.version for one in traffic.retired if one.version]
-    if goal.phase == PROMOTED and not goal.version:
+    if goal.phase == ReleasePhase.PROMOTED and not goal.version:
         meant = [one for one in retired if one == canary.version]
-    elif goal.phase == ROLLED_BACK:  # Not the version that has just failed.
+    elif goal.phase == ReleasePhase.ROLLED_BACK:
+        # Do not suggest the version that has just failed.
         meant = [one for one in retired if one != canary.version]
     else:
         return error
@@ -235,4 +238,4 @@ def _with_way_out(
 def _is_reached(goal: Canary, now: Canary, before: Canary | None) -> bool:
     version = goal.version or (before.version if before else "")
     is_same = (now.version, now.phase) == (version, goal.phase)
-    return is_same and (now.phase != RUNNING or now.pct == goal.pct)
+    return is_same and (now.phase != ReleasePhase.RUNNING or now.pct == goal.pct)

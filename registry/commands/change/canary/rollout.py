@@ -13,16 +13,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
-from registry.commands.change.canary.traffic import (
-    GOOD,
-    PROMOTED,
-    ROLLED_BACK,
-    RUNNING,
-    WORSE,
-    Canary,
-    ServiceTraffic,
-    Version,
-)
+from registry.catalog.policies.policy_history import ReleasePhase
+from registry.wire.traffic import Canary, ServiceTraffic, VersionTraffic, VersionVerdict
 
 # Replicas write the counts of a release this often, so it is no use to look more often.
 LOOK_S = 2.0
@@ -155,17 +147,17 @@ class Rollout:
             if own.share_pct and not any(one.instances for one in others):
                 return Decision(End.PROMOTED, "no other version has an instance")
             return None
-        if canary.phase == PROMOTED:
+        if canary.phase == ReleasePhase.PROMOTED:
             if self.asked_pct == 100:
                 return Decision(End.PROMOTED)
             is_earlier = canary.step == self._step_before
             reason = "this was done earlier" if is_earlier else "somebody else did this"
             return Decision(End.PROMOTED, reason)
-        if canary.phase == ROLLED_BACK and self._rollback is not None:
+        if canary.phase == ReleasePhase.ROLLED_BACK and self._rollback is not None:
             return Decision(End.ROLLED_BACK, self._rollback.reason)
         if not self.pct and canary.step == self._step_before:
             return None
-        if canary.phase == ROLLED_BACK:
+        if canary.phase == ReleasePhase.ROLLED_BACK:
             return Decision(End.ROLLED_BACK, "somebody else did this")
         if not _is_running(canary) or canary.pct not in (self.pct, self.asked_pct):
             reason = f"somebody has set its share to {canary.pct:g} %"
@@ -179,7 +171,7 @@ class Rollout:
         schedule, own = self._schedule, traffic.of(self._schedule.version)
         if not self.pct:
             return self._advance()
-        if own.verdict == WORSE:
+        if own.verdict == VersionVerdict.WORSE:
             reason = f"it does worse than the others: {own.reason}"
             return self.give_up(reason, now_s)
         if not own.listed and (self._has_come_up or not own.instances):
@@ -212,21 +204,21 @@ class Rollout:
 
 
 def _is_running(canary: Canary) -> bool:
-    return canary.phase == RUNNING and canary.since is not None
+    return canary.phase == ReleasePhase.RUNNING and canary.since is not None
 
 
-def _lack(traffic: ServiceTraffic, own: Version) -> str:
+def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     """Say why a version cannot pass a step; empty if it can."""
     if not own.listed:
         return "none of its instances is listed yet"
     if not any(one.traffic for one in traffic.versions):
         return "no caller has reported a call in the last minute"
-    if own.verdict != GOOD:
+    if own.verdict != VersionVerdict.GOOD:
         return f"{own.verdict.replace('_', ' ')} ({own.reason})"
     return "" if own.traffic else "it has had no call in the last minute"
 
 
-def _advice(traffic: ServiceTraffic, own: Version) -> str:
+def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     if not own.listed:
         return "`registry why` shows the cause"
     if not any(one.traffic for one in traffic.versions):

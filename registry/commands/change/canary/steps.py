@@ -22,9 +22,9 @@ from registry.commands.change.canary.rollout import (
     Rollout,
     Schedule,
 )
-from registry.commands.change.canary.traffic import ServiceTraffic
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.printing.output import print_json, say
+from registry.wire.traffic import ServiceTraffic
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # How soon a wait notices a signal, and how soon a failed write is tried again.

@@ -2,17 +2,11 @@
 
 from collections.abc import Iterator
 
+from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.arguments import login_files
-from registry.commands.change.canary.traffic import (
-    PROMOTED,
-    ROLLED_BACK,
-    RUNNING,
-    WORSE,
-    ServiceTraffic,
-    Version,
-)
 from registry.commands.look.outages import some_of
 from registry.commands.printing.output import note, print_table
+from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 from registry.wording.enumerations import listed
 from registry.wording.phrases import age
 
@@ -64,7 +58,7 @@ def print_instances(traffic: ServiceTraffic) -> None:
         note(f"{traffic.instances_left_out} instances with fewer errors are not shown")
 
 
-def figures(one: Version) -> str:
+def figures(one: VersionTraffic) -> str:
     """Such as "120 calls, 2 failed, p95 14ms"."""
     p95 = "" if one.p95_ms is None else f", p95 {_latency(one.p95_ms)}"
     return f"{one.calls:,} call{'s' * (one.calls != 1)}, {one.errors:,} failed{p95}"
@@ -76,9 +70,9 @@ def release_line(traffic: ServiceTraffic, *, with_age: bool = False) -> str:
     if canary is None:
         return f"{name} has no canary"
     state = {
-        RUNNING: f"gets {canary.pct:g} % of the calls",
-        PROMOTED: "is promoted",
-        ROLLED_BACK: "is rolled back",
+        ReleasePhase.RUNNING: f"gets {canary.pct:g} % of the calls",
+        ReleasePhase.PROMOTED: "is promoted",
+        ReleasePhase.ROLLED_BACK: "is rolled back",
     }.get(canary.phase, f"is {canary.phase}")
     age_s = canary.step_age_seconds
     when = "by a split in its policy" if age_s is None else age(age_s * 1000)
@@ -88,22 +82,22 @@ def release_line(traffic: ServiceTraffic, *, with_age: bool = False) -> str:
 def warnings(traffic: ServiceTraffic) -> Iterator[str]:
     """Say what keeps the release from working as it seems to."""
     canary = traffic.canary
-    has_ended = canary is not None and canary.phase != RUNNING
+    has_ended = canary is not None and canary.phase != ReleasePhase.RUNNING
     if not has_ended and not any(one.traffic for one in traffic.versions):
         yield NO_REPORTS
-    if canary is not None and canary.phase != ROLLED_BACK:
+    if canary is not None and canary.phase != ReleasePhase.ROLLED_BACK:
         own = traffic.of(canary.version)
         if not own.listed:
             yield f"{own.version} has no listed instance, so the others take its calls"
-        if own.verdict == WORSE:
+        if own.verdict == VersionVerdict.WORSE:
             undo = command_line(traffic.service_name, own.version, "--abort")
             yield f"{own.version} does worse than the others; to roll back: {undo}"
-        if canary.phase == PROMOTED and own.listed:
+        if canary.phase == ReleasePhase.PROMOTED and own.listed:
             yield from _later_versions(traffic, own)
     yield from unsteered_calls(traffic)
 
 
-def _later_versions(traffic: ServiceTraffic, promoted: Version) -> Iterator[str]:
+def _later_versions(traffic: ServiceTraffic, promoted: VersionTraffic) -> Iterator[str]:
     later = [v for v in traffic.versions if v.version and v.share_pct and v != promoted]
     for one in later[:MAX_NAMED]:
         limit = command_line(traffic.service_name, one.version, "10")
@@ -159,7 +153,7 @@ def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
         for one in traffic.callers_without_policies
     ]
     which = some_of(names, count) if names else f"{count} that you may not discover"
-    if traffic.canary is None or traffic.canary.phase == RUNNING:
+    if traffic.canary is None or traffic.canary.phase == ReleasePhase.RUNNING:
         effect = "get each version at its share of the instances"
     else:
         retired = [_name(one.version) for one in traffic.retired]
@@ -178,11 +172,11 @@ def _name(version: str) -> str:
     return version or "(no version)"
 
 
-def _pct(one: Version) -> str:
+def _pct(one: VersionTraffic) -> str:
     return f"{round(one.share_pct, 1):g}"
 
 
-def _of(one: Version) -> str:
+def _of(one: VersionTraffic) -> str:
     return f"{one.listed}/{one.instances}"
 
 

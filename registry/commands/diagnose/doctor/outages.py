@@ -4,15 +4,16 @@ The doctor shows these first. They do not change its exit code.
 """
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import TypeVar
 
-import msgspec
 from msgspec.structs import replace
 
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.asking.all_replicas import ClusterState
+from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask
 from registry.commands.diagnose.doctor.services import (
     MAX_DESCRIBED,
@@ -23,38 +24,37 @@ from registry.commands.diagnose.doctor.services import (
 )
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.look.outages import (
+    NO_OUTAGES,
     READ_TIMEOUT_S,
-    Outage,
-    Outages,
-    UnknownName,
+    as_json,
+    down_lines,
     outages_of,
     services_are,
     some_of,
+    together_line,
+    unknown_lines,
     unknown_text,
 )
-from registry.commands.look.states import (
-    DEGRADED,
-    DOWN,
-    MAX_STATES,
-    State,
-    States,
-    ask_states,
-    descriptions,
-)
+from registry.commands.look.states import ask_states, descriptions
+from registry.wire.machines import Failures, FailureSummary
+from registry.wire.outages import DownService, OutageList, UnknownName
+from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHealth
+
+T = TypeVar("T", DownService, UnknownName)
 
 
 @dataclass(frozen=True, slots=True)
 class OutageReport:
     """The outages at one moment."""
 
-    # None: unknown.
-    outages: Outages | None = None
-    # Why a replica has not told them.
+    # None if no replica has answered.
+    outages: OutageList | None = None
+    # Why the outages or the states are unknown.
     unknown: str = ""
-    # The ``summary`` of `GET /failures`.
-    summary: dict[str, object] | None = None
+    # The answer to `GET /failures`, if it has a summary.
+    failures: JsonAnswer | None = None
     # None: unknown, as from an older replica.
-    states: States | None = None
+    states: HealthList | None = None
 
     @property
     def troubled(self) -> set[str]:
@@ -72,12 +72,13 @@ class OutageReport:
     @property
     def count_text(self) -> str:
         """Such as "2 services are down, and 1 is degraded"; empty if none is."""
-        down, degraded = self._count(DOWN), self._count(DEGRADED)
+        down = self._count(HealthState.DOWN)
+        degraded = self._count(HealthState.DEGRADED)
         if down and degraded:
-            return f"{services_are(down, DOWN)} and {degraded} degraded"
+            return f"{services_are(down, HealthState.DOWN)} and {degraded} degraded"
         if degraded:
-            return services_are(degraded, DEGRADED)
-        return services_are(down, DOWN) if down else ""
+            return services_are(degraded, HealthState.DEGRADED)
+        return services_are(down, HealthState.DOWN) if down else ""
 
     def fields(self) -> dict[str, object]:
         """Return the fields for the JSON output."""
@@ -86,47 +87,49 @@ class OutageReport:
             left_out = states.left_out + len(states.services) - len(first)
             states = replace(states, services=first, left_out=left_out)
         return {
-            "outages": msgspec.to_builtins(self.outages),
-            "failure_summary": self.summary,
-            "states": msgspec.to_builtins(states),
+            "outages": as_json(self.outages),
+            "failure_summary": self.failures and self.failures.field("summary"),
+            "states": as_json(states),
         }
 
     def notes(self) -> Iterator[ServiceNote]:
         """Yield what is known, the worst first."""
-        found = self.outages or Outages()
-        place = _place_note(self.summary) if self.summary else None
-        if down := self._note(DOWN):
-            above = [found.together.line] if found.together else []
+        found = self.outages or NO_OUTAGES
+        summary = self.failures.read(Failures).summary if self.failures else None
+        place = _place_note(summary) if summary else None
+        if down := self._note(HealthState.DOWN):
+            above = [together_line(found.together)] if found.together else []
             above += [f"{place.text}; try {place.advice}"] if place else []
             yield replace(down, services=(*above, *down.services))
         elif place:
             yield place
-        if degraded := self._note(DEGRADED):
+        if degraded := self._note(HealthState.DEGRADED):
             yield degraded
         if count := found.unknown_count:
             text = f"callers ask for {count} unknown name{'s' * (count != 1)}"
             advice = "correct the name in the callers, or `registry dismiss NAME`"
-            lines = _described(found.unknown_names, count)
+            lines = _described(found.unknown_names, count, unknown_lines)
             yield ServiceNote("asked_for", text, advice, lines)
 
-    def _count(self, health: str) -> int:
+    def _count(self, health: HealthState) -> int:
         if self.states is not None:
-            return self.states.counts.get(health, 0)
-        return self.outages.down_count if self.outages and health == DOWN else 0
+            return self.states.count(health)
+        is_down = health == HealthState.DOWN
+        return self.outages.down_count if self.outages and is_down else 0
 
-    def _note(self, health: str) -> ServiceNote | None:
+    def _note(self, health: HealthState) -> ServiceNote | None:
         if not (count := self._count(health)):
             return None
         advice = "`registry services --troubled`"
         if self.states is None:
             assert self.outages is not None
-            lines = _described(self.outages.down, count)
+            lines = _described(self.outages.down, count, down_lines)
             advice = _advice(self.outages.names[0], is_gone=True)
         else:
             found = self.states.having(health)
             lines = _of_states(found, count)
             if found:
-                is_gone = health == DOWN and not found[0].listed
+                is_gone = health == HealthState.DOWN and not found[0].listed
                 advice = _advice(found[0].service_name, is_gone=is_gone)
         return ServiceNote(health, services_are(count, health), advice, lines)
 
@@ -137,10 +140,10 @@ def _advice(service: str, *, is_gone: bool) -> str:
     return f"`registry why {name}` says what to do{dismiss * is_gone}"
 
 
-def _place_note(summary: dict[str, object]) -> ServiceNote:
-    host = shlex.quote(str(summary.get("name")))
-    command = f"why {host}" if summary.get("by") == "host" else "services --troubled"
-    return ServiceNote("failures", str(summary.get("text")), f"`registry {command}`")
+def _place_note(summary: FailureSummary) -> ServiceNote:
+    host = shlex.quote(summary.name)
+    command = f"why {host}" if summary.by == "host" else "services --troubled"
+    return ServiceNote("failures", summary.text, f"`registry {command}`")
 
 
 def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:
@@ -151,7 +154,7 @@ def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:
     try:
         outages = outages_of(urls)
     except CommandFailed as error:
-        return OutageReport(unknown=unknown_text(error), summary=_summary(urls))
+        return OutageReport(unknown=unknown_text(error), failures=_failures(urls))
     states, unknown = None, ""
     try:
         states = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S)
@@ -160,18 +163,18 @@ def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:
         unknown = f"it is unknown whether a service is degraded: {reason}"
     except CommandFailed:
         pass  # An older replica knows no states.
-    return OutageReport(outages, unknown, _summary(urls), states)
+    return OutageReport(outages, unknown, _failures(urls), states)
 
 
-def _summary(urls: list[str]) -> dict[str, object] | None:
+def _failures(urls: list[str]) -> JsonAnswer | None:
     with suppress(CommandFailed):
         answer = ask(urls, "GET", "/failures", has="total", timeout_s=READ_TIMEOUT_S)
-        if isinstance(summary := answer.field("summary"), dict):
-            return summary
+        if answer.read(Failures).summary:
+            return answer
     return None
 
 
-def _of_states(found: Sequence[State], count: int) -> tuple[str, ...]:
+def _of_states(found: Sequence[ServiceHealth], count: int) -> tuple[str, ...]:
     first = descriptions(found, MAX_DESCRIBED)
     lines = [line for one in first for line in one.lines()]
     named = {name for one in first for name in (one.state.service_name, *one.alike)}
@@ -180,8 +183,10 @@ def _of_states(found: Sequence[State], count: int) -> tuple[str, ...]:
     return tuple(lines)
 
 
-def _described(found: Sequence[Outage | UnknownName], count: int) -> tuple[str, ...]:
-    lines = [line for one in found[:MAX_DESCRIBED] for line in one.lines()]
+def _described(
+    found: Sequence[T], count: int, lines_of: Callable[[T], list[str]]
+) -> tuple[str, ...]:
+    lines = [line for one in found[:MAX_DESCRIBED] for line in lines_of(one)]
     if others := [one.service_name for one in found[MAX_DESCRIBED:]]:
         lines.append(f"also {some_of(others, count - MAX_DESCRIBED, MAX_NAMED)}")
     return tuple(lines)

@@ -9,7 +9,7 @@ from aiohttp import web
 from registry.budgets.cache import Cache
 from registry.callers.suggestions import Suggestions
 from registry.catalog.commands import Dismiss
-from registry.catalog.outages.outages import ServiceState
+from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.outcomes import Code
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import NotDown, UpgradePending

@@ -49,6 +49,9 @@ from registry.protocols.native.messages.parameters import (
 )
 from registry.protocols.native.messages.route_options import METADATA, TAG
 from registry.routing.breakers.control import BreakerWanted
+from registry.wire.outages import MAX_OUTAGES
+from registry.wire.states import MAX_STATES
+from registry.wire.traffic import MAX_INSTANCES
 
 # The entries in one page: the maximum, and the default for services and breakers.
 MAX_PAGE = 1_000
@@ -455,10 +458,10 @@ REFUSED_NAME = Option(
     "name", STRING, "Only writes for this service, id or host", if_empty=IGNORED
 )
 REFUSED_LIMIT = replace(LIMIT, kind=whole(1, KEPT))
-OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, 1_000))
-STATES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
+OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, MAX_OUTAGES))
+STATES_LIMIT = replace(LIMIT, kind=whole(1, MAX_STATES))
 TRAFFIC_INSTANCES = Option(
-    "instances", whole(0, 5_000), "The largest number of instances"
+    "instances", whole(0, MAX_INSTANCES), "The largest number of instances"
 )
 DEPENDENCIES_LIMIT = replace(LIMIT, kind=whole(1, 5_000))
 CRASHED = Option(

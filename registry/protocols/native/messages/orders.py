@@ -22,6 +22,7 @@ from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
 from registry.registration.drains import DrainRequest
 from registry.routing.breakers.control import Action, Order
+from registry.wire.traffic import MAX_PCT, MIN_PCT
 
 MIN_SECONDS = 1.0
 # Thirty days.
@@ -75,13 +76,12 @@ _EXPECTATION: Table = (
 )
 EXPECTATION_SCHEMA = described("ExpectationOrder", "The number.", _EXPECTATION)
 _KNOWN_OF_EXPECTATION = KnownFields(_EXPECTATION)
-MIN_CANARY_PCT, MAX_CANARY_PCT = 0.1, 99.9
 _VERSION = text(MAX_LABEL_LENGTH, 1)
 _CANARY_SHARE: Table = (
     Field("version", _VERSION, "The version to release", is_required=True),
     Field(
         "pct",
-        number(MIN_CANARY_PCT, MAX_CANARY_PCT),
+        number(MIN_PCT, MAX_PCT),
         "Its share of the calls, in percent",
         is_required=True,
         other_words=("percent", "percentage", "share", "weight"),

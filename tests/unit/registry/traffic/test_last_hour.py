@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from datetime import datetime
 from itertools import pairwise
 
 import pytest
@@ -21,7 +22,7 @@ def marks(hour, kind):
     """Return the marks with their times in seconds since the start."""
 
     def seconds(at):
-        return at and at.timestamp() - START_WALL_MS / 1000
+        return at and datetime.fromisoformat(at).timestamp() - START_WALL_MS / 1000
 
     found = [
         (seconds(m.at), m.text, seconds(m.until)) for m in hour.marks if m.kind == kind
@@ -65,7 +66,8 @@ async def test_a_replica_that_started_later_shows_the_same_for_its_time():
 
     first, second = await world.a.hour(), await late.hour()
 
-    assert (second.known_since - first.known_since).seconds == 95
+    early, late = (datetime.fromisoformat(h.known_since) for h in (first, second))
+    assert (late - early).seconds == 95
     assert marks(second, "version") == [(125, "new version v2")]
     assert marks(first, "version") == [(0, "new version v1"), (125, "new version v2")]
     for one, other in zip(first.versions, second.versions, strict=True):

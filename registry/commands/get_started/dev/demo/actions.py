@@ -31,7 +31,7 @@ from registry.commands.get_started.dev.demo.layout import (
 from registry.commands.get_started.dev.demo.processes import Processes
 from registry.commands.get_started.dev.demo.survey import Survey, survey
 from registry.commands.get_started.dev.view import ended, is_ready, leader_of
-from registry.commands.look.states import HEALTHY
+from registry.wire.states import HealthState
 
 OPEN_WITHIN_S = 90.0
 WAIT_S = 30.0
@@ -226,7 +226,9 @@ class Demo:
     def _when_back(self, event: str) -> Message:
         """Explain why a service can be down although all of its instances run."""
         troubled = [
-            name for name, row in self.shop.rows.items() if row.state != HEALTHY
+            name
+            for name, row in self.shop.rows.items()
+            if row.state != HealthState.HEALTHY
         ]
         if not troubled:
             return Message(event, "Press another key to break it.")

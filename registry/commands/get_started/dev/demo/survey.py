@@ -8,7 +8,6 @@ from registry.client.asking.addresses import path_of
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask
 from registry.commands.change.canary import words
-from registry.commands.change.canary.traffic import ServiceTraffic
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.demo.layout import (
     ELECTING,
@@ -16,8 +15,10 @@ from registry.commands.get_started.dev.demo.layout import (
     WITH_BAD_VERSION,
     WITH_CANARY,
 )
-from registry.commands.look.outages import parsed
-from registry.commands.look.states import HEALTHY, MAX_STATES, ask_states
+from registry.commands.look.states import ask_states
+from registry.wire.instances import Service, Services
+from registry.wire.states import MAX_STATES, HealthState
+from registry.wire.traffic import ServiceTraffic
 
 TIMEOUT_S = 1.0
 UNKNOWN = "unknown"
@@ -60,14 +61,12 @@ def _survey(url: str) -> Survey:
 
     states = ask_states([url], MAX_STATES, TIMEOUT_S)
     troubled = {one.service_name: one for one in states.services}
-    listed = {
-        one.get("service_name"): one.get("healthy")
-        for one in get("services").items("services")
-    }
-    leaders = get("services", ELECTING, tag="leader").items("instances")
-    leading_host = str(leaders[0].get("host")) if leaders else ""
+    services = get("services").read(Services).services
+    listed = {one.service_name: one.healthy for one in services}
+    leaders = get("services", ELECTING, tag="leader").read(Service).instances
+    leading_host = leaders[0].host if leaders else ""
     releases = {
-        name: parsed(get("services", name, "traffic", instances=0), ServiceTraffic)
+        name: get("services", name, "traffic", instances=0).read(ServiceTraffic)
         for name in (WITH_CANARY, WITH_BAD_VERSION)
     }
     notes = {
@@ -82,8 +81,8 @@ def _survey(url: str) -> Survey:
         if state := troubled.get(name):
             problem = state.problems[0].text if state.problems else note
             rows[name] = Row(state.health, state.listed, problem)
-        elif isinstance(count, int):
-            rows[name] = Row(HEALTHY, count, note)
+        elif count is not None:
+            rows[name] = Row(HealthState.HEALTHY, count, note)
     versions = (
         one.version for one in releases[WITH_BAD_VERSION].versions if one.listed
     )

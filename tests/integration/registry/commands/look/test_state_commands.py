@@ -12,7 +12,9 @@ from registry.commands.asking.all_replicas import Place
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.diagnose.why import MAX_DESCRIBED, merged_lines
 from registry.commands.look import service_list
-from registry.commands.look.states import Headlines, Problem, State, descriptions
+from registry.commands.look.states import Headlines, descriptions
+from registry.wire.reading import read
+from registry.wire.states import ServiceHealth
 from tests.integration.registry.commands.invoking import doctor, piped, shown
 from tests.support import command_line
 from tests.support.api.outages import Bed, bed
@@ -175,11 +177,11 @@ async def test_a_group_hides_no_other_owner() -> None:
     assert "owner: team-pay" in text
 
 
-def lost(name: str, minute: int, owner: str = "") -> State:
-    problems = (Problem("lost", "its last instance was lost", cause="expired"),)
-    return State(
-        name, "down", "", f"2026-07-01T10:{minute:02}:00Z", problems, owner=owner
-    )
+def lost(name: str, minute: int, owner: str = "") -> ServiceHealth:
+    problem = {"code": "lost", "text": "its last instance was lost", "cause": "expired"}
+    state = {"service_name": name, "health": "down", "problems": [problem]}
+    since = f"2026-07-01T10:{minute:02}:00Z"
+    return read(state | {"since": since, "owner": owner}, ServiceHealth)
 
 
 def test_equal_causes_at_other_times_are_no_group() -> None:

@@ -2,7 +2,6 @@
 
 import pytest
 
-from registry.commands.change.canary import command
 from registry.commands.change.canary.rollout import (
     MAX_SILENCE_S,
     ROLLBACK_S,
@@ -13,20 +12,18 @@ from registry.commands.change.canary.rollout import (
     default_timeout_s,
     duration,
 )
-from registry.commands.change.canary.traffic import Canary, ServiceTraffic, Version
-from registry.commands.look.outages import Traffic
-from registry.protocols.native.messages import orders
+from registry.wire.traffic import Canary
+from tests.unit.registry.commands.change.canary.answers import CALLED, shop, version
 
 SCHEDULE = Schedule("v2", (5.0, 25.0), every_s=60.0, timeout_s=120.0)
-CALLED = Traffic(10.0, 0.0)
 FEW = {"verdict": "too_few_calls", "reason": "it has 12 of the 100 calls"}
 
 
 def seen(pct=None, age_s=0.0, phase="running", *, since="then", **own):
     usual = {"listed": 1, "instances": 1, "traffic": CALLED, "verdict": "good"}
     canary = None if pct is None else Canary("v2", phase, pct, since, age_s)
-    versions = Version("v1", **usual), Version("v2", **usual | own)
-    return ServiceTraffic("shop", versions, "etag", canary)
+    versions = version("v1", **usual), version("v2", **usual | own)
+    return shop(versions, canary)
 
 
 class Run:
@@ -142,8 +139,8 @@ def test_a_second_run_goes_on_from_what_it_finds(first, what, pct):
 
 @pytest.mark.parametrize(("others", "what"), [(0, End.PROMOTED), (1, Action.SHARE)])
 def test_the_only_version_is_promoted_already(others, what):
-    versions = Version("v1", 0, others), Version("v2", 1, 1, 100.0)
-    assert Run(ServiceTraffic("shop", versions, "etag")).first.what is what
+    versions = version("v1", 0, others), version("v2", 1, 1, share_pct=100.0)
+    assert Run(shop(versions)).first.what is what
 
 
 @pytest.mark.parametrize(
@@ -169,8 +166,6 @@ def test_a_stop_takes_back_a_first_step_that_may_still_arrive():
     assert Rollout(SCHEDULE, seen(), 0).give_up("ctrl-C", 0).what is End.NOT_BEGUN
 
 
-def test_times_and_bounds():
+def test_times():
     assert [default_timeout_s(s) for s in (5, 300)] == [60, 600]
     assert [duration(s) for s in (0.2, 59.6, 90, 7_200)] == ["1s", "1m", "1m30s", "2h"]
-    bounds = orders.MIN_CANARY_PCT, orders.MAX_CANARY_PCT
-    assert bounds == (command.MIN_PCT, command.MAX_PCT)

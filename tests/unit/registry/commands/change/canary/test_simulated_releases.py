@@ -16,13 +16,12 @@ from registry.commands.change.canary.rollout import (
     Schedule,
     default_timeout_s,
 )
-from registry.commands.change.canary.traffic import Canary, ServiceTraffic, Version
-from registry.commands.look.outages import Traffic
 from registry.model import ServiceName
 from registry.traffic.latencies import add_sample
+from registry.wire.traffic import Canary
+from tests.unit.registry.commands.change.canary.answers import CALLED, shop, version
 
 SCHEDULE = Schedule("v2", (5.0, 25.0, 50.0), 60.0, default_timeout_s(60.0))
-CALLED = Traffic(1.0, 0.0)
 
 
 @dataclass
@@ -95,9 +94,9 @@ def released(random, service, schedule=SCHEDULE):
     """Return the decision that ends a release, and the share at that time."""
     began_ms = random.randrange(60_000, 120_000)
     comparison, now_s, step_s = Comparison(began_ms), 0.0, 0.0
-    stable, pct = Version("v1", 1, 1, traffic=CALLED), schedule.steps[0]
+    stable, pct = version("v1", 1, 1, traffic=CALLED), schedule.steps[0]
     canary = Canary("v2", "running", pct, "then", 0.0)
-    rollout = Rollout(schedule, ServiceTraffic("shop", (), "", canary), now_s)
+    rollout = Rollout(schedule, shop((), canary), now_s)
     while True:
         now_s += schedule.look_s
         step_ms = began_ms + int(step_s * 1000)
@@ -114,9 +113,9 @@ def released(random, service, schedule=SCHEDULE):
         verdict, reason, _ = comparison.judge(
             "v2", now_ms, step_ms=step_ms, is_new=lambda: True
         )
-        judged = Version("v2", 1, 1, traffic=CALLED, verdict=verdict, reason=reason)
+        judged = version("v2", 1, 1, traffic=CALLED, verdict=verdict, reason=reason)
         canary = Canary("v2", "running", pct, "then", now_s - step_s)
-        traffic = ServiceTraffic("shop", (stable, judged), "", canary)
+        traffic = shop((stable, judged), canary)
         decision = rollout.decide(traffic, now_s)
         if decision.what is Action.SHARE:
             pct, step_s = decision.pct, now_s
