@@ -1,4 +1,4 @@
-"""Explains why a name does not reach a registration; see ``catalog.name_claims``."""
+"""Explains why a name does not reach a registration; see ``name_claims``."""
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice

@@ -6,34 +6,34 @@ so the command line applies ``findings_about`` to the counts of all replicas.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
 from registry.diagnosis.advice import ADVICE, finding
-from registry.errors import NotOffered
+from registry.wire.explanations import ClientTrouble, TroubleCode
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 # A write to a feature that the registry lacks, or does not offer to this client.
-NOT_OFFERED = NotOffered.code
+NOT_OFFERED: Final = "not_offered"
 # The features that a client gets once it has rights for keys and the upgrade is final.
 OF_KEYS = ("key-value store", "sessions", "transactions")
 # A machine has ended a living registration that another machine had made.
-ENDED_BY_OTHER = "ended_by_other"
+ENDED_BY_OTHER: Final = "ended_by_other"
 # A read of keys with a token that this replica does not know, while keys exist.
-KEYS_UNKNOWN_TOKEN = "keys_unknown_token"
+KEYS_UNKNOWN_TOKEN: Final = "keys_unknown_token"
 # A write of a key that was refused because no entry of the tokens file has `backup`.
-KEYS_NEED_BACKUP = "keys_need_backup"
+KEYS_NEED_BACKUP: Final = "keys_need_backup"
 # These are troubles of clients, and say nothing against the cluster.
 CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP)
 # This cluster is new, and a client knows another one: see `new_cluster`.
-CLUSTER_REPLACED = "cluster_replaced"
+CLUSTER_REPLACED: Final = "cluster_replaced"
 # The subjects of such a trouble.
 HEARTBEAT = "heartbeat"
 WATCHER = "watcher"
 
-# For each code.
+# How many troubles of each code are kept.
 KEPT = 500
 FORGOTTEN_AFTER_S = {
     NOT_OFFERED: 600.0,
@@ -42,28 +42,20 @@ FORGOTTEN_AFTER_S = {
     ENDED_BY_OTHER: 3_600.0,
     CLUSTER_REPLACED: 1_800.0,
 }
-# A person may try the same twice.
+# From this count on, requests are a trouble. A person may try the same twice.
 OFTEN = 3
 MAX_NAMED = 5
 
 
-class ClientTrouble(msgspec.Struct, frozen=True, gc=False):
-    """What one client has done lately, and how often."""
-
-    code: str
-    # The client's address.
-    client: str
-    # The feature that is not offered, the service of the ended registration, or the
-    # kind of request that shows another cluster.
-    subject: str
-    # The ended or unknown id, and the address of the client that registered it.
-    service_id: str = ""
-    owner: str = ""
-    count: int = 0
+def trouble_of(
+    code: TroubleCode, client: str, subject: str, service_id: str = "", owner: str = ""
+) -> ClientTrouble:
+    """Describe one request, for ``ClientTroubles.note`` to count."""
+    return ClientTrouble(code, client, subject, service_id, owner, count=0)
 
 
 class ClientTroubles:
-    """Counts the troubles at one replica. The one that is oldest makes room."""
+    """Counts the troubles at one replica. At the bound, it forgets the oldest."""
 
     def __init__(self) -> None:
         # By code: each trouble with its count and its last time, the newest last.

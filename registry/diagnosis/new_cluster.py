@@ -18,8 +18,8 @@ from registry.diagnosis.client_troubles import (
     CLUSTER_REPLACED,
     HEARTBEAT,
     WATCHER,
-    ClientTrouble,
     ClientTroubles,
+    trouble_of,
 )
 from registry.diagnosis.refusals import cut
 from registry.names.addresses import canonical_host
@@ -54,5 +54,5 @@ class NewCluster:
 
     def _note(self, client: str | None, kind: str, unknown_id: str = "") -> None:
         address = canonical_host(client or "")
-        trouble = ClientTrouble(CLUSTER_REPLACED, address, kind, unknown_id)
+        trouble = trouble_of(CLUSTER_REPLACED, address, kind, unknown_id)
         self._troubles.note(cut(trouble), self._context.clock.now_s())

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 import orjson
+from msgspec import UNSET
 
 from registry.catalog.commands import Key
 from registry.catalog.machine import CatalogMachine
@@ -21,10 +22,11 @@ from registry.catalog.records import ServiceView, key_of
 from registry.discovery.departures import departure
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
-from registry.names.remote_names import is_among
+from registry.names.remote_names import datacenter_of, is_among
 from registry.ports import Consensus
 from registry.replication.readiness import answer_age_ms, not_caught_up
 from registry.selection.steps import has_tags
+from registry.wire.instances import ServiceCounts, Services
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,30 +91,6 @@ class ServiceAnswer:
     name: str
     index: int
     instances: tuple[Instance, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class ServiceCounts:
-    """One service in the list of all."""
-
-    name: str
-    instances: int
-    healthy: int
-    # The service that had this name first, in another case or without a port, if any.
-    barred_by: str = ""
-    # How many of its registrations are barred from any name.
-    barred: int = 0
-    # The datacenter whose instances the counts include, if it is failed over.
-    failed_over_to: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class ServicesAnswer:
-    """One page of the list of all services; ``more``: another page follows."""
-
-    index: int
-    services: tuple[ServiceCounts, ...]
-    more: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -282,12 +260,13 @@ class Discovery:
 
     def services(
         self, *, after: str, limit: int, datacenters: Collection[str] = ()
-    ) -> ServicesAnswer:
+    ) -> Services:
         """List at most ``limit`` services with names after ``after``, sorted."""
         names = self.names(datacenters)
         start = bisect_right(names, after) if after else 0
-        counts = tuple(self._count(name) for name in names[start : start + limit])
-        return ServicesAnswer(self._catalog.index, counts, start + limit < len(names))
+        page = names[start : start + limit]
+        has_more = page and start + limit < len(names)
+        return Services(list(map(self._count, page)), page[-1] if has_more else UNSET)
 
     def cluster_id(self) -> str:
         """Return the id of the cluster; empty before it is founded."""
@@ -304,8 +283,15 @@ class Discovery:
         barred = self._catalog.barred(name)
         failover = self._catalog.failover(name)
         senior = self._catalog.senior_of_target(name) if barred or failover else ""
-        there = "" if failover is None else failover.datacenter
-        return ServiceCounts(name, instances, healthy, senior, barred, there)
+        return ServiceCounts(
+            name,
+            instances,
+            healthy,
+            barred=barred or UNSET,
+            barred_by=senior or UNSET,
+            datacenter=datacenter_of(name) or UNSET,
+            failed_over_to=UNSET if failover is None else failover.datacenter,
+        )
 
     async def _wait_for(self, index: int, deadline_s: float) -> None:
         if not await self._consensus.wait_applied(index, deadline_s=deadline_s):

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, aclosing, nullcontext
 from typing import cast
 
 import msgspec
+import orjson
 from aiohttp import web
 from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http_writer import StreamWriter
@@ -169,6 +170,14 @@ def read_headers(index: int, provenance: Provenance) -> dict[str, str]:
 def json_response(body: bytes, headers: dict[str, str] | None = None) -> web.Response:
     """Return a 200 with a rendered JSON body."""
     return web.Response(body=body, headers=headers, content_type="application/json")
+
+
+def struct_response(
+    answer: msgspec.Struct, headers: dict[str, str] | None = None
+) -> web.Response:
+    """Return a 200 with a wire type as its body."""
+    # msgspec's encoder would spell a large float in metadata unlike the lists do.
+    return json_response(orjson.dumps(msgspec.to_builtins(answer)), headers)
 
 
 def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Response:

@@ -5,16 +5,34 @@ from typing import Literal
 from msgspec import UNSET, Struct, UnsetType, field
 
 from registry.catalog.causes.cause_kinds import CauseKind
-from registry.service_states.answers import ServiceHealth
 from registry.wire.findings import Finding
 from registry.wire.instances import (
     Drain,
+    Explained,
     Registered,
-    Shown,
 )
 from registry.wire.machines import Machine
+from registry.wire.reading import Essential
+from registry.wire.states import ServiceHealth
 from registry.wire.syncs import SyncState
 from registry.wire.times import Time
+
+# The longest question that `GET /why` takes.
+MAX_QUERY_CHARS = 512
+# Its answer names at most so many services at one address or host.
+MAX_NAMES = 50
+# Its answer has findings for at most so many ended registrations.
+MAX_GONE = 10
+
+Matched = Literal["service", "registration", "address", "host", "link", "nothing"]
+# `registry.diagnosis.client_troubles` says what each code means.
+TroubleCode = Literal[
+    "not_offered",
+    "ended_by_other",
+    "keys_unknown_token",
+    "keys_need_backup",
+    "cluster_replaced",
+]
 
 
 class Transition(Struct, kw_only=True):
@@ -35,12 +53,13 @@ class History(Struct):
     """The last changes of a service's instances, newest first."""
 
     service_name: str
-    history: list[Transition]
+    history: Essential[list[Transition]]
 
 
-class Change(Transition, kw_only=True):
+class Change(Transition):
     """One change of a status, and the service that it belongs to."""
 
+    # This field is sent first, as the inherited ones are keyword-only.
     service_name: str
 
 
@@ -70,6 +89,10 @@ class Plan(Struct):
     successes: int
     expected_status: int
     lenient: bool | UnsetType = UNSET
+    # The second probe of a lenient check, under the name of its kind.
+    http: str | UnsetType = UNSET
+    tcp: str | UnsetType = UNSET
+    grpc: str | UnsetType = UNSET
 
 
 class Probe(Struct):
@@ -87,15 +110,11 @@ class Probe(Struct):
     body: str | UnsetType = UNSET
 
 
-class Living(Shown, kw_only=True):
+class Living(Explained, kw_only=True):
     """A present registration. `check` is null if it has only named `checks`."""
 
-    service_name: str
     cause: str
     cause_kind: CauseKind
-    registrations: int
-    client_id: str | UnsetType = UNSET
-    instances_at_address: int | UnsetType = UNSET
     probes: list[Probe] | UnsetType = UNSET
     lease: Lease
     check: Plan | None
@@ -128,9 +147,9 @@ class Found(Registered, kw_only=True):
     `client_ids` has the ids that their clients know, where those differ.
     """
 
+    probes: list[Probe] | UnsetType = UNSET
     service_ids: list[str] | UnsetType = UNSET
     client_ids: dict[str, str] | UnsetType = UNSET
-    probes: list[Probe] | UnsetType = UNSET
 
 
 class Counts(Struct):
@@ -160,14 +179,16 @@ class Refusal(Struct, kw_only=True):
     detail: str
 
 
-class ClientTrouble(Struct):
+class ClientTrouble(Struct, frozen=True, gc=False):
     """What a client of Consul's API has done lately at this replica, and how often."""
 
-    code: Literal[
-        "not_offered", "ended_by_other", "keys_unknown_token", "keys_need_backup"
-    ]
+    code: TroubleCode
+    # The client's address.
     client: str
+    # The feature that is not offered, the service of the ended registration, or the
+    # kind of request that shows another cluster.
     subject: str
+    # The ended or unknown id, and the address of the client that registered it.
     service_id: str
     owner: str
     count: int
@@ -202,12 +223,11 @@ class Why(Struct):
     """The state of a service, registration, address or host, and what to try."""
 
     query: str
-    matched: Literal["service", "registration", "address", "host", "link", "nothing"]
+    matched: Essential[Matched]
     names: list[str]
-    counts: Counts
+    counts: Essential[Counts]
     findings: list[Finding]
-    instances: list[Found]
-    machines: list[Machine]
+    instances: Essential[list[Found]]
     drains: list[Drain]
     gone: list[Transition]
     history: list[Transition]
@@ -215,7 +235,8 @@ class Why(Struct):
     refusals: list[Refusal]
     nearest: list[str]
     replica: Replica
+    machines: list[Machine]
+    client_troubles: list[ClientTrouble] | UnsetType = UNSET
+    links: list[LinkState] | UnsetType = UNSET
     outages: list[Finding] | UnsetType = UNSET
     states: list[ServiceHealth] | UnsetType = UNSET
-    links: list[LinkState] | UnsetType = UNSET
-    client_troubles: list[ClientTrouble] | UnsetType = UNSET

@@ -6,6 +6,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import BreakerState, CheckState, MetadataValue, Status
+from registry.wire.reading import Essential
 from registry.wire.references import reference
 from registry.wire.times import Time
 
@@ -13,7 +14,7 @@ from registry.wire.times import Time
 class Written(Struct):
     """The new state of a registration."""
 
-    service_id: str
+    service_id: Essential[str]
     status: Literal["registered", "ok", "deregistered", "draining", "undrained"]
 
 
@@ -68,6 +69,7 @@ class Shown(Struct, kw_only=True):
     weight: int
     version: str | UnsetType = UNSET
     health_endpoint: str | UnsetType = UNSET
+    check: Annotated[Any, Meta(extra_json_schema=reference("Check"))] = UNSET
     checks: list[NamedCheck] | UnsetType = UNSET
     registered_at: Time
     generation: int
@@ -75,16 +77,15 @@ class Shown(Struct, kw_only=True):
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
     datacenter: str | UnsetType = UNSET
-    since: Time | UnsetType = UNSET
 
 
 class Instance(Shown, kw_only=True):
     """An instance. Cause, since and drain are there if the request has a `status`."""
 
-    check: Annotated[Any, Meta(extra_json_schema=reference("Check"))] = UNSET
     cause: str | UnsetType = UNSET
     cause_kind: CauseKind | UnsetType = UNSET
     breaker_cause: str | UnsetType = UNSET
+    since: Time | UnsetType = UNSET
     drain: Drain | UnsetType = UNSET
 
 
@@ -92,7 +93,7 @@ class Service(Struct):
     """The instances of a service. An unknown name has an empty list."""
 
     service_name: str
-    instances: list[Instance]
+    instances: Essential[list[Instance]]
 
 
 class OtherInstance(Instance, kw_only=True):
@@ -123,17 +124,28 @@ class Routing(Struct):
     instances: list[RoutedInstance]
 
 
-class Registered(Instance, kw_only=True):
+class Explained(Shown, kw_only=True):
+    """The fields of a present registration in the answers for operators."""
+
+    service_name: str
+    cause: str | UnsetType = UNSET
+    cause_kind: CauseKind | UnsetType = UNSET
+    since: Time | UnsetType = UNSET
+    registrations: int
+    client_id: str | UnsetType = UNSET
+    instances_at_address: int | UnsetType = UNSET
+
+
+class Registered(Explained, kw_only=True):
     """A registration, with the status of its instance.
 
     `client_id` is there if its client knows it by another id, and
     `instances_at_address` if its service has several instances at that address.
     """
 
-    service_name: str
-    registrations: int
-    client_id: str | UnsetType = UNSET
-    instances_at_address: int | UnsetType = UNSET
+    # No version sends these two, but clients were generated with them.
+    breaker_cause: str | UnsetType = UNSET
+    drain: Drain | UnsetType = UNSET
 
 
 class Registrations(Struct):
@@ -153,9 +165,9 @@ class ServiceCounts(Struct):
     letter case, or without its port.
     """
 
-    service_name: str
+    service_name: Essential[str]
     instances: int
-    healthy: int
+    healthy: Essential[int]
     barred: int | UnsetType = UNSET
     barred_by: str | UnsetType = UNSET
     datacenter: str | UnsetType = UNSET
@@ -165,7 +177,7 @@ class ServiceCounts(Struct):
 class Services(Struct):
     """Services, sorted by name. ``next`` is the ``after`` of the next page."""
 
-    services: list[ServiceCounts]
+    services: Essential[list[ServiceCounts]]
     next: str | UnsetType = UNSET
 
 

@@ -7,6 +7,7 @@ from msgspec import UNSET, Struct, UnsetType
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import MetadataValue, Status
 from registry.wire.instances import NamedCheck, Registered
+from registry.wire.reading import Essential
 from registry.wire.times import Time
 
 
@@ -50,19 +51,19 @@ class ListedMachine(MachineSummary):
 class Machines(Struct):
     """Machines, sorted by name. ``next`` is the ``after`` of the next page."""
 
-    machines: list[ListedMachine]
+    machines: Essential[list[ListedMachine]]
     next: str | UnsetType = UNSET
 
 
-class MachineCheck(NamedCheck):
+class MachineCheck(NamedCheck, kw_only=True):
     """A check of a machine, the services that it reaches, and how it is probed."""
 
-    services: list[str]
     interval_seconds: float | UnsetType = UNSET
     timeout_seconds: float | UnsetType = UNSET
     failures: int | UnsetType = UNSET
     successes: int | UnsetType = UNSET
     body: str | UnsetType = UNSET
+    services: list[str]
 
 
 class Maintenance(Struct):
@@ -84,13 +85,13 @@ class Machine(MachineSummary):
 class MachineWithInstances(Machine):
     """A machine with up to 1,000 of its instances, those with problems first."""
 
-    instances: list[Registered]
+    instances: Essential[list[Registered]]
 
 
 class MachineWritten(Struct):
     """How many instances a maintenance reaches, or how many records are gone."""
 
-    name: str
+    name: Essential[str]
     instances: int | UnsetType = UNSET
     ended: int | UnsetType = UNSET
     removed: int | UnsetType = UNSET

@@ -17,7 +17,7 @@ from registry.catalog.instances.tombstones import Gone
 from registry.catalog.records import key_of
 from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
-from registry.diagnosis.client_troubles import ENDED_BY_OTHER, ClientTrouble
+from registry.diagnosis.client_troubles import ENDED_BY_OTHER
 from registry.diagnosis.refusals import Refusal, Refusals, Sent, Warned
 from registry.diagnosis.why import why_links
 from registry.diagnosis.why.findings import Explanation, findings_of, gone_text, is_well
@@ -34,7 +34,6 @@ from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.machines.failures import LOST_FOR_MS
 from registry.machines.records import Machine, machine_named
 from registry.model import (
-    MARK,
     Copy,
     Drain,
     Instance,
@@ -45,16 +44,21 @@ from registry.model import (
 )
 from registry.names.addresses import canonical_host, host_port, split_host_port
 from registry.names.hidden_names import Sees, line_for, sees_all
-from registry.names.remote_names import datacenter_of, is_remote, link_name, plain_name
+from registry.names.remote_names import (
+    datacenter_of,
+    is_remote,
+    link_name,
+    linked_datacenter,
+    plain_name,
+)
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import held_back
 from registry.selection.steps import is_routed
 from registry.syncs.coordinator import has_problem, sync_findings
+from registry.wire.explanations import MAX_NAMES, ClientTrouble
 from registry.wire.findings import Finding
 
 MAX_INSTANCES = 50
-# Services at one address or host, to search their histories.
-MAX_NAMES = 50
 MAX_REFUSALS = 20
 MAX_WARNINGS = 10
 MAX_HISTORY = 10
@@ -68,6 +72,8 @@ _HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
 
 
 class Why:
+    """Collects what this replica knows about a query."""
+
     def __init__(
         self,
         context: ReplicaContext,
@@ -181,7 +187,7 @@ class Why:
         links = [datacenter_of(name) for name in known.names if is_remote(name)]
         found: Iterable[Finding] = ()
         if known.matched == "link":
-            links = [query.removeprefix(MARK)]
+            links = [linked_datacenter(query)]
             found = why_links.of_link(catalog, links[0])
         elif known.matched == "service" or (
             known.matched == "nothing" and _is_name(query) and sees(query)
@@ -503,9 +509,11 @@ def _names(claims: Iterable[Registration]) -> tuple[str, ...]:
 
 def _end_of(gone: Gone) -> Transition:
     """Return the end of a registration, which the history may no longer hold."""
-    r, before = gone.registration, gone.status.value
-    place = (r.service_id, r.host, r.port)
-    return Transition(gone.position, gone.at_ms, *place, before, "", gone.cause)
+    r = gone.registration
+    return Transition(
+        gone.position, gone.at_ms, r.service_id, r.host, r.port,
+        before=gone.status.value, after="", cause=gone.cause,
+    )  # fmt: skip
 
 
 def _at(host: str, port: int) -> tuple[str, int]:

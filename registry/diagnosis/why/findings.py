@@ -21,7 +21,7 @@ from registry.catalog.instances.named_checks import (
     is_overdue,
 )
 from registry.diagnosis.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, finding
-from registry.diagnosis.client_troubles import ClientTrouble, findings_about
+from registry.diagnosis.client_troubles import findings_about
 from registry.diagnosis.refusals import Refusal, Warned
 from registry.diagnosis.replica_rules import LAGGING
 from registry.health.plan import CheckSettings, lacks_secret, plan_of, plans_of
@@ -44,6 +44,7 @@ from registry.names.addresses import host_port, is_loopback
 from registry.names.remote_names import datacenter_of, is_remote, plain_name
 from registry.ports import ClusterView, ProbeTarget
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
+from registry.wire.explanations import MAX_GONE, ClientTrouble, Matched
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
 from registry.wording.enumerations import listed
@@ -84,7 +85,6 @@ BREAKERS = {
     BreakerState.MONITOR: "would be cut off (its policy only monitors)",
 }
 
-MAX_GONE = 10
 MAX_UNROUTED = 5
 # How many of the services at one address are named.
 MAX_SHARING = 8
@@ -94,8 +94,7 @@ class Explanation(msgspec.Struct):
     """Everything that one replica knows about one query. ``Why`` fills it in."""
 
     query: str
-    # ``service``, ``registration``, ``address``, ``host``, ``link`` or ``nothing``.
-    matched: str
+    matched: Matched
     # Names of the services that match, up to a bound.
     names: tuple[str, ...]
     view: ClusterView

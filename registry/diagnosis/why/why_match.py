@@ -18,6 +18,7 @@ from registry.names.hidden_names import Sees
 from registry.names.nearest import nearest_names
 from registry.names.remote_names import is_remote, linked_datacenter
 from registry.replication.context import ReplicaContext
+from registry.wire.explanations import Matched
 
 MAX_NEAREST = 5
 # The search for a client's id ends when it has found so many registrations.
@@ -27,8 +28,7 @@ MAX_NAMESAKES = 10_000
 class Match(NamedTuple):
     """What a query names."""
 
-    # See ``Explanation.matched``.
-    kind: str
+    kind: Matched
     found: Sequence[Instance] = ()
     left: Sequence[Gone] = ()
     machines: Sequence[Machine] = ()

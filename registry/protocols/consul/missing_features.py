@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from registry.diagnosis.client_troubles import NOT_OFFERED, ClientTrouble
+from registry.diagnosis.client_troubles import NOT_OFFERED, trouble_of
 from registry.errors import KeysMissing, NotFound, NotOffered, Unauthenticated
 from registry.http.access.rules import OPEN
 from registry.http.answers import Answer, Held
@@ -106,8 +106,6 @@ class MissingFeatures:
     def refusal(self, request: Request, text: str) -> NotOffered:
         """Return the error for a write, and note its client for the doctor."""
         context, feature = self._context, conventions.feature_of(request.path)
-        trouble = ClientTrouble(
-            NOT_OFFERED, origin_of(request, context.config), feature
-        )
+        trouble = trouble_of(NOT_OFFERED, origin_of(request, context.config), feature)
         context.refusals.troubles.note(trouble, context.clock.now_s())
         return NotOffered(text)

@@ -7,7 +7,8 @@ import msgspec
 
 from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
-from registry.diagnosis.client_troubles import ClientTrouble, findings_about
+from registry.diagnosis.client_troubles import findings_about
+from registry.wire.explanations import ClientTrouble
 from registry.wire.findings import Finding
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from registry.diagnosis.client_troubles import (
     KEYS_NEED_BACKUP,
     KEYS_UNKNOWN_TOKEN,
-    ClientTrouble,
+    trouble_of,
 )
 from registry.errors import KeysMissing, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access.gate import demand, demand_tree
@@ -18,6 +18,7 @@ from registry.names.prefix_patterns import matches_tree
 from registry.protocols.consul import conventions
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
+from registry.wire.explanations import TroubleCode
 
 # Why a client gets no keys. The npm client shows only texts below 80 characters.
 NO_TOKEN = "No token was sent, and keys and sessions need one."
@@ -101,9 +102,9 @@ def note_unknown_token(request: Request, context: Context) -> None:
         _note(request, context, KEYS_UNKNOWN_TOKEN)
 
 
-def _note(request: Request, context: Context, code: str) -> None:
+def _note(request: Request, context: Context, code: TroubleCode) -> None:
     client = origin_of(request, context.config)
-    trouble = ClientTrouble(code, client, conventions.feature_of(request.path))
+    trouble = trouble_of(code, client, conventions.feature_of(request.path))
     context.refusals.troubles.note(trouble, context.clock.now_s())
 
 

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.commands import UNUSED_ID
-from registry.diagnosis.client_troubles import ENDED_BY_OTHER, ClientTrouble
+from registry.diagnosis.client_troubles import ENDED_BY_OTHER, trouble_of
 from registry.errors import RegistrationChanged, UnknownServiceId
 from registry.model import COPY_MARK, Registration, RegistrationRequest, Status
 from registry.names.addresses import canonical_host
@@ -13,6 +13,7 @@ from registry.protocols.consul.writing import changes, check_writes, ids, look_u
 from registry.protocols.consul.writing.services import EXCLUSIVE_KEY, Service
 from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.writes import repeated
+from registry.wire.explanations import ClientTrouble
 from registry.wording.enumerations import listed
 
 _OR_AGENTS = ", or a check, or set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true"
@@ -146,7 +147,7 @@ def _ending(writer: Writer, ended: Registration) -> ClientTrouble | None:
     if instance is None or instance.status in (Status.UNHEALTHY, Status.DRAINING):
         return None
     consul_id = annotations.consul_id(ended)
-    return ClientTrouble(ENDED_BY_OTHER, client.machine, ended.name, consul_id, owner)
+    return trouble_of(ENDED_BY_OTHER, client.machine, ended.name, consul_id, owner)
 
 
 def _note(writer: Writer, trouble: ClientTrouble | None) -> None:

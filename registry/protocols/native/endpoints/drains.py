@@ -7,20 +7,20 @@ with all acknowledged writes, such as a registration at another replica.
 from contextlib import suppress
 from functools import partial
 
-import orjson
 from aiohttp import web
 
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
-from registry.http.answers import INDEX_HEADER, Reply, json_response
+from registry.http.answers import INDEX_HEADER, Reply, struct_response
 from registry.http.guard import judged_service
 from registry.http.warnings import warn
-from registry.locks.requests import Lock
 from registry.locks.state.limits import ELECTION_PREFIX
 from registry.names.remote_names import only_its_link
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import orders, parameters, render
 from registry.registration.drains import Drained, DrainRequest
+from registry.wire.instances import HostWritten
+from registry.wire.locks import Lock
 
 # How many services the answer for a host names.
 MAX_NAMED = 100
@@ -74,7 +74,7 @@ class DrainingApi(Endpoints):
             warn(request, f"nothing was drained: no instance is registered at {host}")
             for there in await self._context.drains.datacenters_at(host):
                 warn(request, f"an instance at {host} {only_its_link(there)}")
-        return await self._done(host, "drained", done, deadline_s)
+        return await self._done(HostWritten(host, drained=done.count), done, deadline_s)
 
     @handles("POST /hosts/{host}/undrain")
     async def undrain_host(self, request: web.Request) -> web.Response:
@@ -83,7 +83,8 @@ class DrainingApi(Endpoints):
         done = await self._context.drains.undrain_host(host, deadline_s=deadline_s)
         for text in await self._context.drains.still_held_at(host):
             warn(request, text)
-        return await self._done(host, "undrained", done, deadline_s)
+        answer = HostWritten(host, undrained=done.count)
+        return await self._done(answer, done, deadline_s)
 
     def _lead_of(self, service_id: str) -> Lock | None:
         instance = self._context.catalog.instance(service_id)
@@ -106,17 +107,15 @@ class DrainingApi(Endpoints):
         return deadline_s
 
     async def _done(
-        self, host: str, what: str, done: Drained, deadline_s: float
+        self, answer: HostWritten, done: Drained, deadline_s: float
     ) -> web.Response:
         """Answer with the host's services that have no healthy instance now."""
-        fields: dict[str, object] = {"host": host, what: done.count}
         # The drains took effect, so their answer must not fail. If these fields are
         # missing, the client knows that the replica could not find out.
         with suppress(NotReplicated, NotCaughtUp, IndexNotReached):
             applied = Consistency(min_index=done.index)
             await self._context.discovery.reach(applied, deadline_s=deadline_s)
             names = self._context.discovery.none_healthy(done.services)
-            fields["none_healthy"] = names[:MAX_NAMED]
-            fields["none_healthy_count"] = len(names)
-        headers = {INDEX_HEADER: str(done.index)}
-        return json_response(orjson.dumps(fields), headers)
+            answer.none_healthy = names[:MAX_NAMED]
+            answer.none_healthy_count = len(names)
+        return struct_response(answer, {INDEX_HEADER: str(done.index)})

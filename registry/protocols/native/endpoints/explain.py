@@ -4,16 +4,17 @@ Like other reads, these take ``min_index``, ``consistent`` and ``stale``.
 """
 
 import re
-from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 import msgspec
 import orjson
 from aiohttp import web
+from msgspec import UNSET, UnsetType
 from msgspec.structs import asdict, replace
 
-from registry.catalog.records import POSITION_BITS
-from registry.diagnosis.client_troubles import ClientTrouble
+from registry.catalog.instances.tombstones import Gone
+from registry.catalog.records import POSITION_BITS, Lease
 from registry.diagnosis.refusals import Refusal
 from registry.diagnosis.why.explainer import Why
 from registry.diagnosis.why.findings import Explanation
@@ -22,7 +23,7 @@ from registry.errors import UnknownServiceId
 from registry.fields import ANY_NAME
 from registry.health.plan import Plan
 from registry.http.access.grants import EVERY, Right
-from registry.http.answers import json_response, read_headers
+from registry.http.answers import json_response, read_headers, struct_response
 from registry.http.guard import may, permit, permit_found
 from registry.http.problems import problem_response
 from registry.http.warnings import warn
@@ -32,9 +33,9 @@ from registry.names.remote_names import is_remote
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.messages.explained import (
-    explained_fields,
-    listed_fields,
-    machine_fields,
+    explained,
+    machine_details,
+    probes_of,
     registered_as,
 )
 from registry.protocols.native.messages.render import (
@@ -46,7 +47,11 @@ from registry.protocols.registrations.checks import lenient_fields
 from registry.replication.readiness import degraded
 from registry.service_states.answers import States
 from registry.service_states.dependencies import Dependencies
-from registry.service_states.verdict import HealthState
+from registry.wire import explanations as wire
+from registry.wire.instances import Drain as ShownDrain
+from registry.wire.instances import Registered, Registrations
+from registry.wire.states import HealthState
+from registry.wording.redaction import redact_url
 
 MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.
@@ -67,21 +72,20 @@ class ExplainApi(Endpoints):
         headers |= datacenters.oldest_link(self._context, linked)
         lines = self._context.catalog.latest(limit, names, added)
         shown = [
-            {"service_name": name, **_line(_line_for(request, name, line))}
+            wire.Change(name, **asdict(_line_for(request, name, line)))
             for name, line in lines
         ]
-        return json_response(orjson.dumps({"history": shown}), headers)
+        return struct_response(wire.Changes(shown), headers)
 
     @handles("GET /services/{service_name}/history")
     async def history(self, request: web.Request) -> web.Response:
-        """Newest first."""
+        """The last changes of one service, newest first."""
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
         headers |= datacenters.headers_for(self._context, request, name)
         lines = self._context.catalog.history(name)[::-1][:MAX_HISTORY]
-        shown = [_line(_line_for(request, name, line)) for line in lines]
-        document = {"service_name": name, "history": shown}
-        return json_response(orjson.dumps(document), headers)
+        shown = [_line_for(request, name, line) for line in lines]
+        return struct_response(wire.History(name, shown), headers)
 
     @handles("GET /services/{service_name}/registrations")
     async def registrations(self, request: web.Request) -> web.Response:
@@ -98,14 +102,9 @@ class ExplainApi(Endpoints):
         # An id may have moved to another service during the search.
         own = (each for each in found if each.registration.name == name)
         lane = self._context.pacer.lane("why")
-        document: dict[str, object] = {
-            "service_name": name,
-            "total": total,
-            "registrations": [listed_fields(i, why) async for i in lane.paced(own)],
-        }
-        if len(ids) > limit:
-            document["next"] = ids[limit - 1]
-        return json_response(orjson.dumps(document), headers)
+        listed = [explained(Registered, one, why) async for one in lane.paced(own)]
+        following = ids[limit - 1] if len(ids) > limit else UNSET
+        return struct_response(Registrations(name, total, listed, following), headers)
 
     @handles("GET /instances/{service_id}")
     async def instance(self, request: web.Request) -> web.Response:
@@ -122,41 +121,17 @@ class ExplainApi(Endpoints):
         why = self._context.why
         instance, lease = registered_as(service_id, why), catalog.lease(service_id)
         if instance is not None and lease is not None:
-            r = lease.registration
-            fields = explained_fields(instance, why)
-            fields["lease"] = {
-                "ttl_seconds": r.ttl_seconds,
-                "last_heartbeat": timestamp(lease.heartbeat_ms),
-                "expired": lease.expired,
-                "renewed_index": lease.renewed_at >> POSITION_BITS,
-            }
-            plans = why.plans(replace(r, checks=()))
-            fields["check"] = without_secrets(_plan(plans[0])) if plans else None
             drain = self._context.discovery.drain(instance)
-            fields["drain"] = None if drain is None else _drain(drain)
+            fields = msgspec.to_builtins(_living(instance, lease, drain, why))
+            if instance.registration.check is None:
+                # Released versions send a check that was not registered near the end.
+                fields |= {name: fields.pop(name) for name in ("check", "drain")}
             return json_response(orjson.dumps(fields), headers)
         gone = catalog.gone(service_id)
         if gone is None:
             error = UnknownServiceId("no present or recent registration has this id")
             return problem_response(error, headers)
-        r = gone.registration
-        fields = {
-            "service_id": service_id,
-            "service_name": r.name,
-            "host": r.host,
-            "port": r.port,
-            "status": "gone",
-            **cause_fields(cause_for(gone.cause, _sees(request))),
-            "at": timestamp(gone.at_ms),
-            "last_heartbeat": timestamp(gone.heartbeat_ms),
-            "registered_at": timestamp(r.registered_at_ms),
-            "revivable": catalog.holder(service_id) is not None,
-        }
-        if r.copy is not None:
-            fields["sync"], fields["origin"] = r.copy.sync, r.copy.origin
-        if client_id := why.client_id(service_id):
-            fields["client_id"] = client_id
-        return json_response(orjson.dumps(fields), headers)
+        return struct_response(_gone(gone, why, _sees(request)), headers)
 
     @handles("GET /why")
     async def why(self, request: web.Request) -> web.Response:
@@ -174,25 +149,21 @@ class ExplainApi(Endpoints):
             permit(request, Right.DISCOVER, _service_of(asked))
         sees = _sees(request)
         known = Dependencies(self._context, self._context.traffic, sees)
-        document = _document(explanation, why)
+        answer = _why(explanation, why)
         if explanation.links:
             catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
-            links = link_states(catalog, explanation.links, now_ms)
-            document["links"] = msgspec.to_builtins(links)
+            answer.links = link_states(catalog, explanation.links, now_ms)
         names = (*explanation.lost, *explanation.names) or (asked,)
         lane = self._context.pacer.lane("why")
         found = {n: one async for n in lane.paced(names) if (one := known.finding(n))}
         lost = (one for name, one in explanation.lost.items() if name not in found)
-        if outages := list(map(asdict, (*found.values(), *lost))):
-            document["outages"] = outages
+        answer.outages = [*found.values(), *lost] or UNSET
         states = States(self._context, self._context.traffic, sees)
         seen = lane.paced(filter(sees, dict.fromkeys(names)))
         judged = [states.of(name) async for name in seen]
-        if known_states := [
-            one for one in judged if one.health is not HealthState.UNKNOWN
-        ]:
-            document["states"] = msgspec.to_builtins(known_states)
-        return json_response(orjson.dumps(document), headers)
+        known_states = [one for one in judged if one.health is not HealthState.UNKNOWN]
+        answer.states = known_states or UNSET
+        return struct_response(answer, headers)
 
     @handles("GET /refusals")
     async def refusals(self, request: web.Request) -> web.Response:
@@ -200,10 +171,10 @@ class ExplainApi(Endpoints):
         limit = options.REFUSED_LIMIT.read(request.query) or options.SHOWN_REFUSALS
         name = options.REFUSED_NAME.read(request.query) or ""
         latest = self._context.refusals.latest(name, limit)
-        shown = [{k: v for k, v in _refusal(r).items() if v} for r in latest]
+        shown = [_refusal(one, if_empty=UNSET) for one in latest]
         troubles = self._context.refusals.troubles.recent(self._context.clock.now_s())
         named = [one for one in troubles if name in ("", one.subject, one.client)]
-        return json_response(orjson.dumps({"refusals": shown, **_troubles(named)}))
+        return struct_response(wire.Refusals(shown, named or UNSET))
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         """Wait for the wanted consistency; return the index and the age as headers."""
@@ -212,9 +183,9 @@ class ExplainApi(Endpoints):
         return read_headers(self._context.discovery.index, provenance)
 
 
-def _line_for(request: web.Request, name: str, line: Transition) -> Transition:
+def _line_for(request: web.Request, name: str, line: Transition) -> wire.Transition:
     may_set_policy = may(request, Right.POLICY, name)
-    return line_for(line, _sees(request), may_set_policy=may_set_policy)
+    return _line(line_for(line, _sees(request), may_set_policy=may_set_policy))
 
 
 def _sees(request: web.Request) -> Sees:
@@ -222,87 +193,119 @@ def _sees(request: web.Request) -> Sees:
 
 
 def _service_of(query: str) -> str:
-    """Return the service that a query may name; EVERY: it is about an address."""
+    """Return the service that a query may name, or EVERY if it names an address."""
     is_name = ANY_NAME.fullmatch(query) is not None
     return query if is_name and _IP.match(query) is None else EVERY
 
 
-def _plan(plan: Plan) -> dict[str, object]:
-    return {
-        "kind": plan.kind,
-        "path": plan.path,
-        "interval_seconds": plan.interval_s,
-        "timeout_seconds": plan.timeout_s,
-        "failures": plan.failures,
-        "successes": plan.successes,
-        "expected_status": plan.expected_status,
-        **(lenient_fields(plan.other, plan.host) if plan.is_lenient else {}),
-    }
+def _living(
+    instance: Instance, lease: Lease, drain: Drain | None, why: Why
+) -> wire.Living:
+    plans = why.plans(replace(lease.registration, checks=()))
+    return explained(
+        wire.Living,
+        instance,
+        why,
+        probes=probes_of(instance.registration, why) or UNSET,
+        lease=wire.Lease(
+            ttl_seconds=lease.registration.ttl_seconds,
+            last_heartbeat=timestamp(lease.heartbeat_ms),
+            expired=lease.expired,
+            renewed_index=lease.renewed_at >> POSITION_BITS,
+        ),
+        check=_plan(plans[0]) if plans else None,
+        drain=None if drain is None else _drain(drain),
+    )
 
 
-def _document(of: Explanation, why: Why) -> dict[str, object]:
+def _gone(gone: Gone, why: Why, sees: Sees) -> wire.Gone:
+    r = gone.registration
+    return wire.Gone(
+        service_id=r.service_id,
+        service_name=r.name,
+        host=r.host,
+        port=r.port,
+        status="gone",
+        **cause_fields(cause_for(gone.cause, sees)),
+        at=timestamp(gone.at_ms),
+        last_heartbeat=timestamp(gone.heartbeat_ms),
+        registered_at=timestamp(r.registered_at_ms),
+        revivable=why.catalog.holder(r.service_id) is not None,
+        sync=r.copy.sync if r.copy else UNSET,
+        origin=r.copy.origin if r.copy else UNSET,
+        client_id=why.client_id(r.service_id) or UNSET,
+    )
+
+
+def _plan(plan: Plan) -> wire.Plan:
+    lenient = lenient_fields(plan.other, plan.host) if plan.is_lenient else {}
+    return wire.Plan(
+        kind=plan.kind,
+        path=redact_url(plan.path),
+        interval_seconds=plan.interval_s,
+        timeout_seconds=plan.timeout_s,
+        failures=plan.failures,
+        successes=plan.successes,
+        expected_status=plan.expected_status,
+        **without_secrets(lenient),
+    )
+
+
+def _why(of: Explanation, why: Why) -> wire.Why:
     view = of.view
-    return {
-        "query": of.query,
-        "matched": of.matched,
-        "names": of.names,
-        "counts": {"instances": of.total, "healthy": of.healthy},
-        "findings": [
-            {"code": f.code, "text": f.text, "advice": f.advice} for f in of.findings
-        ],
-        "instances": [_found(i, of, why) for i in of.instances],
-        "drains": [{"service_id": i, **_drain(d)} for i, d in of.drains],
-        "gone": [_line(t) for t in of.gone],
-        "history": [_line(t) for t in of.history],
-        "shared_addresses": [{"address": a, "services": n} for a, n in of.shared],
-        "refusals": [_refusal(r) for r in of.refusals],
-        "nearest": of.nearest,
-        "replica": {
-            "node_id": view.node_id,
-            "role": view.role,
-            "caught_up": view.caught_up,
-            "index": view.applied_index,
-            "degraded": degraded(view),
-        },
-        "machines": [machine_fields(machine, why) for machine in of.machines],
-        **_troubles(of.client_troubles),
-    }
+    return wire.Why(
+        query=of.query,
+        matched=of.matched,
+        names=list(of.names),
+        counts=wire.Counts(instances=of.total, healthy=of.healthy),
+        findings=list(of.findings),
+        instances=[_found(instance, of, why) for instance in of.instances],
+        drains=[_drain(drain, service_id) for service_id, drain in of.drains],
+        gone=list(map(_line, of.gone)),
+        history=list(map(_line, of.history)),
+        shared_addresses=[wire.SharedAddress(a, list(names)) for a, names in of.shared],
+        refusals=[_refusal(one, if_empty="") for one in of.refusals],
+        nearest=list(of.nearest),
+        replica=wire.Replica(
+            view.node_id, view.role, view.caught_up, view.applied_index, degraded(view)
+        ),
+        machines=[machine_details(machine, why) for machine in of.machines],
+        client_troubles=list(of.client_troubles) or UNSET,
+    )
 
 
-def _troubles(troubles: Sequence[ClientTrouble]) -> dict[str, object]:
-    return {"client_troubles": list(map(asdict, troubles))} if troubles else {}
+def _found(instance: Instance, of: Explanation, why: Why) -> wire.Found:
+    found = explained(wire.Found, instance, why)
+    ids = of.sharing.get(instance.registration.service_id, ())
+    found.probes = probes_of(instance.registration, why) or UNSET
+    found.service_ids = [*ids] or UNSET
+    found.client_ids = {i: of.client_ids[i] for i in ids if i in of.client_ids} or UNSET
+    return found
 
 
-def _found(instance: Instance, of: Explanation, why: Why) -> dict[str, object]:
-    fields = explained_fields(instance, why)
-    if ids := of.sharing.get(instance.registration.service_id):
-        fields["service_ids"] = ids
-        if client_ids := {i: of.client_ids[i] for i in ids if i in of.client_ids}:
-            fields["client_ids"] = client_ids
-    return fields
-
-
-def _line(line: Transition) -> dict[str, object]:
-    return {
-        "at": timestamp(line.at_ms),
-        "service_id": line.service_id,
-        "host": line.host,
-        "port": line.port,
-        "from": line.before,
-        "to": line.after,
+def _line(line: Transition) -> wire.Transition:
+    return wire.Transition(
+        at=timestamp(line.at_ms),
+        service_id=line.service_id,
+        host=line.host,
+        port=line.port,
+        before=line.before,
+        after=line.after,
         **cause_fields(line.cause, line.after),
-        "index": line.position >> POSITION_BITS,
-    }
+        index=line.position >> POSITION_BITS,
+    )
 
 
-def _drain(drain: Drain) -> dict[str, object]:
-    return {
-        "reason": drain.reason,
-        "at": timestamp(drain.at_ms),
-        "limit_seconds": drain.limit_seconds,
-    }
+def _drain(drain: Drain, service_id: str | UnsetType = UNSET) -> ShownDrain:
+    return ShownDrain(
+        service_id=service_id,
+        reason=drain.reason,
+        at=timestamp(drain.at_ms),
+        limit_seconds=drain.limit_seconds,
+    )
 
 
-def _refusal(refusal: Refusal) -> dict[str, object]:
-    fields = asdict(refusal)
-    return {"at": timestamp(fields.pop("at_ms")), **fields}
+def _refusal(refusal: Refusal, *, if_empty: str | UnsetType) -> wire.Refusal:
+    fields: dict[str, Any] = {k: v or if_empty for k, v in asdict(refusal).items()}
+    del fields["at_ms"]
+    return wire.Refusal(at=timestamp(refusal.at_ms), **fields)

@@ -7,15 +7,19 @@ replica catches up with all acknowledged writes before it changes a machine.
 from collections.abc import Iterable
 from functools import partial
 
-import msgspec
-import orjson
 from aiohttp import web
+from msgspec import UNSET
+from msgspec.structs import asdict
 
 from registry.catalog.indexes import host_value
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, NotPermitted, UnknownMachine, UpgradePending
 from registry.http.access.grants import Right
-from registry.http.answers import INDEX_HEADER, json_response, read_headers
+from registry.http.answers import (
+    INDEX_HEADER,
+    read_headers,
+    struct_response,
+)
 from registry.http.guard import may
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
@@ -36,6 +40,7 @@ from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import explained, options, orders, parameters
 from registry.protocols.writes import Rights
 from registry.syncs.coordinator import sync_findings
+from registry.wire.machines import ListedMachine, Machines, MachineWritten
 
 _WIDER = "was written with a token for more services, and only such a token"
 
@@ -52,21 +57,17 @@ class MachinesApi(Endpoints):
         provenance = await self._context.reach(consistency)
         headers = read_headers(self._context.catalog.index, provenance)
         machines = MachineList(self._context, _sees(request))
-        found: list[dict[str, object]] = []
-        document: dict[str, object] = {"machines": found}
-        last = ""
+        answer = Machines([])
         async for machine in machines.after(
             page.after, with_hosts=with_hosts, only_troubled=only_troubled
         ):
-            if len(found) == page.limit:
-                document["next"] = last
+            if len(answer.machines) == page.limit:
+                answer.next = host_value(answer.machines[-1].name)
                 break
-            fields = explained.machine_summary(machine)
-            if with_hosts:
-                fields["usage"] = msgspec.to_builtins(machines.usage(machine))
-            found.append(fields)
-            last = host_value(machine.name)
-        return json_response(orjson.dumps(document), headers)
+            summary = explained.machine_summary(machine)
+            usage = machines.usage(machine) if with_hosts else UNSET
+            answer.machines.append(ListedMachine(**asdict(summary), usage=usage))
+        return struct_response(answer, headers)
 
     @handles("GET /machines/{machine}")
     async def machine(self, request: web.Request) -> web.Response:
@@ -75,10 +76,8 @@ class MachinesApi(Endpoints):
         machine, why = self._find(word, _sees(request)), self._context.why
         if not machine.records and not machine.instances:
             raise UnknownMachine(f"no machine has the name or address {word}")
-        fields = explained.machine_fields(machine, why)
-        fields["instances"] = explained.machine_instances(machine, why)
         headers = read_headers(why.catalog.index, provenance)
-        return json_response(orjson.dumps(fields), headers)
+        return struct_response(explained.machine_with_instances(machine, why), headers)
 
     @handles("PUT /machines/{machine}/maintenance")
     async def begin_maintenance(self, request: web.Request) -> web.Response:
@@ -205,5 +204,4 @@ def _sees(request: web.Request) -> Sees:
 
 
 def _written(name: str, index: int, **counts: int) -> web.Response:
-    body = orjson.dumps({"name": name, **counts})
-    return json_response(body, {INDEX_HEADER: str(index)})
+    return struct_response(MachineWritten(name, **counts), {INDEX_HEADER: str(index)})

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import chain
 
-import orjson
+import msgspec
 from aiohttp import web
 
 from registry.discovery.reads import PLAIN, InstanceFilter, as_text
@@ -28,11 +28,11 @@ from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options
+from registry.wire.instances import Targets
 
 # Far more than one Prometheus can scrape.
 MAX_TARGETS = 50_000
-# Targets in one piece of the answer. Each result of orjson occupies at least 4 KiB, so
-# single targets would take ten times the memory.
+# The number of targets in one piece of the answer.
 PIECE = 100
 # Lists that are built at once, because a long one takes tens of megabytes.
 MAX_AT_ONCE = 1
@@ -83,7 +83,7 @@ class PrometheusApi(Endpoints):
         )
         pieces, texts = [b"["], []
         async for number, instance in self._lane.paced(enumerate(matching, 1)):
-            texts.append(orjson.dumps(target(instance)))
+            texts.append(msgspec.json.encode(target(instance)))
             if len(texts) == PIECE and number < len(matching):
                 pieces.append(b",".join((*texts, b"")))
                 texts.clear()
@@ -115,11 +115,11 @@ def _is_stored(instance: Instance) -> bool:
     return not r.datacenter or is_remote(r.name)
 
 
-def target(instance: Instance) -> dict[str, object]:
+def target(instance: Instance) -> Targets:
     """Return one instance as a group of targets, with labels for relabelling."""
     r = instance.registration
     labels = {f"__meta_registry_{name}": value for name, value in _labels(instance)}
-    return {"targets": [host_port(r.host, r.port)], "labels": labels}
+    return Targets([host_port(r.host, r.port)], labels)
 
 
 def _labels(instance: Instance) -> Iterator[tuple[str, str]]:

@@ -25,8 +25,8 @@ from registry.http.answers import (
     age_headers,
     body_of,
     is_unchanged,
-    json_response,
     read_headers,
+    struct_response,
 )
 from registry.http.callers import note, sender_of
 from registry.http.guard import (
@@ -49,7 +49,6 @@ from registry.protocols.native.messages import (
     heartbeat,
     options,
     parameters,
-    render,
 )
 from registry.protocols.native.messages.render import written
 from registry.protocols.native.messages.service_lists import Body, ServiceBodies
@@ -201,7 +200,8 @@ class ServicesApi(Endpoints):
         if url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.doubt_filters(url.query, known, partial(warn, request))
-        # A cached read would keep its way after a change of the failover.
+        # Do not cache for a client that follows policies: the failover policy decides
+        # whether its read counts as a miss.
         is_cached = consistency is PLAIN and not follows and self._lasts(name, blocking)
         if is_unchanged(request.headers.get("If-None-Match"), headers.get("ETag")):
             short = self._bodies.short_list(name, wanted) if is_cached else None
@@ -218,7 +218,7 @@ class ServicesApi(Endpoints):
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
     def _lasts(self, name: str, asked: options.Blocking | None) -> bool:
-        """A blocking query has a source once it can no longer wait."""
+        """Cache a blocking query only if it returns at once."""
         discovery, watch = self._context.discovery, self._context.watch
         may_wait = asked is not None and not watch.has_changed(name, asked.index)
         return not may_wait and discovery.is_known(name)
@@ -226,7 +226,7 @@ class ServicesApi(Endpoints):
     def _source(
         self, name: str, wanted: InstanceFilter, listing: ShortList | Body
     ) -> Source:
-        """A source ends when a failover begins, moves or ends."""
+        """Let the fast path repeat this read until a failover begins, moves or ends."""
         version: Callable[[], int | None]
         if there := source_of(self._context.catalog, name):
             version = partial(self._version_of_copies, name, there)
@@ -265,11 +265,11 @@ class ServicesApi(Endpoints):
         answer = self._context.discovery.services(
             after=page.after, limit=page.limit, datacenters=added
         )
-        headers = read_headers(answer.index, provenance)
+        headers = read_headers(self._context.discovery.index, provenance)
         sources = {*datacenters.asked_for(self._context, request, None, added)}
-        sources.update(one.failed_over_to for one in answer.services)
+        sources.update(one.failed_over_to or "" for one in answer.services)
         headers |= datacenters.oldest_link(self._context, filter(None, sources))
-        return json_response(render.services_body(answer), headers)
+        return struct_response(answer, headers)
 
     async def _held(
         self, request: Request, name: Watched, asked: options.Blocking

@@ -1,11 +1,13 @@
-"""Renders registrations and machines with all that an operator may want to know.
+"""Builds the wire types of registrations and machines, in full detail for operators.
 
 Only these forms have the bodies of failed checks. Lists and events never do.
 """
 
 from collections.abc import Iterator
+from typing import Any, TypeVar
 
-from msgspec.structs import replace
+from msgspec import UNSET
+from msgspec.structs import asdict, replace
 
 from registry.catalog.instances.elections import LEADER
 from registry.catalog.records import key_of
@@ -19,9 +21,14 @@ from registry.protocols.native.messages.render import (
     instance_fields,
     timestamp,
 )
+from registry.wire import machines as wire
+from registry.wire.explanations import Probe
+from registry.wire.instances import Explained, Registered
 
 # How many of its instances the answer about one machine has.
 MAX_ON_MACHINE = 1_000
+
+E = TypeVar("E", bound=Explained)
 
 
 def registered_as(service_id: str, why: Why) -> Instance | None:
@@ -43,90 +50,83 @@ def registered_as(service_id: str, why: Why) -> Instance | None:
     )
 
 
-def listed_fields(instance: Instance, why: Why) -> dict[str, object]:
-    """Return the fields of an instance in a list of registrations."""
+def explained(kind: type[E], instance: Instance, why: Why, **more: Any) -> E:
+    """Describe a registration. ``more`` has the fields that ``kind`` adds."""
     r = instance.registration
-    fields = instance_fields(instance)
-    fields["service_name"] = r.name
-    fields |= cause_fields(instance.cause, instance.status)
-    if instance.since_ms:  # 0 if an older version has written it.
-        fields["since"] = timestamp(instance.since_ms)
-    fields["registrations"] = instance.registrations
-    if client_id := why.client_id(r.service_id):
-        fields["client_id"] = client_id
-    if (count := why.catalog.count_at(key_of(r))) > 1:
-        fields["instances_at_address"] = count
-    return fields
+    at_address = why.catalog.count_at(key_of(r))
+    return kind(
+        **instance_fields(instance) | more,
+        **cause_fields(instance.cause, instance.status),
+        service_name=r.name,
+        # The time is 0 if an older version has written the instance.
+        since=timestamp(instance.since_ms) if instance.since_ms else UNSET,
+        registrations=instance.registrations,
+        client_id=why.client_id(r.service_id) or UNSET,
+        instances_at_address=at_address if at_address > 1 else UNSET,
+    )
 
 
-def explained_fields(instance: Instance, why: Why) -> dict[str, object]:
-    """Return ``listed_fields``, and how each check is probed."""
-    fields = listed_fields(instance, why)
-    probes = _probes(instance.registration, why, with_bodies=True)
-    if probes:
-        fields["probes"] = [{"check_id": i, **probe} for i, probe in probes.items()]
-    return fields
-
-
-def _probes(
-    registration: Registration, why: Why, *, with_bodies: bool
-) -> dict[str, dict[str, object]]:
-    bodies = dict(why.catalog.bodies(registration.service_id) if with_bodies else ())
-    return {
-        plan.check_id: {
-            "kind": plan.kind,
-            "interval_seconds": plan.interval_s,
-            "timeout_seconds": plan.timeout_s,
-            "failures": plan.failures,
-            "successes": plan.successes,
-            **({"body": bodies[plan.check_id]} if plan.check_id in bodies else {}),
-        }
-        for plan in why.plans(registration)
+def probes_of(r: Registration, why: Why, *, with_bodies: bool = True) -> list[Probe]:
+    """Say how each check of a registration is probed."""
+    bodies = dict(why.catalog.bodies(r.service_id) if with_bodies else ())
+    probes = {
+        plan.check_id: Probe(
+            check_id=plan.check_id,
+            kind=plan.kind,
+            interval_seconds=plan.interval_s,
+            timeout_seconds=plan.timeout_s,
+            failures=plan.failures,
+            successes=plan.successes,
+            body=bodies.get(plan.check_id, UNSET),
+        )
+        for plan in why.plans(r)
     }
+    return list(probes.values())
 
 
-def machine_summary(machine: Machine) -> dict[str, object]:
-    """Return the fields of a machine in the list of all."""
+def machine_summary(machine: Machine) -> wire.MachineSummary:
+    """Return what every answer says of a machine."""
     records, is_healthy = machine.records, machine.status is Status.HEALTHY
-    return {
-        "name": machine.name,
-        "addresses": machine.addresses,
-        "status": machine.status.value,
+    return wire.MachineSummary(
+        name=machine.name,
+        addresses=machine.addresses,
+        status=machine.status,
         **cause_fields("" if is_healthy else records[0].shown.cause),
-        "services": sorted({name for record in records for name in record.services}),
-        "instance_count": len(machine.instances),
-        "taken_off": sum(map(machine.holds, machine.instances)),
-    }
+        services=sorted({name for record in records for name in record.services}),
+        instance_count=len(machine.instances),
+        taken_off=sum(map(machine.holds, machine.instances)),
+    )
 
 
-def machine_fields(machine: Machine, why: Why) -> dict[str, object]:
+def machine_details(machine: Machine, why: Why) -> wire.Machine:
     """Return a machine without its instances."""
     described = (record.shown.registration for record in machine.records)
-    return machine_summary(machine) | {
-        "metadata": {k: v for r in described for k, v in r.metadata.items()},
-        "checks": [one for record in machine.records for one in _checks(record, why)],
-        "maintenance": [
-            {
-                "reason": record.maintenance.reason,
-                "since": timestamp(record.maintenance.at_ms),
-                "services": record.services,
-            }
+    return wire.Machine(
+        **asdict(machine_summary(machine)),
+        metadata={k: v for r in described for k, v in r.metadata.items()},
+        checks=[one for record in machine.records for one in _checks(record, why)],
+        maintenance=[
+            wire.Maintenance(held.reason, timestamp(held.at_ms), list(record.services))
             for record in machine.records
-            if record.maintenance is not None
+            if (held := record.maintenance) is not None
         ],
-    }
+    )
 
 
-def machine_instances(machine: Machine, why: Why) -> list[dict[str, object]]:
-    """Return some of a machine's instances, those with problems first."""
+def machine_with_instances(machine: Machine, why: Why) -> wire.MachineWithInstances:
+    """Return a machine with some of its instances, those with problems first."""
     first = sorted(machine.instances, key=is_well)[:MAX_ON_MACHINE]
-    return [listed_fields(instance, why) for instance in first]
+    return wire.MachineWithInstances(
+        **asdict(machine_details(machine, why)),
+        instances=[explained(Registered, instance, why) for instance in first],
+    )
 
 
-def _checks(record: Record, why: Why) -> Iterator[dict[str, object]]:
+def _checks(record: Record, why: Why) -> Iterator[wire.MachineCheck]:
     r = record.shown.registration
     # A body may tell of any service that the record's writer may register.
-    probes = _probes(r, why, with_bodies=record.is_whole)
+    probes = map(asdict, probes_of(r, why, with_bodies=record.is_whole))
+    by_id = {probe.pop("check_id"): probe for probe in probes}
     for check, result in zip(r.checks, record.shown.results, strict=True):
-        fields = check_fields(check, result) | probes.get(check.id, {})
-        yield fields | {"services": record.services}
+        fields = check_fields(check, result) | by_id.get(check.id, {})
+        yield wire.MachineCheck(**fields, services=list(record.services))

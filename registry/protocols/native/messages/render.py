@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
+from typing import Any
 
 import msgspec
 import orjson
@@ -10,7 +11,6 @@ import orjson
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.diagnosis.cluster_findings import cluster_findings
 from registry.diagnosis.vitals import Vitals
-from registry.discovery.reads import ServiceCounts, ServicesAnswer
 from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
 from registry.model import (
     BreakerState,
@@ -21,7 +21,6 @@ from registry.model import (
     Status,
 )
 from registry.names.labels import labels_of
-from registry.names.remote_names import datacenter_of
 from registry.ports import ClusterView, Condition, MemberView
 from registry.protocols.registrations.checks import fields_of
 from registry.telemetry.activity import EVERY_S, Activity, Sample
@@ -47,7 +46,7 @@ def timestamp(at_ms: int) -> str:
     return _timestamp(at_ms // 1000)
 
 
-def instance_fields(instance: Instance) -> dict[str, object]:
+def instance_fields(instance: Instance) -> dict[str, Any]:
     """Return the fields of an instance, without empty ones."""
     registration = instance.registration
     fields: dict[str, object] = {
@@ -90,7 +89,7 @@ def instance_fields(instance: Instance) -> dict[str, object]:
     return fields
 
 
-def without_secrets(check: dict[str, object]) -> dict[str, object]:
+def without_secrets(check: dict[str, object]) -> dict[str, Any]:
     """Return the fields of a check as readers may see them."""
     for name in ("path", "http"):
         if isinstance(url := check.get(name), str):
@@ -98,7 +97,7 @@ def without_secrets(check: dict[str, object]) -> dict[str, object]:
     return check
 
 
-def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
+def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, Any]:
     """Return a check's result. Its URL, headers and body may hold secrets."""
     return {
         "id": check.id,
@@ -110,7 +109,7 @@ def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, object]:
     }
 
 
-def cause_fields(cause: str, status: str = "") -> dict[str, object]:
+def cause_fields(cause: str, status: str = "") -> dict[str, Any]:
     """Return a cause as every answer has it: for people, and for programs.
 
     ``status`` is the one that the cause has led to.
@@ -151,29 +150,6 @@ def rotate(instances: tuple[Instance, ...], at_s: int) -> tuple[Instance, ...]:
 def service_head(name: str) -> bytes:
     """Return the body of ``GET /services/{name}`` up to its first instance."""
     return b'{"service_name":' + orjson.dumps(name) + b',"instances":['
-
-
-def services_body(answer: ServicesAnswer) -> bytes:
-    """Return the body of ``GET /services``; ``next`` is the next page's ``after``."""
-    document: dict[str, object] = {
-        "services": [_counts_fields(s) for s in answer.services]
-    }
-    if answer.more and answer.services:
-        document["next"] = answer.services[-1].name
-    return orjson.dumps(document)
-
-
-def _counts_fields(counts: ServiceCounts) -> dict[str, object]:
-    there = datacenter_of(counts.name)
-    return {
-        "service_name": counts.name,
-        "instances": counts.instances,
-        "healthy": counts.healthy,
-        **({"barred": counts.barred} if counts.barred else {}),
-        **({"barred_by": counts.barred_by} if counts.barred_by else {}),
-        **({"datacenter": there} if there else {}),
-        **({"failed_over_to": counts.failed_over_to} if counts.failed_over_to else {}),
-    }
 
 
 def written(service_id: str, status: str, index: int) -> Reply:

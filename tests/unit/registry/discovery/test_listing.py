@@ -87,11 +87,11 @@ async def test_services_are_listed_by_name_in_pages() -> None:
     second = cases.discovery.services(after="b", limit=2)
     between = cases.discovery.services(after="aa", limit=9)
 
-    assert [s.name for s in first.services] == ["a", "b"]
-    assert first.more
-    assert [s.name for s in second.services] == ["c"]
-    assert not second.more
-    assert [s.name for s in between.services] == ["b", "c"]
+    assert [s.service_name for s in first.services] == ["a", "b"]
+    assert first.next == "b"
+    assert [s.service_name for s in second.services] == ["c"]
+    assert not second.next
+    assert [s.service_name for s in between.services] == ["b", "c"]
 
 
 async def test_the_list_counts_healthy_and_all_instances() -> None:

@@ -12,9 +12,10 @@ from registry.diagnosis.client_troubles import (
     ENDED_BY_OTHER,
     KEPT,
     NOT_OFFERED,
-    ClientTrouble,
     ClientTroubles,
+    trouble_of,
 )
+from registry.wire.explanations import ClientTrouble
 from tests.integration.registry.protocols.consul.writing.machines import (
     A,
     B,
@@ -126,9 +127,9 @@ async def test_the_doctor_names_clients_that_keep_writing_keys_or_sessions(
 
 def test_each_kind_of_trouble_has_its_own_bound_and_time() -> None:
     troubles = ClientTroubles()
-    troubles.note(ClientTrouble(ENDED_BY_OTHER, A, "web", "web", B), 0.0)
+    troubles.note(trouble_of(ENDED_BY_OTHER, A, "web", "web", B), 0.0)
     for number in range(2 * KEPT):
-        troubles.note(ClientTrouble(NOT_OFFERED, str(number), "sessions"), 0.0)
+        troubles.note(trouble_of(NOT_OFFERED, str(number), "sessions"), 0.0)
 
     assert len(troubles.recent(1.0)) == KEPT + 1
     assert [len(troubles.recent(at_s)) for at_s in (600, 3600)] == [1, 0]
