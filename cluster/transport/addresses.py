@@ -10,8 +10,8 @@ from cluster.transport.settings import Address
 
 # The most addresses to try for one name.
 MAX_ADDRESSES = 8
-# Without a name, so many addresses are kept for one peer, and each for so many attempts
-# (about a minute).
+# The most guessed addresses (kinds 2 and 3 of `AddressBook`) to keep for one peer, and
+# the failed attempts after which a guess is dropped (about a minute).
 MAX_GUESSES = 4
 MAX_TRIES = 60
 
@@ -33,7 +33,7 @@ class Resolved:
 
 
 def literal(host: str, port: int) -> Resolved | None:
-    """Return the address if ``host`` is one already, so that nothing is looked up."""
+    """Return the address if ``host`` is an IP address, which needs no look-up."""
     for family, rest in ((socket.AF_INET, ()), (socket.AF_INET6, (0, 0))):
         try:
             socket.inet_pton(family, host)
@@ -76,7 +76,7 @@ class AddressBook:
     def __init__(self, configured: Mapping[str, Address]) -> None:
         self._configured = configured
         self._learned: dict[str, Address] = {}
-        # The number of failures of each address without a name, the likeliest first.
+        # By peer, the failures of each guessed address, the likeliest address first.
         self._guesses: dict[str, dict[Address, int]] = {}
 
     def learn(self, peer: str, text: str) -> None:
@@ -99,7 +99,7 @@ class AddressBook:
     def hint(self, peer: str, text: str) -> bool:
         """Keep where another member reaches a peer; True if that is new and valid.
 
-        A name is not: others may resolve it to something else.
+        A host name is not valid here, as each member may resolve it differently.
         """
         address = parse(text)
         if address is None or literal(*address) is None or address in self.of(peer):

@@ -85,7 +85,7 @@ class IncomingLink(Connection):
         self._timer = self._loop.call_at(at_s, self._listen, at_s)
 
     def _listen(self, due_at_s: float) -> None:
-        """End the link if nothing has arrived since; else check again later."""
+        """End the link if it was silent for too long; otherwise check again later."""
         if self.is_closing:
             return
         if self._stood_still(due_at_s):

@@ -18,8 +18,9 @@ MAX_ISSUERS = 10
 
 
 class Lifetime(NamedTuple):
-    """In Unix seconds. ``ends_with`` names the authority that ends before the
-    certificate itself does; empty if none does.
+    """The period of validity, in Unix seconds.
+
+    ``ends_with`` names the authority that expires before the certificate, if any.
     """
 
     begins_s: float
@@ -38,7 +39,7 @@ def lifetime_of(own: bytes, authorities: bytes = b"") -> Lifetime | None:
         found = _lifetime(certificate)
     except MALFORMED:
         return None
-    # What is known so far is right if an issuer is not well formed.
+    # If an issuer is malformed, the dates found so far still apply.
     with suppress(*MALFORMED):
         for issuer in _issuers(certificate, own + b"\n" + authorities):
             if issuer.not_valid_after_utc.timestamp() < found.ends_s:

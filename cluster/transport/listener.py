@@ -27,7 +27,7 @@ from cluster.transport.verdicts import why_untrusted
 from cluster.transport.wire import encode_alert
 
 BACKLOG = 128
-# So that many new connections do not block the event loop.
+# The limit keeps a burst of new connections from blocking the event loop.
 ACCEPTS_PER_TURN = 64
 ACCEPT_RETRY_S = 0.1
 RESOLVE_S = 5.0
@@ -37,7 +37,7 @@ NO_IPV6 = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 TLS_HANDSHAKE = b"\x16"
 # A fatal alert: handshake_failure (RFC 8446, 6).
 TLS_REFUSED = bytes((21, 3, 3, 0, 2, 2, 40))
-# A hello of TLS or an offer of ours is shorter.
+# An upper bound on the size of a TLS hello, and of our own offer.
 HELLO_BYTES = 65_536
 
 
@@ -180,7 +180,7 @@ class Listener:
 
     def _on_served(self, sock: socket.socket, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        if task.cancelled():  # Perhaps before its first step, so it closed nothing.
+        if task.cancelled():  # A task that is cancelled before its first step has closed nothing.
             sock.close()
 
     def _pause(self, listening: socket.socket) -> None:
@@ -248,7 +248,7 @@ class Listener:
         return first
 
     async def _turn(self) -> None:
-        """Return for one caller per turn of the loop.
+        """Let only one caller go on in each turn of the loop.
 
         A TLS handshake takes milliseconds of processor time. Many in one turn would
         take as long as an election timeout.

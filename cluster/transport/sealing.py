@@ -28,7 +28,7 @@ class Sealer(Protocol):
 class Opener(Protocol):
     """Opens the frames that we receive, in order."""
 
-    # A sealed frame is longer by this.
+    # The bytes that sealing adds to a frame.
     overhead_bytes: int
 
     def open(self, sealed: bytes) -> bytes:

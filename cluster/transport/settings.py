@@ -90,10 +90,10 @@ class LinkLimits:
     hello_bytes: int = 4 * KIB
     # If more waits to be sent to a peer, its link ends.
     buffer_bytes: int = 16 * MIB
-    # So many connections may be in their handshake; further ones are closed at once.
+    # The most connections in their handshake; further ones are closed at once.
     unauthenticated: int = 64
     handshake_s: float = 3.0
-    # Per address; a name may have several.
+    # The connect time-out for each address; a name may have several.
     connect_s: float = 2.0
     resolve_s: float = 2.0
     # A link ends if nothing was received, or the kernel accepted no waiting bytes, for
@@ -103,7 +103,7 @@ class LinkLimits:
     retry_max_s: float = 1.0
     # A link that was up this long resets the back-off.
     lasted_s: float = 1.0
-    # Between two connections by key that are replaced by ones with certificates.
+    # The pause between two replacements of a connection by key with one by TLS.
     replace_every_s: float = 1.0
     # How often the files of keys and certificates are looked at. After a change, and at
     # intervals, `trials` show whether peers accept new connections.

@@ -82,7 +82,7 @@ class Cache(Evictable, Generic[K, V]):
         return True
 
     def has_room_for(self, entry_bytes: int) -> bool:
-        """False if an entry that was added is large, and the memory is used up."""
+        """Evict to make room for a large new entry; False if there is still none."""
         while entry_bytes > LARGE_BYTES and self.memory_bytes > self.max_used_bytes:
             if not self.evict():
                 return False

@@ -12,7 +12,7 @@ A size that is estimated badly only moves this balance.
    services go first. They also go while all figures exceed ``ENDED_SHARE``, or a stream
    of short jobs would crowd the caches out.
 3. Entries that a request uses, and the figures of a running release, never go. But
-   once nothing is free, a cache is told that its used entries must not grow further.
+   once nothing is free, a cache refuses to grow by entries above ``LARGE_BYTES``.
 """
 
 from abc import ABC, abstractmethod
@@ -22,26 +22,27 @@ from math import inf
 from typing import Protocol
 from weakref import WeakSet
 
-# All of these are shares of the limit. The rest beyond the first is for bursts, and for
-# the kernel's buffers.
+# These are shares of the memory limit. The memory beyond the usable share is a reserve
+# for bursts and for the kernel's buffers.
 USABLE_SHARE = 0.9
-# Memory stays low until this much is free again, so that the alert does not flap.
+# Memory counts as low until this share is free again, so the alert does not flap.
 RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
 # A process keeps much of the memory that it frees, and uses it again. So caches and
-# figures each get this much even if less seems to be free, and the second share if
-# nothing is.
+# figures each get LEAST_SHARE even if less seems to be free, and LAST_SHARE if nothing
+# is free.
 LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
-# So many entries are evicted in one step, which takes under a millisecond.
+# The entries to evict in one step, which takes under a millisecond.
 EVICTED_AT_ONCE = 20
-# Evicting figures needs a look at all their names, so it leaves some room.
+# Figures are evicted down to this share of their bound. Each eviction reads all their
+# names, so it should be rare.
 FIGURES_LEFT = 0.9
 
 
 class Evictable(ABC):
     """A cache. It adds itself to ``CACHES``."""
 
-    # The budget sets it; see rule 3.
+    # The size beyond which large new entries are refused. The budget sets it (rule 3).
     max_used_bytes: float = inf
 
     @property
@@ -58,7 +59,7 @@ class Worth(IntEnum):
     """The order in which the figures of services are evicted."""
 
     ENDED = 0
-    # The service has no instance either, but people may look into its outage.
+    # The service has no instance, but people may look into its outage.
     DOWN = 1
     RUNNING = 2
     # Calls of the service have failed in the last minute.
@@ -88,7 +89,7 @@ CACHES: WeakSet[Evictable] = WeakSet()
 
 
 class MemoryBudget:
-    """Its caller measures the process, and paces the steps of each eviction."""
+    """Decides what to evict. The caller measures the process, and paces the steps."""
 
     def __init__(
         self,

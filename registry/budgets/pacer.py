@@ -30,7 +30,7 @@ TURN_S = 0.002
 GRACE_S = 0.0005
 # The items in one step, if each takes only microseconds.
 SLICE = 100
-# For each lane and turn. To wake a thousand waiting jobs would itself fill the turn.
+# The most jobs of one lane to wake in a turn. Waking a thousand would fill the turn.
 MAX_WOKEN = 32
 
 T = TypeVar("T")
@@ -42,7 +42,7 @@ class Pacer:
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
         """``now_s`` must advance while a job works; the loop's own time may not."""
         self.now_s = now_s
-        # When the budget of this turn ends; 0: it has not begun.
+        # When the budget of this turn ends; 0 before the budget has begun.
         self.until_s = 0.0
         # By name. The lane that was served longest ago comes first.
         self.lanes: OrderedDict[str, Lane] = OrderedDict()
@@ -88,7 +88,7 @@ class Lane:
         self.waiting: OrderedDict[asyncio.Event, None] = OrderedDict()
 
     async def pause(self) -> None:
-        """Return in a turn that has time left. There is no grace."""
+        """Wait for a turn that has time left. ``GRACE_S`` does not apply."""
         if self.has_time():
             return
         woken = asyncio.Event()

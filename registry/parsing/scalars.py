@@ -53,7 +53,7 @@ def number(value: object) -> float | None:
     """Return a number, such as 1.5 and "1.5"; an int beyond 64 bits is infinite."""
     # Not with isinstance, which would take a boolean for an integer.
     if type(value) is int or type(value) is float:
-        # Without -0.0, which is written differently.
+        # Adding 0.0 turns -0.0, which is written differently, into 0.0.
         return value + 0.0 if abs(value) < 2**64 else math.inf
     if isinstance(value, str) and _DECIMAL.fullmatch(text := value.strip()):
         return float(text)

@@ -1,4 +1,4 @@
-"""Known names, and what a name that is not among them was meant to be.
+"""Finds the known name that a misspelt name stands for.
 
 Other languages and other software spell the same name differently: ``healthEndpoint``
 in Java, ``HealthEndpoint`` in .NET, ``health-endpoint`` in YAML. Such a name has only
@@ -9,16 +9,16 @@ import difflib
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
-# A longer name is no mistyped one, and comparing takes quadratic time.
+# Longer names get no suggestion: they are no typos, and comparing takes quadratic time.
 MAX_COMPARED_CHARS = 64
-# Clients that send a wrong name send it again and again.
+# The size of the cache of results, as clients repeat a wrong name again and again.
 REMEMBERED = 256
 # As difflib measures it, from 0 to 1. At 0.66 "owner" would suggest "zone".
 MIN_SIMILARITY = 0.7
-# Unknown names of one object or query that get a suggestion. Each search takes some
-# microseconds, and a request can hold thousands of names.
+# The most unknown names of one object or query that get a suggestion. Each search takes
+# some microseconds, and a request can hold thousands of names.
 MAX_SEARCHED = 20
-# "ttl" is the beginning of ttl_seconds; one or two letters say nothing.
+# The shortest prefix that suggests a name, as "ttl" suggests ttl_seconds.
 MIN_BEGINNING = 3
 
 _EMPTY: Mapping[str, str] = {}

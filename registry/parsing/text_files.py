@@ -9,12 +9,12 @@ import json
 import re
 from collections.abc import Iterable
 
-# Tried in this order; the first one that makes letters of all unusual bytes.
+# The first of these encodings that turns all unusual bytes into letters is named.
 _OLD_ENCODINGS = {
     "cp1252": "Windows-1252, also called ANSI",
     "cp850": "the encoding of an old Windows console",
 }
-# Characters that look right and are not, by what people see.
+# Characters that people mistake for valid ones.
 _LOOKALIKES = {
     "\u201c\u201d\u201e\u00ab\u00bb\u2018\u2019\uff02": (
         'a typographic quote; type a plain "'
@@ -25,7 +25,7 @@ _LOOKALIKES = {
     ),
 }
 _POSITION = re.compile(r" \(at line (\d+), column (\d+)\)$")
-# By the first line that is no comment.
+# Formats are recognized by the first line that is no comment.
 _FORMATS = {
     "a file of environment variables": re.compile(r"(export )?[A-Z][A-Z0-9_]*="),
     "HTML or XML": re.compile(r"<"),
@@ -36,7 +36,7 @@ _FORMATS = {
     "YAML": re.compile(r"(---|- .*|[\w.-]+:( .*)?)$"),
 }
 _MISSING = "a name or a value is missing"
-# By what stands where a parser of JSON stops.
+# Mistakes are recognized by the text at which the JSON parser stops.
 _JSON_MISTAKES = {
     re.compile(at): what
     for at, what in (
@@ -191,7 +191,7 @@ def _blank(match: re.Match[str]) -> str:
 
 
 def _lookalike(text: str, position: int) -> str:
-    """Name the character there if it only looks right; else ''."""
+    """Name the character at this place if it is a lookalike; otherwise return ''."""
     there = text[position : position + 1]
     return next((why for odd, why in _LOOKALIKES.items() if there and there in odd), "")
 

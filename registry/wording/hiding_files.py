@@ -17,7 +17,7 @@ def hiding_files(error: ImportError | AttributeError) -> str:
     """
     missing = (getattr(error, "name", None) or "").partition(".")[0]
     if isinstance(error, ModuleNotFoundError) and missing not in sys.modules:
-        return ""  # It is not installed.
+        return ""  # The module is not installed.
     path = [os.path.abspath(folder) for folder in sys.path]
     library = os.path.dirname(os.__file__)
     first = path.index(library) if library in path else 0

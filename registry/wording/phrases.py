@@ -5,7 +5,7 @@ import time
 from datetime import datetime
 
 AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
-# A unit is used from this many of it on: "90 s" says more than "1 min".
+# An age is shown in a unit once it has this many of them: "90 s", not "1 min".
 AGE_UNITS_FROM = 2
 _STATES = {
     "breaker:disabled": "breaker forced closed",

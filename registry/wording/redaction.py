@@ -46,7 +46,7 @@ _PARAMETER_NAME = re.compile(r"[?&;#]([^?&;#=]*)=(?!\Z)")
 _SECRET_PARAMETER = re.compile(
     r"(?:\A|[_.-])(?i:key|auth|authorization|pass|pw|sig|jwt)\Z|[a-z]Key\Z"
 )
-# These keys only name something. Any other kind of key may open something.
+# Parameters with these names hold identifiers. Any other "key" may be a secret.
 _NAMING_KEY = re.compile(
     r"(?i)(?:\A|\.)(?:board|bucket|build|business|cache|category|component|config"
     r"|correlation|country|dashboard|definition|entity|feature|field|filter|flag|foreign"
@@ -57,7 +57,7 @@ _NAMING_KEY = re.compile(
 )
 # Clients may encode the brackets. A folder of a path may really have this name.
 _MARK = re.compile(r"(?<!/)(?:\(|%28)hidden(?:\)|%29)|(?:\(|%28)hidden(?:\)|%29)(?=@)")
-# One of these is in each of them. Most texts have none, and are done after this.
+# A quick test for signs of a secret. Most texts have none, and need no full search.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")
 # Each vendor has its own headers for secrets, so a part of the name is enough.
 _SECRET_HEADER = re.compile(
@@ -157,7 +157,7 @@ def restored_url(sent: str, stored: str) -> str:
 
 
 def _without_any_key(parameter: re.Match[str]) -> str:
-    """Hide what a replica of 0.4.0 hides, too."""
+    """Hide every kind of key, as a replica of 0.4.0 does."""
     name = parameter[0].partition("=")[0]
     is_key = _SECRET_PARAMETER.search(unquote(name[1:]))
     return f"{name}={HIDDEN}" if is_key else parameter[0]
@@ -165,7 +165,7 @@ def _without_any_key(parameter: re.Match[str]) -> str:
 
 def _hide_before_last_at(address: str) -> str:
     login, at, rest = address.rpartition("@")
-    # Without a colon, what has a slash is a path.
+    # A text with a slash and no colon is a path, not a login.
     is_path = "/" in login and ":" not in login
     return f"{HIDDEN}@{rest}" if at and not is_path else address
 

@@ -27,10 +27,10 @@ from registry.wire.reading import read
 from registry.wire.states import Expectations, HealthList
 from registry.wire.traffic import ServiceTraffic
 
-# More than anybody reads.
+# The most suggestions to show.
 MAX_SHOWN = 100
-# Without a service on the line, instances are suggested in a registry of this size
-# only: there is no request for the ids and addresses that begin with something.
+# If the line names no service, instances are suggested only up to this size of the
+# registry, because no request searches ids and addresses by prefix.
 MAX_SERVICES = 100
 MAX_INSTANCES = 1_000
 ANSWER_TIMEOUT_S = 1.0
@@ -134,7 +134,7 @@ def _outages(context: click.Context) -> OutageList:
 
 
 def _if_known(context: click.Context, path: str, wanted: type[T]) -> T | None:
-    """Older replicas lack some paths, which must not cost the other suggestions."""
+    """Ignore a path that an older replica lacks, so that other suggestions remain."""
     try:
         return _ask(context, path, wanted)
     except (*FAILURES, msgspec.MsgspecError):
@@ -221,7 +221,7 @@ def member_names(
 
 
 def _just_before(name: str) -> str:
-    """A route lists what comes after a name, and the name itself is wanted, too."""
+    """Return a value for ``after`` with which a route lists this name, too."""
     return name and f"{name[:-1]}{chr(ord(name[-1]) - 1)}{LAST}"
 
 
@@ -250,7 +250,7 @@ def _names_after(
 
 
 def _some(names: Iterable[str], incomplete: str) -> list[str]:
-    """Leave out names if there are too many, but keep what they have in common."""
+    """Shorten a long list of names, without changing their common prefix."""
     found = sorted({name for name in names if name.startswith(incomplete)})
     return found if len(found) <= MAX_SHOWN else [*found[: MAX_SHOWN - 1], found[-1]]
 

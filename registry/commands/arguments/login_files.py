@@ -13,7 +13,7 @@ from registry.commands.arguments.options import F
 from registry.commands.failures import WrongSetting
 
 TOKEN_OPTION, CA_OPTION = "--token-file", "--ca-file"
-# The names of their parameters. `import` has a ``ca_file`` with another meaning.
+# The names of the options' parameters. In `import`, ``ca_file`` means something else.
 TOKEN, CA = "cluster_token_file", "cluster_ca_file"
 _OPTIONS = {
     TOKEN: (TOKEN_OPTION, credentials.FILE_SETTING, "The file with your token."),

@@ -1,4 +1,4 @@
-"""Finds the line that was probably meant by one that click refuses.
+"""Guesses which command line the user meant, when click refuses the typed one.
 
 People bring words and orders from other tools: ``policy edit shop``, ``get services``,
 ``token revoke``, ``-o json``. The answer is a whole line, to be copied.
@@ -57,7 +57,7 @@ THINGS = {
     "setting": "config",
     "svc": "services",
 }
-# Words that mean the same to people; a group has at most a few of each line.
+# Each row lists synonyms. A group of commands has at most a few words of each row.
 SAME = (
     ("list", "ls", "show", "get", "print", "view", "status", "inspect", "describe"),
     ("remove", "delete", "del", "rm", "revoke", "drop", "leave"),
@@ -117,7 +117,7 @@ def meant_line(root: click.Group, typed: Sequence[str]) -> str | None:
 
 
 def _options_last(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
-    """Move options before the command behind it."""
+    """Move the options that precede the command to the end of the line."""
     if not typed[0].startswith("-"):
         return typed
     known = (number for number, word in enumerate(typed) if word in root.commands)
@@ -130,7 +130,7 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
     first, *rest = words
     command = root.commands.get(first)
     if command is None:
-        # Such as --help, which needs no more.
+        # An option such as --help needs no command.
         return _Line(words, root, ()) if rest == [] and first[:2] == "--" else None
     if isinstance(command, click.Group):
         return _within_group(command, first, rest)
@@ -174,7 +174,7 @@ def _in_our_words(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _thing(root: click.Group, word: str) -> str | None:
-    """Return the command that is about this, in the singular or the plural."""
+    """Return the command for a noun, in the singular or the plural."""
     one = word.lower().removesuffix("s").replace("policie", "policy")
     if one in THINGS:
         return THINGS[one]
@@ -219,7 +219,7 @@ def _same(group: click.Group, word: str) -> str | None:
 
 
 def _with_known_options(line: _Line) -> tuple[str, ...] | None:
-    """Replace options that the command does not have. None: we do not know by what."""
+    """Replace options that the command lacks. None if no replacement is known."""
     known = {"--help", "-h"}
     for parameter in line.command.params:
         if isinstance(parameter, click.Option) and not parameter.hidden:
@@ -246,7 +246,7 @@ def _with_known_options(line: _Line) -> tuple[str, ...] | None:
 
 
 def _missing(command: click.Command, arguments: Sequence[str]) -> list[str] | None:
-    """Name what must still be given. None: there are too many words."""
+    """Return placeholders for missing arguments. None if there are too many words."""
     if "--help" in arguments:
         return []
     context = command.make_context(

@@ -113,7 +113,7 @@ def answer(root: click.Command) -> NoReturn:
     worker.join(DEADLINE_S)
     sys.stdout.write("".join(lines))
     sys.stdout.flush()
-    # Without waiting for the threads that still wait for an answer.
+    # Exit without joining the threads that still wait for an answer.
     os._exit(0)
 
 

@@ -20,10 +20,10 @@ class Frame(Protocol):
     """What is shown at one moment."""
 
     def screen(self, width: int, height: int) -> RenderableType:
-        """Draw it for a terminal of this size."""
+        """Draw the frame for a terminal of this size."""
 
     def lines(self) -> Iterable[str]:
-        """Return it as lines, for a pipe or a file."""
+        """Return the frame as lines, for a pipe or a file."""
 
 
 def show(frames: Iterable[Frame], *, as_lines: bool = False) -> None:

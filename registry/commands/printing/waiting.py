@@ -22,7 +22,7 @@ from registry.commands.printing.output import say
 # When a line may come, counted from the start of a wait. A replica needs a moment to
 # miss its leader, so a second look may find trouble where the first found none.
 TELL_AT_S = (1.0, 4.0)
-# To find the cause takes time, so it begins this much earlier.
+# Finding the cause takes time, so the search begins this long before a line is due.
 HEAD_START_S = 0.5
 _SAID = "registry.commands.printing.waiting.said"
 
@@ -40,7 +40,7 @@ def begin_notices() -> None:
 
 
 def end_notices() -> None:
-    """Tell about no further wait: a line would tear a live view."""
+    """Stop reporting waits, because such a line would garble a live view."""
     if context := click.get_current_context(silent=True):
         context.meta.pop(_SAID, None)
 

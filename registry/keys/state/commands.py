@@ -21,7 +21,7 @@ class Verb(IntEnum):
     """What an operation does. The numbers are a stored format."""
 
     SET = 1
-    # The same, if the key was modified at ``position``; with 0, if it is absent.
+    # Sets the key if it was last modified at ``position``; with 0, if it is absent.
     SET_IF = 2
     LOCK = 3
     UNLOCK = 4
@@ -71,7 +71,7 @@ class Transact(KeyCommand, frozen=True, gc=False, tag="keys.transact", kw_only=T
     operations: tuple[Operation, ...]
     # See ``Session.may_be_used_by``.
     client: str = ""
-    # Lets the proposer find the report of this transaction; empty: it needs none.
+    # The proposer finds the transaction's report by this id; empty if it needs none.
     ticket: bytes = b""
     # See ``KeysMachine.room_pct``.
     room_pct: int = 100
@@ -83,7 +83,7 @@ class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=Tr
     session_id: str
     terms: Terms
     at_ms: int
-    # Ignored before schema 13, and for locks: the session is a ``NodeSession``.
+    # True opens a ``NodeSession``. It is ignored before schema 13, and for locks.
     ends_with_node: bool = False
 
 
@@ -113,11 +113,12 @@ class ExpireSessions(
 ):
     """The leader ends sessions, and lock-delays whose time is over."""
 
-    # Each id with the last renewal that the leader saw. A newer one voids the item.
+    # Sessions whose TTL has passed: each id with the last renewal that the leader saw.
+    # A session that was renewed since does not end.
     silent: tuple[tuple[str, int], ...] = ()
     # Sessions whose check or registration has failed.
     failed: tuple[str, ...] = ()
-    # The ids of sessions that ended earlier.
+    # The ids of ended sessions whose lock-delay is over.
     delays: tuple[str, ...] = ()
 
 

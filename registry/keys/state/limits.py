@@ -17,17 +17,17 @@ NO_DELAY_UP_TO_S = 0.01
 
 @dataclass(frozen=True, slots=True)
 class KeyLimits:
-    """Tests use smaller ones."""
+    """The bounds of one store. Tests use smaller bounds."""
 
     keys: int = 500_000
     # Keys, values, the stamps of folders and the keys of lock-delays together.
     size_bytes: int = 512 * MIB
-    # A key in a lock-delay counts as so much more than its length, even if deleted.
+    # The overhead that each key in a lock-delay counts, even if the key is deleted.
     delayed_key_bytes: int = 100
     # Ended sessions count until their lock-delay is over.
     sessions: int = 100_000
     keys_per_session: int = 1_000
-    # The keys that the operations on trees of one command read or delete.
+    # The most keys that one command may read or delete by operations on trees.
     touched_keys: int = 10_000
     # Locks still change hands in a full store. A transaction may use this reserve if it
     # adds only keys that it locks, and at most ``small_growth_bytes``.

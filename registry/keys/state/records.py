@@ -20,9 +20,9 @@ class Pair(Record, frozen=True, gc=False):
     value: bytes
     # A number of 64 bits that only clients interpret.
     flags: int
-    # How often it was locked since its last plain write.
+    # How often the key was locked since its last plain write.
     lock_count: int
-    # The session that holds it; empty: none.
+    # The session that holds the key; empty if the key is not locked.
     session_id: str
     # Positions in the log.
     created_at: int
@@ -34,7 +34,7 @@ class Pair(Record, frozen=True, gc=False):
 
     @property
     def size_bytes(self) -> int:
-        """What it counts towards the limit of the store."""
+        """The bytes that this pair counts towards the limit of the store."""
         return len(self.key.encode()) + len(self.value)
 
 
@@ -43,7 +43,7 @@ class Tie(Record, frozen=True, gc=False):
 
     # The id of a registration, or of a machine's record.
     service_id: ServiceId
-    # A named check; empty: the registration must be healthy.
+    # The id of a named check. If it is empty, the registration must be healthy.
     check_id: str = ""
     # For the lock of an election: this service must list the registration's instance.
     listed_in: str = ""
@@ -54,14 +54,14 @@ class Terms(Record, frozen=True, gc=False):
 
     # The session ends this long after its last renewal; 0 if it has no TTL.
     lasts_s: float = 0.0
-    # After its end, its keys cannot be locked for this long.
+    # After the session's end, its keys cannot be locked for this long.
     lock_delay_s: float = 0.0
     # At its end, its keys are deleted instead of released.
     deletes_keys: bool = False
     ties: tuple[Tie, ...] = ()
     # The name of the client's token. Empty: every client may use the session.
     owner: str = ""
-    # No command reads the other fields.
+    # No command of the log reads the following fields.
     name: str = ""
     node: str = ""
     ttl_text: str = ""
@@ -94,11 +94,11 @@ class Session(Record, frozen=True, gc=False):
 
     @property
     def can_end(self) -> bool:
-        """False if it outlives its client, as it has neither a TTL nor a check."""
+        """False if the session has neither a TTL nor a check, so it never expires."""
         return bool(self.terms.lasts_s or self.terms.ties)
 
     def may_be_used_by(self, client: str) -> bool:
-        """``client`` is the name of a token; empty: a client with all rights."""
+        """``client`` is the name of a token, or empty for a client with all rights."""
         return not client or self.terms.owner in ("", client)
 
 

@@ -40,7 +40,7 @@ def open_session(
 
 
 def renew(store: Store, position: int, command: RenewSession) -> Code:
-    """Note a proof of life. An ended session never comes back."""
+    """Restart the TTL of a session. An ended session never comes back."""
     if (session := store.sessions.get(command.session_id)) is None:
         return Code.UNKNOWN_SESSION
     if not session.may_be_used_by(command.client):
@@ -70,7 +70,7 @@ def may_destroy(
 
 
 def expire(store: Store, position: int, command: ExpireSessions) -> Code:
-    """End what the leader has found to be over. Outdated items have no effect."""
+    """End the sessions and delays that the leader names, except outdated items."""
     for session_id, renewed_at in command.silent:
         session = store.sessions.get(session_id)
         if session is not None and session.renewed_at == renewed_at:

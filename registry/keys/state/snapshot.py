@@ -43,7 +43,7 @@ class _LocksHeader(_Header, frozen=True, tag="locks"):
 
 
 class _Items(_Chunk, frozen=True):
-    # Its place behind the header, from 0.
+    # The number of this chunk, counted from 0 after the header.
     number: int
 
 
@@ -185,7 +185,7 @@ class Reader:
     """Builds a new store from chunks. Raises ValueError like the catalog's reader."""
 
     def __init__(self, limits: KeyLimits, former: Store | None = None) -> None:
-        """The new store shares with ``former`` what is equal, as both must fit."""
+        """The new store reuses equal records of ``former``, to save memory."""
         self._store = Store(limits)
         self._former = former or self._store
         self._numbers = count()

@@ -188,7 +188,7 @@ class Store:
         self.stamps[folder] = position
 
     def load_delay(self, delay: LockDelay) -> None:
-        """Keep keys of an ended session from being locked, besides earlier ones."""
+        """Add keys to the lock-delay of an ended session."""
         self.delayed.update(delay.keys)
         self.size_bytes += self._delayed_bytes(delay.keys)
         if (earlier := self.delays.get(delay.session_id)) is not None:
@@ -238,6 +238,6 @@ def _folder_of(key: str) -> str:
 
 
 def _after(prefix: str) -> str | None:
-    """Return the first text behind all that begin with a prefix; None: the end."""
+    """Return the first text that sorts after all texts with this prefix, or None."""
     stem = prefix.rstrip(_LAST_CHARACTER)
     return stem[:-1] + chr(ord(stem[-1]) + 1) if stem else None

@@ -28,7 +28,7 @@ class Failure(msgspec.Struct, frozen=True, gc=False):
 class Report(msgspec.Struct):
     """The results and failures of a transaction. Only its code is replicated."""
 
-    # The code of the first failure, or of a limit that the whole has exceeded.
+    # The code of the first failure, or of a limit that the transaction has exceeded.
     code: Code
     failures: list[Failure]
     # Each pair with the verb that has read or written it. They count only with OK.
@@ -69,7 +69,7 @@ class _Draft:
         self._position = position
         self._client = client
         self._touched = 0
-        # None: the key is deleted.
+        # The new pair of each changed key; None if the key is deleted.
         self.changes: dict[str, Pair | None] = {}
         self.results: list[tuple[Verb, Pair]] = []
 

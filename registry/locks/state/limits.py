@@ -5,7 +5,7 @@ from registry.model import ServiceName
 MIN_TTL_S, DEFAULT_TTL_S = 2.0, 15.0
 # A restored cluster does not know the last grants, so it grants nothing for this long.
 MAX_TTL_S = 60.0
-# Locks that are held or delayed. Elections count, too, but are never refused.
+# The most locks that are held or delayed. Elections count, but are never refused.
 MAX_LOCKS = 20_000
 MAX_HOLDER_CHARS = 200
 

@@ -103,7 +103,7 @@ class Election:
             )
             pause_s = RETRY_S
             try:
-                # An instance that could not be told of a lead must not win one.
+                # An instance whose role file cannot be written must not win.
                 self._terms.file.write_follower()
                 lock = await contender.acquire()
             except OSError as error:
@@ -142,7 +142,7 @@ class Election:
         return signal.SIGTERM in self._program.received
 
     def _on_change(self, lock: Lock) -> None:
-        # In this order, so that a pause between the lines can only shorten the lead.
+        # Read the wall clock first, so that a pause here can only shorten the lead.
         at_s = time.time()
         valid_for_s = lock.valid_for_s
         if not valid_for_s:

@@ -45,14 +45,14 @@ from registry.commands.connect.supervising.watchdog import (
 from registry.commands.failures import CommandFailed
 from registry.wording.visible import visible
 
-# The exit code after a loss. It follows the code of a lock that is held.
+# The exit code after the loss of a lock. The code before it means "the lock is held".
 LOST = 76
 KILL_SHARE = 5 / 6
 # How long processes may take to end after SIGKILL: the rest of the longest TTL.
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
 FIRST_LOOK_S, LOOK_S = 0.005, 0.25
-# How often it looks for groups that the program has made, to give them tripwires.
+# How often to look for new process groups of the program, which need tripwires.
 NEW_GROUPS_S = 0.5
 ENDING_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
 _BY_CTRL_C = exit_code(-signal.SIGINT)
@@ -138,7 +138,9 @@ class GuardedProgram(Program):
         signal.signal(signal.SIGTTIN, signal.SIG_IGN)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)
         self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
-        if self._terminal is None:  # Only its own session shows its other groups.
+        if (
+            self._terminal is None
+        ):  # The program's other groups can be found only if it has its own session.
             self._wire_groups(FIRST_LOOK_S)
         return True
 
@@ -208,8 +210,9 @@ class GuardedProgram(Program):
         wire = self._wires[0] = Tripwire()
 
         def prepare() -> None:
-            # In the child, so that the watchdog knows it before it can do anything.
-            # Python has restored SIGPIPE here, and a watchdog may just have ended.
+            # This runs in the child, so the watchdog knows the pid before the program
+            # starts. Python has restored SIGPIPE here, and a watchdog may just have
+            # ended.
             signal.signal(signal.SIGPIPE, signal.SIG_IGN)
             self._tell_watchdog(f"program {os.getpid()}")
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
@@ -340,7 +343,10 @@ class GuardedProgram(Program):
 
 
 def _parent_death_signal() -> Callable[[], object]:
-    """Return what makes Linux kill a child with us, even if it leaves its group."""
+    """Return a hook that makes Linux kill the child when this process ends.
+
+    It works even if the child leaves its process group.
+    """
     with suppress(ImportError, OSError, AttributeError):
         import ctypes
 

@@ -16,14 +16,14 @@ FORWARDED_SIGNALS = (
 )  # fmt: skip
 # A terminal sends these to all processes of its foreground group.
 TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
-# After one of these the program ends in order, whatever its exit code.
+# After one of these signals, the program's exit counts as orderly, whatever its code.
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 # Exit codes, as shells have them.
 NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 
 
 def exit_code(code: int) -> int:
-    """Return what a shell makes of a code that is negative for a signal."""
+    """Return the exit code as a shell shows it: 128 + N after signal N."""
     return code if code >= 0 else KILLED - code
 
 
@@ -49,7 +49,7 @@ class Program:
 
     def start(self, environ: Mapping[str, str]) -> bool:
         """If the program cannot be run, say why, and end like a shell."""
-        # Before the start: while SIGCHLD is ignored, the system discards exit codes.
+        # Set this before the start: while SIGCHLD is ignored, exit codes are discarded.
         self._loop.add_signal_handler(signal.SIGCHLD, self._collect)
         try:
             self._process = self._spawn(environ)
@@ -59,7 +59,7 @@ class Program:
             tell(f"{self.command[0]}: {reason}")
             self.ended.set_result(NOT_FOUND if is_missing else NOT_EXECUTABLE)
             return False
-        # After the start, so that the program inherits what `nohup` ignores.
+        # Set these after the start, so that the program inherits what `nohup` ignores.
         for number in FORWARDED_SIGNALS:
             signal.signal(number, self._on_signal)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])

@@ -12,7 +12,8 @@ import signal
 import sys
 from contextlib import suppress
 
-# Each takes two file descriptors. The watchdog also reaches further groups.
+# The most groups with a tripwire, as each takes two file descriptors. The watchdog
+# kills further groups, too.
 MAX_GROUPS = 100
 
 

@@ -21,7 +21,7 @@ import sys
 import time
 from contextlib import suppress
 
-# How often it reads its clock. The timer of ``select`` stands still in a suspend.
+# How often the watchdog reads the clock, as ``select``'s timer stops in a suspend.
 LOOK_S = 0.1
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
@@ -75,7 +75,7 @@ def _members(pid: int) -> list[tuple[int, str, int, bool]]:
 
 
 def _processes() -> list[int]:
-    """Return none if /proc is missing, or is that of another namespace."""
+    """List the pids in /proc, unless it is missing or belongs to another namespace."""
     with suppress(OSError):
         if sys.platform == "linux" and os.readlink("/proc/self") == str(os.getpid()):
             return [int(name) for name in os.listdir("/proc") if name.isdigit()]

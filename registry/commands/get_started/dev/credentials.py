@@ -18,7 +18,7 @@ from registry.commands.failures import CommandFailed
 from registry.http.access import token_file
 
 LIFETIME = timedelta(days=365)
-# Earlier than the doctor warns of a certificate that expires.
+# Certificates are renewed this long before they expire, so the doctor never warns.
 RENEW_WITHIN = timedelta(days=90)
 TOKEN_NAME = "dev"
 

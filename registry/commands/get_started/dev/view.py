@@ -30,7 +30,7 @@ LogTail = Callable[[str, int], list[str]]
 
 @dataclass(frozen=True, slots=True)
 class DevView:
-    """The local cluster now, and at the previous look."""
+    """The local cluster now, and at the previous poll."""
 
     now: Sequence[MemberState]
     before: Sequence[MemberState]

@@ -11,7 +11,7 @@ from registry.commands.get_started.manual.search import Search
 from registry.commands.printing.output import is_terminal, note, say
 
 MAX_HITS = 8
-# What is easily copied with a path from a message.
+# Characters that people easily copy along with a path from a message.
 _PUNCTUATION = "\"'`().,:;"
 
 
@@ -52,7 +52,7 @@ def docs(words: tuple[str, ...], must_search: bool) -> None:
 
 def _show(page: Page, text: str) -> None:
     def with_whole_path(link: re.Match[str]) -> str:
-        """Make the target one that this command takes."""
+        """Rewrite a link's target as a path that this command accepts."""
         if link[0].startswith("!"):
             return f"(Picture: {link[1]})"
         return f"[{link[1]}]({page.target(link[2])})"

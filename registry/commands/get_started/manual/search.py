@@ -12,7 +12,7 @@ from itertools import pairwise
 from registry.commands.get_started.manual.pages import LINK, Manual
 
 MAX_WORDS = 20
-# A word in a heading counts as much as so many in the text.
+# A word in a heading counts as this many words in the text.
 HEADING_WEIGHT = 4
 PAGE_TITLE_WEIGHT = 1
 # Two words in the question's order count this much, beside each of them alone.
@@ -40,7 +40,7 @@ class Hit:
     citation: str
     title: str
     weight: float
-    # The words of each, without fillers. Every word follows a space.
+    # These fields hold words without fillers. Every word follows a space.
     page_title: str
     heading: str
     text: str

@@ -24,7 +24,7 @@ from registry.commands.printing.output import say
 
 SERVICE, TIMER = "service-registry-backup.service", "service-registry-backup.timer"
 BACKUPS = "var/backups/service-registry"
-SAVE_S = 30 * 60.0  # As TimeoutStartSec= of the service.
+SAVE_S = 30 * 60.0  # The same time-out as TimeoutStartSec= of the service.
 _FAILURES = {one.exit_code: one for one in (CommandFailed, WrongSetting, Unavailable)}
 
 
@@ -35,7 +35,7 @@ def install(
     host.require_systemd(SERVICE, TIMER)
     # The service runs as root, but without the capability to read every file.
     host.require_usable_program(Account(os.geteuid(), os.getegid()))
-    # Not ca.pem: a replica on this machine trusts that file for its peers.
+    # The name must not be ca.pem, which a replica on this machine trusts for its peers.
     given = (
         (FILE_SETTING, token_file, "backup.token"),
         (CA_SETTING, ca_file, "backup-ca.pem"),

@@ -1,7 +1,7 @@
 """Opens the shop, and does what the keys ask for.
 
 An action may take a while, so it is a generator. The main loop resumes it after each
-look at the cluster. It yields what to tell the user, or None while it waits.
+poll of the cluster. It yields what to tell the user, or None while it waits.
 """
 
 import time
@@ -35,7 +35,7 @@ from registry.wire.states import HealthState
 
 OPEN_WITHIN_S = 90.0
 WAIT_S = 30.0
-# On a busy machine, a look may get no answer. A key waits this long for a better one.
+# On a busy machine, a poll may get no answer. An action waits this long for an answer.
 ANSWER_S = 3.0
 # The release ends by itself, at the latest when it has tried to roll back for a while.
 RELEASE_WITHIN_S = 600.0
@@ -303,7 +303,7 @@ def outcome_in(output: str) -> str:
 def _until(
     condition: Callable[[], bool], within_s: float = WAIT_S
 ) -> Generator[None, None, bool]:
-    """Wait for the looks of the main loop. Return False if the time is over."""
+    """Check the condition after each poll. Return False at the time-out."""
     deadline_s = time.monotonic() + within_s
     while not condition():
         if time.monotonic() > deadline_s:

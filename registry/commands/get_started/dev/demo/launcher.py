@@ -40,7 +40,7 @@ class Launcher:
         self._counts = memoryview(mmap.mmap(-1, 2 * _COUNTER_BYTES)).cast("Q")
 
     def obey(self, order: Order) -> Running:
-        """A pid is ours until we have waited for it, so no signal hits a stranger."""
+        """No signal hits another process, as a pid is not reused before we reap it."""
         for name in order.stop:
             if name in self._pids:
                 os.kill(self._pids[name], signal.SIGTERM)

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-# Short, so that a kill soon shows.
+# The lease is short, so that a killed instance soon leaves the list.
 LEASE_S = 6.0
-# Longer, so that the ledger keeps its leader while the replicas elect theirs.
+# This TTL is longer, so the ledger keeps its leader while the replicas elect theirs.
 ELECTION_TTL_S = 8.0
 LOOPBACK = "127.0.0.1"
 ZONES = ("eu-1a", "eu-1b", "eu-1c")

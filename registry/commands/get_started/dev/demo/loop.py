@@ -1,4 +1,4 @@
-"""The main loop of the demo: look, act, draw, and wait for a key."""
+"""The main loop of the demo: poll the cluster, act, draw, and wait for a key."""
 
 import threading
 import time
@@ -55,7 +55,10 @@ def show_demo(
 def _moments(
     demo: Demo, processes: Processes, keyboard: Keyboard, stop: threading.Event
 ) -> Iterator[Moment]:
-    """Keys wait until the shop is open. Each key then acts on a look of its own."""
+    """Yield the state after each poll. Keys wait until the shop is open.
+
+    Each key then gets a fresh poll.
+    """
     calls, keys = RecentCalls(), deque[str]()
     actions: list[Action] = [demo.open()]
     message = Message("")

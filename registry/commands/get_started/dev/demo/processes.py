@@ -67,7 +67,7 @@ class Processes:
             self._launcher.wait()
 
     def is_running(self, program: Program) -> bool:
-        """Tell if it ran at the last order or ``refresh``."""
+        """Tell if the program was running at the last order or ``refresh``."""
         return program.name in self.running.pids
 
     def refresh(self) -> None:
@@ -77,7 +77,7 @@ class Processes:
         self._send(Order(start=tuple(programs)))
 
     def stop(self, programs: Iterable[Program]) -> None:
-        """Ask them to end in order. They run for a moment longer."""
+        """Send SIGTERM to the programs, without waiting for their end."""
         self._send(Order(stop=tuple(one.name for one in programs)))
 
     def kill(self, programs: Iterable[Program]) -> None:

@@ -68,12 +68,12 @@ class RecentCalls:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """The demo at one look."""
+    """The state of the demo at one poll."""
 
     replicas: Sequence[MemberState] = ()
     shop: Survey = field(default_factory=Survey)
     calls: Calls = field(default_factory=Calls)
-    # The latest message, and all that are new since the previous look.
+    # The latest message, and all messages since the previous poll.
     message: Message = field(default_factory=lambda: Message(""))
     news: Sequence[Message] = ()
     is_open: bool = False
@@ -87,7 +87,7 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class DemoView:
-    """The demo now, and at the previous look."""
+    """The demo now, and at the previous poll."""
 
     now: Moment
     before: Moment
