@@ -1,5 +1,6 @@
 # `make run` installs everything into .venv and starts a cluster; `make clean` deletes it again.
-# You need Python 3.11 or newer with venv, and a package index for pip. GNU make 3.81 of macOS must understand this file.
+# You need Python 3.11 or newer with venv, and a package index for pip.
+# GNU make 3.81 of macOS must understand this file.
 
 # The first one that is new enough: python3 of macOS is not.
 PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3.11; do \
@@ -21,28 +22,39 @@ SOURCES := registry cluster typings tests bench docs/generators deploy/install.p
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
-.PHONY: help install run demo hana-demo test test-all test-gate test-release coverage install-gate-clients test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures page-libraries clean
+.PHONY: help install run demo hana-demo test test-all test-gate test-release coverage install-gate-clients \
+  test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman \
+  install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench \
+  bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures \
+  page-libraries clean
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
 	@echo "make demo             kill a service, the leader and then all replicas within half a minute; writes $(PAGE)"
 	@echo "make hana-demo        run a local cluster that sends its logs to SAP's own framework (needs npm)"
 	@echo "make install          install the command registry in .venv/bin"
-	@echo "make test             run the quick tests, and the main job on real replicas (JOBS=2 at a time, ARGS=\"-k name\")"
-	@echo "make test-all         run all tests that need no docker, browser, npm or real clients (ALL_EXAMPLES=true: all random examples)"
+	@echo "make test             run the quick tests, and the main job on real replicas"
+	@echo "                      (JOBS=2 at a time, ARGS=\"-k name\")"
+	@echo "make test-all         run all tests that need no docker, browser, npm or real clients"
+	@echo "                      (ALL_EXAMPLES=true: all random examples)"
 	@echo "make test-tools       run only the tests of the simulation, chaos, benchmarks and other tools"
-	@echo "make test-gate        run the tests that .ci/run adds to make test (needs docker, Chromium, npm, Go and micromamba)"
-	@echo "make test-release     run the tests that are too slow for the gate, except those of clients and tools (needs docker and Chromium)"
-	@echo "make coverage         report the branches that no test takes, also in child processes (ARGS=tests/unit/cluster FILES='cluster/*')"
+	@echo "make test-gate        run the tests that .ci/run adds to make test"
+	@echo "                      (needs docker, Chromium, npm, Go and micromamba)"
+	@echo "make test-release     run the tests that are too slow for the gate, except those of clients and tools"
+	@echo "                      (needs docker and Chromium)"
+	@echo "make coverage         report the branches that no test takes, also in child processes"
+	@echo "                      (ARGS=tests/unit/cluster FILES='cluster/*')"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
 	@echo "make install-lowest   only install these versions"
 	@echo "make test-browser     run the tests of the page at GET / (needs Chromium)"
 	@echo "make test-hana        run the tests of logs in SAP HANA (needs npm)"
 	@echo "make install-hana     only install what these need"
-	@echo "make test-clients     run the tests with real clients of Consul, DNS, Eureka and xDS (docs/internals/development.md says what they need)"
+	@echo "make test-clients     run the tests with real clients of Consul, DNS, Eureka and xDS"
+	@echo "                      (docs/internals/development.md says what they need)"
 	@echo "make install-clients  only install these clients (needs micromamba, npm, Go and Maven)"
 	@echo "make test-docker      run the tests of the image and of clusters of containers (needs docker)"
-	@echo "make test-kubernetes  test the Helm chart and the kustomize files on a real Kubernetes (needs Linux, root, docker and micromamba)"
+	@echo "make test-kubernetes  test the Helm chart and the kustomize files on a real Kubernetes"
+	@echo "                      (needs Linux, root, docker and micromamba)"
 	@echo "make check            run ruff, mypy, Biome and the rules of the architecture (needs npm)"
 	@echo "make check-js         run only Biome, the linter and formatter of JavaScript"
 	@echo "make format-js        format the JavaScript files that Biome checks"
@@ -105,11 +117,17 @@ coverage: $(VENV)/.installed-dev
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
 test-lowest: install-lowest
-	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore tests/unit/registry/client/test_cost.py $(ARGS)
-	$(VENV)/lowest-server/bin/python -m pytest -q tests/unit/registry/http/connections/test_aiohttp_private.py \
-	  tests/integration/registry/http/fast/test_fast_path.py tests/integration/registry/health/probes/test_resolver.py tests/e2e/client/test_client_examples.py \
-	  tests/integration/registry/protocols/consul/reading/test_patterns.py tests/unit/registry/node/test_event_loop.py \
-	  tests/integration/registry/protocols/xds/grpc/test_access.py tests/integration/registry/protocols/xds/grpc/test_streams.py $(ARGS)
+	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client \
+	  --ignore tests/unit/registry/client/test_cost.py $(ARGS)
+	$(VENV)/lowest-server/bin/python -m pytest -q \
+	  tests/unit/registry/http/connections/test_aiohttp_private.py \
+	  tests/integration/registry/http/fast/test_fast_path.py \
+	  tests/integration/registry/health/probes/test_resolver.py \
+	  tests/e2e/client/test_client_examples.py \
+	  tests/integration/registry/protocols/consul/reading/test_patterns.py \
+	  tests/unit/registry/node/test_event_loop.py \
+	  tests/integration/registry/protocols/xds/grpc/test_access.py \
+	  tests/integration/registry/protocols/xds/grpc/test_streams.py $(ARGS)
 
 test-browser: $(VENV)/.installed-dev install-docs
 	$(PYTEST) -m browser $(ARGS)
@@ -117,7 +135,8 @@ test-browser: $(VENV)/.installed-dev install-docs
 # Only a test before a release needs it.
 install-podman: $(VENV)/podman/bin/podman
 $(VENV)/podman/bin/podman: | $(VENV)/.created
-	micromamba create --quiet --yes --prefix $(abspath $(VENV))/podman --override-channels --channel conda-forge podman=5.8.2
+	micromamba create --quiet --yes --prefix $(abspath $(VENV))/podman \
+	  --override-channels --channel conda-forge podman=5.8.2
 
 HANA_TESTS := tests/integration/registry/telemetry/sinks tests/e2e/telemetry/test_hana.py
 install-hana: $(VENV)/cap/.installed
@@ -158,7 +177,8 @@ install-clients: $(VENV)/.created
 	@$(MAKE) --no-print-directory --silent --jobs $(CLIENT_NAMES:%=$(CLIENTS)/%/.installed)
 
 # Begins a recipe: leaves the client out if its installer is missing, otherwise empties its folder.
-INSTALL_WITH = rm -rf $(@D); command -v $(1) >/dev/null || { echo "make: $(1) is missing, so $(@D) is left out" >&2; exit 0; }; \
+INSTALL_WITH = rm -rf $(@D); command -v $(1) >/dev/null || \
+  { echo "make: $(1) is missing, so $(@D) is left out" >&2; exit 0; }; \
   echo "Installing $(@D)"
 
 # Debian has no Traefik, and its Prometheus lacks consul_sd.
@@ -229,8 +249,10 @@ format-js: $(BIOME)/.installed
 	$(BIOME_CHECK) --write
 
 $(BIOME)/.installed: | $(VENV)/.created
-	@command -v npm >/dev/null || { echo "make: npm is missing (Node.js 20 or newer); it installs Biome, which checks JavaScript" >&2; exit 1; }
-	npm install --prefix $(@D) --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error @biomejs/biome@$(BIOME_VERSION)
+	@command -v npm >/dev/null || \
+	  { echo "make: npm is missing (Node.js 20 or newer); it installs Biome, which checks JavaScript" >&2; exit 1; }
+	npm install --prefix $(@D) --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error \
+	  @biomejs/biome@$(BIOME_VERSION)
 	@touch $@
 
 simulate: $(VENV)/.installed-dev
@@ -261,7 +283,9 @@ wheel: $(VENV)/.installed
 
 image:
 	docker build --file deploy/Dockerfile --tag $(IMAGE) --build-arg HDBCLI=$(HDBCLI) $(ARGS) .
-	@$(if $(findstring HDBCLI=0,HDBCLI=$(HDBCLI) $(ARGS)),true,echo "This image holds SAP's hdbcli and must not be published. To build one that may: make image HDBCLI=0 IMAGE=$(IMAGE)")
+	@$(if $(findstring HDBCLI=0,HDBCLI=$(HDBCLI) $(ARGS)),true, \
+	  echo "This image holds SAP's hdbcli and must not be published." \
+	  "To build one that may: make image HDBCLI=0 IMAGE=$(IMAGE)")
 
 # A chart can read only its own files, and Helm warns of each symbolic link.
 chart-files:
@@ -284,7 +308,8 @@ $(VENV)/docs/.installed: $(LOCKS)/docs.lock | $(VENV)/.created
 	@touch $@
 
 metrics: $(VENV)/.installed
-	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' > docs/reference/metrics.md
+	$(PY) -c 'from registry.telemetry.metric_table import reference; print(reference(), end="")' \
+	  > docs/reference/metrics.md
 
 settings: $(VENV)/.installed
 	$(PY) -m docs.generators.settings_page
@@ -298,10 +323,12 @@ page-libraries:
 
 # -- the environment ------------------------------------------------------------------
 # .created holds the folder that .venv was made for: after a move its programs do not work.
-IGNORED := $(shell test ! -s $(VENV)/.created || { test -x $(PY) && test "$$(cat $(VENV)/.created)" = "$$(pwd -P)"; } || \
+IGNORED := $(shell test ! -s $(VENV)/.created || \
+  { test -x $(PY) && test "$$(cat $(VENV)/.created)" = "$$(pwd -P)"; } || \
   rm -f $(VENV)/.installed $(VENV)/.installed-dev)
 NEEDS_PYTHON = @$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
-  echo "make: $(or $(PYTHON),python3) is missing or older than Python 3.11; name another: make run PYTHON=/path/to/python3" >&2; exit 1; }
+  echo "make: $(or $(PYTHON),python3) is missing or older than Python 3.11; name another:" \
+    "make run PYTHON=/path/to/python3" >&2; exit 1; }
 
 $(VENV)/.created:
 	$(NEEDS_PYTHON)

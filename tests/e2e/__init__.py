@@ -1,1 +1,1 @@
-"""Whole clusters of real processes, and the seed's clients."""
+"""Replicas as real processes, in folders named as the rooms of the product."""

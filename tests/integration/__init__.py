@@ -1,1 +1,1 @@
-"""Parts of the product together, on real sockets of the loopback interface."""
+"""Parts of the product on real sockets, in the same folders as the product."""

@@ -1,1 +1,1 @@
-"""Stand-ins for clocks, the log, transports and other servers."""
+"""Stand-ins for transports and other servers. bench/fakes/ has clocks and the log."""

@@ -1,1 +1,1 @@
-"""Real replicas as processes on loopback, and what tests do to them."""
+"""Commands and altered replicas as processes. bench/launchers/ starts clusters."""

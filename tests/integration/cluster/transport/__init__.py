@@ -1,1 +1,1 @@
-"""The links on loopback sockets."""
+"""The connections between replicas, on loopback sockets."""

@@ -1,1 +1,1 @@
-"""The links without sockets: keys, framing, seals, handshake."""
+"""The transport without sockets: keys, framing, seals, handshake."""

@@ -1,1 +1,1 @@
-"""Tests of ``registry.callers``."""
+"""Tests of `registry/callers/`."""

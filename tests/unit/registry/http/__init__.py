@@ -1,1 +1,1 @@
-"""The HTTP surface without a socket: parsing, rendering, problems, metrics."""
+"""The HTTP server without a socket: access, parsing, problems and warnings."""

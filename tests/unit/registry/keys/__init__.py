@@ -1,1 +1,1 @@
-"""Tests of ``registry.keys``."""
+"""Tests of `registry/keys/`."""

@@ -1,1 +1,1 @@
-"""Tests of leases: lease time, apply_times, deadlines, expiry, heartbeats."""
+"""Tests of leases: their clock, deadlines, expiry and heartbeats."""

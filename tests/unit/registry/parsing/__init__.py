@@ -1,1 +1,1 @@
-"""People's texts, as they are read and shown."""
+"""Tests of `registry/parsing/`."""

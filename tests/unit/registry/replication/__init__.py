@@ -1,1 +1,1 @@
-"""Tests of the way of commands into the log."""
+"""Tests of `registry/replication/`."""
