@@ -11,7 +11,6 @@ from cluster.raft.high_water import HIGH_WATER_DAMAGED
 from cluster.raft.missing_files import FILES_MISSING
 from cluster.raft.node import RaftNode
 from cluster.status import (
-    HELLO_REFUSED,
     LAGGING,
     OTHER_CLUSTER,
     OTHER_HISTORY,
@@ -22,6 +21,9 @@ from cluster.status import (
     Glance,
     MemberView,
     Role,
+    Trouble,
+    TroubleCode,
+    WaitingCode,
     other_cluster_text,
     other_history_text,
 )
@@ -49,6 +51,7 @@ def before_start(config: ClusterConfig, *, stopping: bool) -> ClusterView:
         contact_age_s=None,
         stopping=stopping,
         waiting_for="its data directory to be read",
+        waiting_code=WaitingCode.DATA_DIRECTORY,
         degraded=(),
         members=(),
         recovered=False,
@@ -85,6 +88,7 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         votes, trouble = member.node_id in voters, _trouble(node, member.node_id)
         if (votes, trouble) != (member.votes, member.trouble):  # A copy is slow.
             members[place] = replace(member, votes=votes, trouble=trouble)
+    waiting_code, waiting_for = _waiting_for(node)
     return ClusterView(
         node_id=identity.node_id,
         cluster_id=identity.cluster_id,
@@ -98,7 +102,8 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         caught_up=node.leader_contact.caught_up,
         contact_age_s=_state_age_s(node),
         stopping=stopping,
-        waiting_for=_waiting_for(node),
+        waiting_for=waiting_for,
+        waiting_code=waiting_code,
         degraded=_degraded(node),
         members=tuple(members),
         written_schema=node.ledger.min_schema,
@@ -132,15 +137,16 @@ def _state_age_s(node: RaftNode) -> float | None:
     return contact.complete_age_s() if node.writer.lacks else contact.leader_age_s()
 
 
-def _trouble(node: RaftNode, peer: str) -> str:
+def _trouble(node: RaftNode, peer: str) -> Trouble | None:
     """Say why a member and this replica refuse to connect, if they do."""
     reason = node.peers.refusal_of(peer)
     if not reason:
-        return ""
+        return None
     text = REFUSALS.get(reason, reason)
     if reason == OTHER_CLUSTER and node.leader_contact.caught_up:
         text = "it has a data directory of another cluster: empty that, and it joins"
-    return f"{HELLO_REFUSED}: {reason}: {text}"
+    codes = (TroubleCode.HELLO_REFUSED, reason)
+    return Trouble(": ".join((*codes, text)), codes)
 
 
 def _stands_aside(node: RaftNode) -> bool:
@@ -159,35 +165,40 @@ def _hears_leader(node: RaftNode) -> bool:
     return age_s is not None and age_s <= LEADER_SILENT_S
 
 
-def _waiting_for(node: RaftNode) -> str:
+def _waiting_for(node: RaftNode) -> tuple[str, str]:
+    """Return what the replica waits for, as a code and in words."""
     if _stands_aside(node):
         peers = ", ".join(node.peers.with_other_history())
-        return f"an operator's choice: {other_history_text(peers)}"
+        text = f"an operator's choice: {other_history_text(peers)}"
+        return WaitingCode.OPERATOR, text
     if node.leader_contact.caught_up:
-        return ""
+        return "", ""
     if node.removal.is_removed:
         me = node.config.node_id
-        return f"`registry member add {me}`, since it was removed from the cluster"
+        text = f"`registry member add {me}`, since it was removed from the cluster"
+        return WaitingCode.MEMBERSHIP, text
     if refusals := node.peers.refusals():
         if {*refusals.values()} == {OTHER_CLUSTER}:
             text = other_cluster_text(", ".join(sorted(refusals)))
-            return f"an empty data directory: {text}"
+            return WaitingCode.EMPTY_DIRECTORY, f"an empty data directory: {text}"
         said = (f"{p} ({REFUSALS.get(r, r)})" for p, r in sorted(refusals.items()))
-        return "these peers to accept it: " + "; ".join(said)
+        return WaitingCode.ACCEPTANCE, "these peers to accept it: " + "; ".join(said)
     missing = ", ".join(node.peers.missing())
     out_of_reach = f"{OUT_OF_REACH}{missing}" if missing else ""
     if node.rollback.is_behind:
-        return f"the part of the log that its disk has lost{out_of_reach}"
+        text = f"the part of the log that its disk has lost{out_of_reach}"
+        return WaitingCode.LOST_LOG, text
     if node.founding.is_awaiting_members:
-        return f"more members of its cluster (this disk was empty){out_of_reach}"
+        text = f"more members of its cluster (this disk was empty){out_of_reach}"
+        return WaitingCode.MORE_MEMBERS, text
     if node.identity.standing is Standing.EMPTY or _is_alone_in_cluster(node):
-        return f"all members, to found the cluster{out_of_reach}"
+        return WaitingCode.FOUNDING, f"all members, to found the cluster{out_of_reach}"
     if node.core.leader is not None:
-        return "the leader's log"
+        return WaitingCode.LEADER_LOG, "the leader's log"
     if node.identity.standing is Standing.JOINING:
         holders = "a leader of members that still hold the log (this disk was empty)"
-        return f"{holders}{out_of_reach}"
-    return f"a leader{out_of_reach}"
+        return WaitingCode.LEADER_WITH_LOG, f"{holders}{out_of_reach}"
+    return WaitingCode.LEADER, f"a leader{out_of_reach}"
 
 
 def _is_alone_in_cluster(node: RaftNode) -> bool:

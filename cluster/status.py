@@ -20,8 +20,6 @@ ROLLED_BACK = "rolled_back"
 # In ``ClusterView.degraded``: this replica has fallen far behind a leader whose
 # messages arrive (`cluster.raft.nearness`).
 LAGGING = "lagging"
-# In ``MemberView.trouble``, before such a reason.
-HELLO_REFUSED = "hello_refused"
 
 
 def other_cluster_text(peers: str) -> str:
@@ -59,6 +57,46 @@ class Role(StrEnum):
     FOLLOWER = "follower"
 
 
+class WaitingCode(StrEnum):
+    """What a replica waits for; `cluster.describe` has the sentences."""
+
+    DATA_DIRECTORY = "data_directory"
+    OPERATOR = "operator"
+    MEMBERSHIP = "membership"
+    EMPTY_DIRECTORY = "empty_directory"
+    ACCEPTANCE = "acceptance"
+    LOST_LOG = "lost_log"
+    FOUNDING = "founding"
+    LEADER = "leader"
+    LEADER_LOG = "leader_log"
+    # The last two occur only if the replica's disk was empty.
+    MORE_MEMBERS = "more_members"
+    LEADER_WITH_LOG = "leader_with_log"
+
+
+class TroubleCode(StrEnum):
+    """The kinds of trouble with a peer that findings tell apart."""
+
+    OUT_OF_REACH = "out_of_reach"
+    # The next code is the reason: see REFUSALS in `cluster.raft.hello`.
+    HELLO_REFUSED = "hello_refused"
+    # The keys differ, or only one side has a key or a certificate.
+    NOT_AUTHENTICATED = "not_authenticated"
+    THEIR_CERTIFICATE = "their_certificate_refused"
+    OUR_CERTIFICATE = "our_certificate_refused"
+    CERTIFICATE_EXPIRED = "certificate_expired"
+
+
+class Trouble(NamedTuple):
+    """Why a connection to a peer fails. Code decides by ``codes``, never by a text."""
+
+    text: str
+    # Never empty. A failed handshake adds its `cluster.transport.reasons.Reason`.
+    codes: tuple[str, ...] = (TroubleCode.OUT_OF_REACH,)
+    # The part of ``text`` that says why a certificate is refused.
+    certificate_problem: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Condition:
     """What a replica says of itself. No decision of Raft depends on it."""
@@ -93,8 +131,8 @@ class MemberView:
     votes: bool = True
     # Where peers reach it, from its hello; empty while unknown.
     address: str = ""
-    # Why it cannot be reached now, as text; empty if it can.
-    trouble: str = ""
+    # Why it cannot be reached now; None if it can.
+    trouble: Trouble | None = None
     # True if it has greeted this replica since this replica's start. Before that, its
     # disk may hold acknowledged writes that no other disk has.
     greeted: bool = True
@@ -135,6 +173,8 @@ class ClusterView:
     # Stable codes of what is wrong now: disk_low, duplicate_id, no_quorum, …
     degraded: tuple[str, ...]
     members: tuple[MemberView, ...]
+    # The `WaitingCode` of ``waiting_for``; empty if that is.
+    waiting_code: str = ""
     # True once the disk was read. Before that there is not even an old state to serve.
     recovered: bool = True
     # The newest schema that may be written: see `upgrade`.

@@ -11,6 +11,9 @@ from cluster.state_machine import Withdrawn as Withdrawn
 from cluster.status import ClusterView as ClusterView
 from cluster.status import Condition as Condition
 from cluster.status import MemberView as MemberView
+from cluster.status import Trouble
+from cluster.status import TroubleCode as TroubleCode
+from cluster.status import WaitingCode as WaitingCode
 from registry.model import NamedCheck
 
 
@@ -75,7 +78,7 @@ class Roster:
     members: tuple[str, ...]
     joining: tuple[str, ...]
     refusal: str = ""
-    trouble: str = ""
+    trouble: Trouble | None = None
 
 
 class Operated(Consensus, Protocol):

@@ -11,6 +11,7 @@ import socket
 from abc import ABC, abstractmethod
 from typing import cast
 
+from cluster.status import Trouble
 from cluster.transport import wire
 from cluster.transport.counters import LinkCounters
 from cluster.transport.framing import FrameReader, FrameTooLong, framed
@@ -18,7 +19,11 @@ from cluster.transport.handshake import Established, Initiator, Responder
 from cluster.transport.reasons import HandshakeFailed, Reason
 from cluster.transport.settings import LinkLimits
 from cluster.transport.tls import peer_names
-from cluster.transport.verdicts import OURS_REFUSED, why_refused
+from cluster.transport.verdicts import (
+    explained,
+    refused_certificate,
+    why_refused,
+)
 
 Machine = Initiator | Responder
 
@@ -34,8 +39,8 @@ class Connection(asyncio.Protocol, ABC):
         self, *, limits: LinkLimits, counters: LinkCounters, remote: str
     ) -> None:
         self.remote = remote
-        # Why the handshake failed; empty while it has not.
-        self.problem = ""
+        # Why the handshake failed; None while it has not.
+        self.problem: Trouble | None = None
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.established: Established | None = None
         self._loop = asyncio.get_running_loop()
@@ -117,7 +122,7 @@ class Connection(asyncio.Protocol, ABC):
             detail = "" if exc is None else str(exc)
             if self.established is None and not self._may_leave(exc):
                 if why := why_refused(exc):
-                    self.problem = f"{OURS_REFUSED}: {why}"
+                    self.problem = refused_certificate(why, is_ours=True)
                 self._counters.reject(Reason.ENDED, self.remote, detail)
             elif self._reader.pending_bytes:
                 self._counters.reject(Reason.TRUNCATED, self.remote, detail)
@@ -139,7 +144,7 @@ class Connection(asyncio.Protocol, ABC):
         self.is_closing = True
         if reason is not None:
             if self.established is None:
-                self.problem = str(HandshakeFailed(reason, detail))
+                self.problem = explained(HandshakeFailed(reason, detail))
             self._counters.reject(reason, self.remote, detail)
         if self._transport is not None:
             self._transport.abort()
@@ -175,7 +180,7 @@ class Connection(asyncio.Protocol, ABC):
     def _fail(self, failed: HandshakeFailed) -> None:
         assert self._transport is not None
         self.is_closing = True
-        self.problem = str(failed)
+        self.problem = explained(failed)
         self._counters.reject(failed.reason, self.remote, failed.detail)
         if failed.peer_refusal is not None:
             self._on_refused(failed.peer_refusal)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from cluster.ports import Report
+from cluster.status import Trouble
 from cluster.transport.addresses import AddressBook, Resolver
 from cluster.transport.backoff import Backoff
 from cluster.transport.counters import LinkCounters
@@ -53,8 +54,8 @@ class Dialer:
         self._report = report
         # Why the last connection uses the key instead of a certificate, if it does.
         self._setback = ""
-        # Why the peer cannot be reached now, as text; empty if it can.
-        self.problem = ""
+        # Why the peer cannot be reached now; None if it can.
+        self.problem: Trouble | None = None
 
     async def run(self) -> None:
         """Dial until cancelled, which also ends the present connection."""
@@ -70,7 +71,7 @@ class Dialer:
     def reached(self) -> None:
         """The handshake has succeeded."""
         if self.problem:
-            self.problem = ""
+            self.problem = None
             self._report("peer is reached again", {"peer": self._peer})
 
     def hurry(self) -> None:
@@ -92,7 +93,7 @@ class Dialer:
             self._counters.dials_failed += 1
             if race.problem != self.problem:
                 self.problem = race.problem
-                self._log("cannot reach a peer", race.problem)
+                self._log("cannot reach a peer", race.problem.text)
         elif race.setback != self._setback:
             self._setback = race.setback
             if race.setback:

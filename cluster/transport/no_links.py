@@ -1,6 +1,7 @@
 """The links of a cluster of one replica: `cluster.ports.Links` without any peer."""
 
 from cluster.ports import LinkEvents
+from cluster.status import Trouble
 
 
 class NoLinks:
@@ -28,7 +29,7 @@ class NoLinks:
         """Return nothing: there are no peers."""
         return {}
 
-    def problems(self) -> dict[str, str]:
+    def problems(self) -> dict[str, Trouble]:
         """Return nothing: there are no peers."""
         return {}
 

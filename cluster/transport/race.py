@@ -12,15 +12,17 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from cluster.status import Trouble, TroubleCode
 from cluster.transport.addresses import AddressBook, Resolved, Resolver, render
 from cluster.transport.counters import LinkCounters
 from cluster.transport.outgoing import OutgoingLink
-from cluster.transport.reasons import Reason
+from cluster.transport.reasons import HandshakeFailed, Reason
 from cluster.transport.settings import Address, LinkLimits, Way
 from cluster.transport.verdicts import (
     SILENTLY_REFUSED,
-    THEIRS_REFUSED,
-    verdict_in,
+    combined,
+    explained,
+    refused_certificate,
     why_untrusted,
 )
 
@@ -30,14 +32,6 @@ NEXT_ATTEMPT_S = 0.2
 # The name that OpenSSL gives to the answer of a peer without certificates.
 NO_CERTIFICATE = "ALERT_HANDSHAKE_FAILURE"
 
-_EXPLAINED = {
-    Reason.OTHER_SECURITY: "one of us uses a key or TLS and the other does not",
-    Reason.OTHER_VERSION: "it speaks another version of the handshake",
-    Reason.UNKNOWN_NODE: "it does not have us in its peer list",
-    Reason.OTHER_NODE: "another node listens there",
-    Reason.LATE: "it accepts connections but does not answer",
-    NO_CERTIFICATE: "it has no certificate",
-}
 # Another way to secure the connection would fail for the same reason.
 _FINAL = (
     Reason.OTHER_VERSION,
@@ -106,16 +100,16 @@ class Race:
         self._winner: _Attempt | None = None
         self._next_at_s = 0.0
         self._changed = asyncio.Event()
-        # Why the attempts failed: whether there was an answer, and a text.
-        self._problems: list[tuple[bool, str]] = []
+        # Why the attempts failed: whether there was an answer, and the trouble.
+        self._problems: list[tuple[bool, Trouble]] = []
         # Why it is secured by the key although we have a certificate.
         self.setback = ""
 
     @property
-    def problem(self) -> str:
+    def problem(self) -> Trouble:
         """Why the peer was not reached: an answer says more than the lack of one."""
         if not self._problems:
-            return "it is not in our peer list, and has not sent its address"
+            return Trouble("it is not in our peer list, and has not sent its address")
         return max(self._problems, key=lambda one: one[0])[1]
 
     async def run(self) -> OutgoingLink | None:
@@ -207,7 +201,7 @@ class Race:
                 found = await self._resolver.resolve(attempt.address)
             except (OSError, TimeoutError, UnicodeError):
                 # The next attempt asks again.
-                self._note(attempt, "the host name cannot be resolved")
+                self._note(attempt, Trouble("the host name cannot be resolved"))
                 return False
             attempt.resolved = found[0]
             self._waiting.extendleft(
@@ -216,26 +210,25 @@ class Race:
         if attempt.resolved in self._dialled:
             return False
         self._dialled.add(attempt.resolved)
-        texts: list[str] = []
+        troubles: list[Trouble] = []
         is_other = False
         for way in self._ways():
             try:
                 sock = await self._connect(attempt.resolved)
             except OSError as error:  # also a TimeoutError
-                self._note(attempt, _system_text(error))
+                self._note(attempt, Trouble(_system_text(error)))
                 return False
             problem = await self._secure(attempt, sock, way)
-            if not problem:
+            if problem is None:
                 # `trials` report a changed certificate that is refused.
                 is_by_key = way.context is None
-                self.setback = "; ".join(dict.fromkeys(texts)) if is_by_key else ""
+                self.setback = combined(troubles).text if is_by_key else ""
                 return True
-            texts.append(_explained(problem))
-            is_other = any(reason in problem for reason in _ANOTHER_NODE)
-            if any(reason in problem for reason in _FINAL):
+            troubles.append(problem)
+            is_other = any(reason in problem.codes for reason in _ANOTHER_NODE)
+            if any(reason in problem.codes for reason in _FINAL):
                 break
-        reasons = "; ".join(dict.fromkeys(texts))
-        self._note(attempt, reasons, answered=True, is_other=is_other)
+        self._note(attempt, combined(troubles), answered=True, is_other=is_other)
         return False
 
     async def _connect(self, address: Resolved) -> socket.socket:
@@ -250,8 +243,10 @@ class Race:
         self._progress()
         return sock
 
-    async def _secure(self, attempt: _Attempt, sock: socket.socket, way: Way) -> str:
-        """Go through the handshake; return why it failed, or an empty text."""
+    async def _secure(
+        self, attempt: _Attempt, sock: socket.socket, way: Way
+    ) -> Trouble | None:
+        """Go through the handshake; return why it failed, if it did."""
         assert attempt.resolved is not None
         remote = f"{self._peer} at {attempt.resolved}"
         link = attempt.link = self._make(remote, way)
@@ -268,32 +263,35 @@ class Race:
                 )
         except ssl.SSLError as error:
             sock.close()
-            if NO_CERTIFICATE not in str(error):  # else the peer has rejected us
-                self._counters.reject(Reason.TLS_FAILED, remote, str(error))
+            if NO_CERTIFICATE in str(error):
+                codes = (TroubleCode.NOT_AUTHENTICATED,)
+                return Trouble("it has no certificate", codes)
+            self._counters.reject(Reason.TLS_FAILED, remote, str(error))
             if isinstance(error, ssl.SSLCertVerificationError):
-                return f"{THEIRS_REFUSED}: {why_untrusted(error)}"
-            return f"{Reason.TLS_FAILED}: {error.reason or error}"
+                return refused_certificate(why_untrusted(error), is_ours=False)
+            detail = str(error.reason or error)
+            return explained(HandshakeFailed(Reason.TLS_FAILED, detail))
         except TimeoutError:
             sock.close()
-            return Reason.LATE
+            return explained(HandshakeFailed(Reason.LATE))
         except OSError:
             sock.close()
-            return Reason.ENDED
+            return explained(HandshakeFailed(Reason.ENDED))
         except BaseException:
             sock.close()
             raise
         self._progress()
         await link.decided.wait()
         if link.established is not None:
-            return ""
+            return None
         if not link.problem and way.context is not None:
             return SILENTLY_REFUSED
-        return link.problem or Reason.ENDED
+        return link.problem or explained(HandshakeFailed(Reason.ENDED))
 
     def _note(
         self,
         attempt: _Attempt,
-        reason: str,
+        trouble: Trouble,
         *,
         answered: bool = False,
         is_other: bool = False,
@@ -302,7 +300,8 @@ class Race:
         self._book.failed(self._peer, attempt.address, is_other=is_other)
         if is_other and attempt.address not in self._book.of(self._peer):
             return  # an address that is given up; another one has a better reason
-        self._problems.append((answered, f"{render(attempt.address)}: {reason}"))
+        text = f"{render(attempt.address)}: {trouble.text}"
+        self._problems.append((answered, trouble._replace(text=text)))
 
 
 def _system_text(error: OSError) -> str:
@@ -310,15 +309,3 @@ def _system_text(error: OSError) -> str:
         return "no answer"
     # asyncio puts a text of its own into strerror.
     return (os.strerror(error.errno) if error.errno else str(error)).lower()
-
-
-def _explained(problem: str) -> str:
-    """Return the reason of a failed handshake as a sentence."""
-    if verdict := verdict_in(problem):
-        return verdict
-    for reason, text in _EXPLAINED.items():
-        if reason in problem:
-            return text
-    if problem == Reason.ENDED:
-        return "it closed the connection during the handshake"
-    return problem

@@ -53,7 +53,8 @@ class HandshakeFailed(Exception):
     """The handshake has failed.
 
     ``farewell`` is a last message to the other side before closing. ``peer_refusal`` is
-    set if an authenticated peer refused our hello.
+    set if an authenticated peer refused our hello. ``alert`` is the reason that the
+    other side has sent.
     """
 
     def __init__(
@@ -63,9 +64,11 @@ class HandshakeFailed(Exception):
         *,
         farewell: bytes = b"",
         peer_refusal: str | None = None,
+        alert: Reason | None = None,
     ) -> None:
         super().__init__(f"{reason}: {detail}" if detail else str(reason))
         self.reason = reason
+        self.alert = alert
         self.detail = detail
         self.farewell = farewell
         self.peer_refusal = peer_refusal

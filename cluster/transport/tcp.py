@@ -17,6 +17,7 @@ from functools import partial
 from random import Random
 
 from cluster.ports import LinkEvents, Report, ignore_report
+from cluster.status import Trouble
 from cluster.transport.addresses import AddressBook, render
 from cluster.transport.backoff import Backoff
 from cluster.transport.counters import LinkCounters
@@ -252,7 +253,7 @@ class TcpLinks:
         """Return, by peer, what authenticates our connection to it."""
         return {peer: name_of(link.security) for peer, link in self._outgoing.items()}
 
-    def problems(self) -> dict[str, str]:
+    def problems(self) -> dict[str, Trouble]:
         """Return why each peer cannot be reached now, or would refuse a new link."""
         future = {p: t for p, t in self._trials.problems.items() if p in self._outgoing}
         now = {peer: d.problem for peer, d in self._dialers.items() if d.problem}
@@ -328,8 +329,8 @@ class TcpLinks:
     def _judged(self, name: str, accepted: list[str], refused: dict[str, str]) -> None:
         """Peers were asked about a changed certificate or key."""
         by_reason: dict[str, list[str]] = {}
-        for peer, text in sorted(refused.items()):
-            by_reason.setdefault(text.partition(": ")[2], []).append(peer)
+        for peer, why in sorted(refused.items()):
+            by_reason.setdefault(why, []).append(peer)
         reason = "; ".join(
             f"the new {name} is refused by {', '.join(peers)}{why and ': '}{why}"
             for why, peers in by_reason.items()

@@ -19,19 +19,19 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 from cluster.ports import Report
+from cluster.status import Trouble, TroubleCode
 from cluster.transport import wire
 from cluster.transport.credentials import Credentials, name_of
 from cluster.transport.framing import PREFIX_BYTES, framed
 from cluster.transport.handshake import Initiator, Party
-from cluster.transport.reasons import HandshakeFailed
+from cluster.transport.reasons import HandshakeFailed, Reason
 from cluster.transport.settings import Address, LinkLimits, Way
 from cluster.transport.tls import peer_names
 from cluster.transport.verdicts import (
-    KEY_REFUSED,
-    OURS_REFUSED,
     SILENTLY_REFUSED,
-    THEIRS_REFUSED,
-    verdict_in,
+    combined,
+    explained,
+    refused_certificate,
     why_refused,
     why_untrusted,
 )
@@ -52,7 +52,8 @@ class Trials:
     accepts us.
 
     ``judged(name, accepted, refused)`` is called after each trial of an offered
-    ``certificate`` or ``key``: which peers accept it, and why others refuse it.
+    ``certificate`` or ``key``: which peers accept it, and why others refuse it. The
+    refusal of a key has an empty reason.
     """
 
     def __init__(
@@ -77,7 +78,7 @@ class Trials:
         # Why peers refuse what is offered, by ``certificate`` or ``key``, then by peer.
         self._refusals: dict[str, dict[str, str]] = {}
         # By peer, why a new connection to it would fail.
-        self.problems: dict[str, str] = {}
+        self.problems: dict[str, Trouble] = {}
 
     def hurry(self) -> None:
         """Try soon: the files have changed."""
@@ -125,31 +126,31 @@ class Trials:
         by_peer = dict(zip(addresses, said, strict=True))
         self._note(
             {
-                peer: "; ".join(dict.fromkeys(texts.values()))
-                for peer, texts in by_peer.items()
-                if texts and all(texts.values())
+                peer: combined([*filter(None, tried.values())])
+                for peer, tried in by_peer.items()
+                if tried and all(tried.values())
             }
         )
         for way in ways:
             if way.is_offered:
                 answers = {
-                    p: texts[way] for p, texts in by_peer.items() if way in texts
+                    p: tried[way] for p, tried in by_peer.items() if way in tried
                 }
                 self._judge(name_of(way.security), answers)
 
-    def _note(self, problems: dict[str, str]) -> None:
+    def _note(self, problems: dict[str, Trouble]) -> None:
         former, self.problems = self.problems, problems
-        for peer, reason in problems.items():
-            if former.get(peer) != reason:
+        for peer, trouble in problems.items():
+            if former.get(peer) != trouble:
                 event = "a new connection to a peer would fail"
-                self._report(event, {"peer": peer, "reason": reason})
+                self._report(event, {"peer": peer, "reason": trouble.text})
 
-    def _judge(self, name: str, answers: dict[str, str]) -> None:
-        accepted = [peer for peer, text in answers.items() if not text]
+    def _judge(self, name: str, answers: dict[str, Trouble | None]) -> None:
+        accepted = [peer for peer, trouble in answers.items() if trouble is None]
         now = {
-            peer: text
-            for peer, text in answers.items()
-            if text.startswith((OURS_REFUSED, KEY_REFUSED))
+            peer: trouble.certificate_problem
+            for peer, trouble in answers.items()
+            if trouble and TroubleCode.THEIR_CERTIFICATE not in trouble.codes
         }
         refused = self._refusals[name] = {
             peer: text
@@ -162,25 +163,25 @@ class Trials:
 
     async def _try(
         self, peer: str, address: Address, ways: Sequence[Way]
-    ) -> dict[Way, str]:
-        """Return why each way fails, or an empty text if the way works.
+    ) -> dict[Way, Trouble | None]:
+        """Return why each way fails, or None if the way works.
 
         Ways that the peer does not support or did not answer are left out. Every
         offered way is tried; the other ways are tried until one works.
         """
-        said: dict[Way, str] = {}
+        said: dict[Way, Trouble | None] = {}
         for way in ways:
-            if way.is_offered or "" not in said.values():
+            if way.is_offered or None not in said.values():
                 with suppress(_NoAnswer):
-                    text = await self._greet(peer, address, way)
-                    if text == SILENTLY_REFUSED:
+                    trouble = await self._greet(peer, address, way)
+                    if trouble == SILENTLY_REFUSED:
                         await asyncio.sleep(ASK_AGAIN_S)
-                        text = await self._greet(peer, address, way)
-                    said[way] = text
+                        trouble = await self._greet(peer, address, way)
+                    said[way] = trouble
         return said
 
-    async def _greet(self, peer: str, address: Address, way: Way) -> str:
-        """Return why the peer and we refuse each other, or an empty text.
+    async def _greet(self, peer: str, address: Address, way: Way) -> Trouble | None:
+        """Return why the peer and we refuse each other, or None.
 
         Raises _NoAnswer.
         """
@@ -202,22 +203,23 @@ class Trials:
                     raise _NoAnswer
                 wire.decode_answer(await reader.readexactly(length), party.mode)
         except HandshakeFailed as failed:
-            if verdict := verdict_in(str(failed)):
-                return verdict
+            trouble = explained(failed)
+            if trouble.certificate_problem or Reason.UNKNOWN_KEY in trouble.codes:
+                return trouble
             raise _NoAnswer from failed
         except ssl.SSLCertVerificationError as error:
-            return f"{THEIRS_REFUSED}: {why_untrusted(error)}"
+            return refused_certificate(why_untrusted(error), is_ours=False)
         except (OSError, EOFError, TimeoutError) as error:
             if writer is None or not is_tls:
                 raise _NoAnswer from error
             why = why_refused(error)
             if not why and isinstance(error, TimeoutError):
                 raise _NoAnswer from error
-            return f"{OURS_REFUSED}: {why}" if why else SILENTLY_REFUSED
+            return refused_certificate(why, is_ours=True) if why else SILENTLY_REFUSED
         finally:
             if writer is not None:
                 writer.close()
-        return ""
+        return None
 
 
 class _NoAnswer(Exception):

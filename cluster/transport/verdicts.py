@@ -1,21 +1,20 @@
-"""Why a certificate is refused, in words: from OpenSSL's codes and from TLS alerts.
+"""Why a handshake has failed, in words and as codes.
 
-The side that refuses knows the exact reason, the other side gets a coarser alert.
+The side that refuses a certificate knows the exact reason from OpenSSL. The other side
+gets a coarser TLS alert.
 """
 
 import ssl
+from collections.abc import Collection
 
-from cluster.transport.reasons import Reason
+from cluster.status import Trouble, TroubleCode
+from cluster.transport.reasons import HandshakeFailed, Reason
 
 # The side that refuses a certificate shows the first text, and the other side shows
-# the second. `registry doctor` looks for both.
+# the second. The doctor of 0.4.0 and earlier searches for both, and for EXPIRED.
 THEIRS_REFUSED = "we do not trust its certificate"
 OURS_REFUSED = "it refuses our certificate"
-KEY_REFUSED = "it does not know our key"
-# An older version refuses a certificate without an alert.
-SILENTLY_REFUSED = f"{OURS_REFUSED}: the log there says why"
 
-# `registry doctor` looks for the first words of this text.
 EXPIRED = "it has expired, or a clock is wrong"
 NOT_YET_VALID = "it is not valid yet, or a clock is wrong"
 UNKNOWN_AUTHORITY = (
@@ -46,19 +45,56 @@ _BY_ALERT = {
     # OpenSSL sends it for a certificate that is not valid yet, too.
     "BAD_CERTIFICATE": NOT_YET_VALID,
 }
+_BY_REASON = {
+    Reason.UNKNOWN_KEY: "it does not know our key",
+    Reason.OTHER_SECURITY: "one of us uses a key or TLS and the other does not",
+    Reason.OTHER_VERSION: "it speaks another version of the handshake",
+    Reason.UNKNOWN_NODE: "it does not have us in its peer list",
+    Reason.OTHER_NODE: "another node listens there",
+    Reason.LATE: "it accepts connections but does not answer",
+    Reason.ENDED: "it closed the connection during the handshake",
+}
 
 
-def verdict_in(failure: str) -> str:
-    """Return what a failed handshake says of a certificate or key; empty if nothing.
+def refused_certificate(why: str, *, is_ours: bool) -> Trouble:
+    """Say that the peer refuses our certificate, or that we refuse the peer's."""
+    code = TroubleCode.OUR_CERTIFICATE if is_ours else TroubleCode.THEIR_CERTIFICATE
+    codes = (code, TroubleCode.CERTIFICATE_EXPIRED) if why == EXPIRED else (code,)
+    return Trouble(f"{OURS_REFUSED if is_ours else THEIRS_REFUSED}: {why}", codes, why)
 
-    ``failure`` is a `HandshakeFailed` as text. It begins with our reason, and contains
-    the peer's reason if the peer has sent one.
+
+# An older version refuses a certificate without an alert.
+SILENTLY_REFUSED = refused_certificate("the log there says why", is_ours=True)
+
+
+def explained(failed: HandshakeFailed) -> Trouble:
+    """Explain a failed handshake, by the peer's reason if the peer has sent one."""
+    reason = failed.alert or failed.reason
+    if reason is Reason.WRONG_CERTIFICATE:
+        why = WRONG_NAME if failed.alert else failed.detail
+        return refused_certificate(why, is_ours=failed.alert is not None)
+    text = _BY_REASON.get(reason, str(failed))
+    if reason is Reason.HELLO_REFUSED:
+        return Trouble(text, (reason, failed.peer_refusal or failed.detail))
+    if reason in (Reason.UNKNOWN_KEY, Reason.OTHER_SECURITY):
+        return Trouble(text, (TroubleCode.NOT_AUTHENTICATED, reason))
+    return Trouble(text, (reason,))
+
+
+def combined(troubles: Collection[Trouble]) -> Trouble:
+    """Combine the failures of several ways to secure one connection.
+
+    The codes describe one refused certificate at most. The peer's comes first, as we
+    know exactly what is wrong with it.
     """
-    if failure.startswith(Reason.WRONG_CERTIFICATE):
-        return f"{THEIRS_REFUSED}: {failure.partition(': ')[2]}"
-    if Reason.WRONG_CERTIFICATE in failure:
-        return f"{OURS_REFUSED}: {WRONG_NAME}"
-    return KEY_REFUSED if Reason.UNKNOWN_KEY in failure else ""
+    refusals = [one for one in troubles if one.certificate_problem]
+    refusals.sort(key=lambda one: TroubleCode.OUR_CERTIFICATE in one.codes)
+    coded = refusals[:1] + [one for one in troubles if one not in refusals]
+    return Trouble(
+        text="; ".join(dict.fromkeys(one.text for one in troubles)),
+        codes=tuple(dict.fromkeys(code for one in coded for code in one.codes)),
+        certificate_problem=refusals[0].certificate_problem if refusals else "",
+    )
 
 
 def why_untrusted(error: ssl.SSLError) -> str:

@@ -148,8 +148,9 @@ def decode_answer(data: bytes, mode: Mode) -> tuple[AnswerHead, bytes]:
     kind, cursor = _open_head(data)
     if kind == MessageKind.ALERT:
         code = cursor.take(1)[0]
-        said = str(ALERTS[code]) if code < len(ALERTS) else f"code {code}"
-        raise HandshakeFailed(Reason.ALERT, f"the other side says {said}")
+        alert = ALERTS[code] if code < len(ALERTS) else None
+        said = alert or f"code {code}"
+        raise HandshakeFailed(Reason.ALERT, f"the other side says {said}", alert=alert)
     if kind != MessageKind.ANSWER:
         raise HandshakeFailed(Reason.GARBAGE, "not an answer")
     if mode != Mode.SHARED_KEY:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import finding
 from registry.diagnosis.vitals import Vitals
-from registry.ports import ClusterView, MemberView
+from registry.ports import ClusterView, MemberView, WaitingCode
 from registry.replication.readiness import is_leader_silent
 from registry.wire.cluster import ClusterFinding
 from registry.wire.findings import Finding
@@ -25,7 +25,7 @@ def cluster_findings(
     ]
     heard = [member for member in view.members if member not in lost]
     # These members run, but refuse us. Advice for stopped replicas could lose writes.
-    apart = [member for member in lost if rules.OTHER_HISTORY in member.trouble]
+    apart = [m for m in lost if m.trouble and rules.OTHER_HISTORY in m.trouble.codes]
     me = view.node_id
     if rules.OTHER_HISTORY not in degraded:  # Otherwise that complaint says it all.
         for member in apart:
@@ -34,7 +34,7 @@ def cluster_findings(
             yield from _about(member.node_id, finding("histories_differ", text))
         yield from _without_leader(view, degraded, lost)
     for member in (one for one in lost if one not in apart):
-        why = f": {member.trouble}" if member.trouble else ""
+        why = f": {member.trouble.text}" if member.trouble else ""
         if member.connected:
             why = f": it is connected, but silent for {member.contact_age_s or 0:.0f} s"
         text = f"{member.node_id} does not answer {me}{why}"
@@ -69,7 +69,7 @@ def _without_leader(
     running = total - sum(member.votes for member in lost)
     if not view.recovered:
         return _about(me, finding("not_caught_up", f"{me} still reads its disk"))
-    if rules.TO_FOUND in view.waiting_for:
+    if view.waiting_code == WaitingCode.FOUNDING:
         return _about("", rules.not_founded(running, total))
     if not is_leader_silent(view) and view.caught_up:
         return []

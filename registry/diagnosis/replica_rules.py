@@ -27,8 +27,6 @@ DISK_NEARLY_FULL_BYTES = 256 * MIB
 INODES_NEARLY_USED = 1_000
 # Elections wait for 300 ms; etcd warns from 10 ms on.
 SLOW_SYNC_MS = 100.0
-# Part of ``waiting_for`` in a new cluster; ``cluster.describe`` writes it.
-TO_FOUND = "to found the cluster"
 # A complaint is left out if the replica also reports one of these, which say more.
 SAID_BY = {
     "disk_low": frozenset(

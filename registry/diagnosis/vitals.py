@@ -11,19 +11,19 @@ class Vitals:
     """What a replica knows of itself and its machine."""
 
     version: str
-    # The newest of commands that it knows.
+    # The newest schema of commands that the replica knows.
     schema: int
     # Whether other machines may register services without a token or certificate.
     is_open: bool
     # Its wall clock.
     at_ms: int
-    # Where its log is; None before it has looked.
+    # Free space on the disk of the log; None before the first measurement.
     disk_free_bytes: int | None
     # The 99th percentile of the log's syncs in the last minutes; None without syncs.
     sync_p99_s: float | None
     # Files that can still be made there; None also if there is no limit.
     disk_free_inodes: int | None = None
-    # The first of them; of the leader alone.
+    # The first few such instances. Only the leader knows them.
     partly_reachable: tuple[PartlyReachable, ...] = ()
     # What other replicas can authenticate themselves by: ``certificate``, ``key``, both
     # or, on loopback, nothing.

@@ -12,6 +12,7 @@ from urllib.parse import unquote
 import orjson
 import structlog
 from aiohttp import web
+from msgspec import UNSET, to_builtins
 from multidict import CIMultiDict
 
 from registry.errors import (
@@ -27,6 +28,7 @@ from registry.errors import (
     Unauthenticated,
 )
 from registry.http.request import Request
+from registry.wire.problems import Problem
 
 PROBLEM_JSON = "application/problem+json"
 # The console sends this header with each request.
@@ -37,24 +39,24 @@ _log = structlog.stdlib.get_logger()
 
 def problem_document(error: RegistryError) -> dict[str, object]:
     """Return the fields of an error's JSON."""
-    document: dict[str, object] = {
-        "type": f"urn:service-registry:problem:{error.code}",
-        "title": error.title,
-        "status": error.status,
-        "detail": error.detail or error.title,
-        "code": error.code,
-        "retry_safe": error.retry_safe,
-    }
-    if error.field:
-        document["field"] = error.field
+    problem = Problem(
+        type=f"urn:service-registry:problem:{error.code}",
+        title=error.title,
+        status=error.status,
+        detail=error.detail or error.title,
+        code=error.code,
+        retry_safe=error.retry_safe,
+        field=error.field or UNSET,
+    )
     if isinstance(error, InternalError):
-        document["error_id"] = error.error_id
+        problem.error_id = error.error_id
     if isinstance(error, NoAvailableInstance):
-        document["reasons"] = error.reasons
+        problem.reasons = dict(error.reasons)
     if isinstance(error, InvalidPolicy):
-        document["mistakes"] = error.mistakes
+        problem.mistakes = list(error.mistakes)
     if isinstance(error, LockHeld):
-        document |= {"holder": error.holder, "fence": error.fence}
+        problem.holder, problem.fence = error.holder, error.fence
+    document: dict[str, object] = to_builtins(problem)
     return document
 
 

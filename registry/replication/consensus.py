@@ -13,7 +13,7 @@ from cluster import errors as cluster_errors
 from cluster.members import Members
 from cluster.replica import Replica
 from cluster.state_machine import ChunkEdit
-from cluster.status import HELLO_REFUSED, OUT_OF_REACH
+from cluster.status import OUT_OF_REACH, Trouble, TroubleCode
 from registry import errors
 from registry.errors import AskAnotherMember, ChangeRefused, UnknownMember
 from registry.ports import Applied, ClusterView, Roster, Withdrawn
@@ -49,7 +49,7 @@ class ReplicaConsensus:
         self,
         replica: Replica,
         loop: asyncio.AbstractEventLoop,
-        problems: Callable[[], Mapping[str, str]],
+        problems: Callable[[], Mapping[str, Trouble]],
     ) -> None:
         self._replica = replica
         self._loop = loop
@@ -123,7 +123,7 @@ class ReplicaConsensus:
         return replace(
             roster,
             refusal=self._replica.refusal_of(node_id),
-            trouble=self._problems().get(node_id, ""),
+            trouble=self._problems().get(node_id),
         )
 
     async def remove_member(self, node_id: str, *, deadline_s: float) -> Roster:
@@ -165,12 +165,16 @@ class ReplicaConsensus:
             problems = self._problems()
             if problems:
                 members = (
-                    replace(m, trouble=m.trouble or problems.get(m.node_id, ""))
+                    replace(m, trouble=m.trouble or problems.get(m.node_id))
                     for m in view.members
                 )
                 view = replace(view, members=tuple(members))
-            # It says itself which peers refuse this replica, and why.
-            unsaid = {p: t for p, t in problems.items() if HELLO_REFUSED not in t}
+            # ``waiting_for`` says already which peers refuse this replica, and why.
+            unsaid = {
+                peer: trouble.text
+                for peer, trouble in problems.items()
+                if TroubleCode.HELLO_REFUSED not in trouble.codes
+            }
             if view.waiting_for and unsaid:
                 waiting_for = with_reasons(view.waiting_for, unsaid)
                 view = replace(view, waiting_for=waiting_for)

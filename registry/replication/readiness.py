@@ -20,6 +20,7 @@ from registry.errors import (
     Stopping,
 )
 from registry.ports import ClusterView
+from registry.wire.cluster import LEADER_SILENT
 
 # If the leader is silent for longer, answers include their age.
 SILENT_AFTER_S = 1.0
@@ -28,7 +29,6 @@ NEW_FOR_S = 1_800.0
 
 DISK_FAILED = "disk_failed"
 DISK_LOW = "disk_low"
-LEADER_SILENT = "leader_silent"
 # The leader holds evictions back, because many leases end at once (mass expiry).
 EVICTIONS_HELD = "evictions_held"
 

@@ -1,11 +1,21 @@
 """The answers about replicas, members, upgrades and access."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
 from registry.wire.findings import Finding
+from registry.wire.reading import Essential, if_missing
 from registry.wire.times import Time
+
+# In ``degraded`` of a replica that hears no leader.
+LEADER_SILENT = "leader_silent"
+
+HealthStatus = Literal["healthy", "starting", "stopping", "unhealthy"]
+SnapshotReaders = Literal["backup", "discover", "anyone"]
+# How replicas authenticate each other. On loopback, a connection may have neither.
+Credential = Literal["certificate", "key"]
+SecuredBy = Literal["certificate", "key", ""]
 
 
 class SnapshotSaved(Struct):
@@ -20,7 +30,7 @@ class Health(Struct, kw_only=True):
     Null means not known yet.
     """
 
-    status: Literal["healthy", "starting", "stopping", "unhealthy"]
+    status: HealthStatus
     registered_services: int | None
     healthy_services: int | None
     degraded: list[str] | UnsetType = UNSET
@@ -37,6 +47,9 @@ class Member(Struct):
     """A member, as the replica that answers sees it.
 
     `trouble` says why it cannot be reached, or why a new connection would fail.
+    `trouble_codes` say the same for programs, and `certificate_problem` is the part of
+    `trouble` that says why a certificate is refused.
+
     `secured_by` is what authenticates the connection, and `ip_address` is where the
     connection leads. `greeted` says whether the member has contacted this replica since
     its start. `sync_p99_ms` is the 99th percentile of its fsyncs in the last 5 minutes.
@@ -45,23 +58,25 @@ class Member(Struct):
     silent, or if it is too old to send them.
     """
 
-    node_id: str
+    node_id: Essential[str]
     http: str
     connected: bool
     index: int | None
     lag: int | None
     contact_age_ms: int | None
     trouble: str
-    votes: bool
+    votes: Annotated[bool, if_missing(True)]
     raft: str
     schema: int | None
-    greeted: bool
-    secured_by: Literal["certificate", "key", ""]
+    secured_by: SecuredBy
     ip_address: str
+    greeted: Annotated[bool | UnsetType, if_missing(UNSET)]
     version: str
     sync_p99_ms: float | None
     degraded: list[str] | None
     same_tokens: bool | None
+    trouble_codes: list[str]
+    certificate_problem: str
 
 
 class PartlyReachable(Struct, frozen=True):
@@ -83,13 +98,13 @@ class ClusterFinding(Finding, frozen=True, gc=False):
 class KeyUsage(Struct, frozen=True, gc=False):
     """The totals of the store, and their limits."""
 
-    keys: int
-    max_keys: int
-    size_bytes: int
-    max_size_bytes: int
+    keys: Essential[int]
+    max_keys: Essential[int]
+    size_bytes: Essential[int]
+    max_size_bytes: Essential[int]
     # Ended sessions count until their lock-delay is over.
-    sessions: int
-    max_sessions: int
+    sessions: Essential[int]
+    max_sessions: Essential[int]
     # Sessions without a TTL or a check.
     endless_sessions: int
 
@@ -97,9 +112,9 @@ class KeyUsage(Struct, frozen=True, gc=False):
 class LockUsage(Struct, frozen=True, gc=False):
     """The numbers of locks, with elections. Delayed ones count against the limit."""
 
-    held: int
+    held: Essential[int]
     delayed: int
-    max_locks: int
+    max_locks: Essential[int]
     # True while a restored cluster grants no lock.
     all_delayed: bool
 
@@ -111,7 +126,7 @@ class Cluster(Struct):
     certificates. `open` is true if other machines need neither a token nor a
     certificate. `raft_security` is what this replica accepts from its peers.
     `client_address` is where the request came from. Only the leader fills
-    `partly_reachable`.
+    `partly_reachable`. `waiting_code` is the code of the sentence in `waiting_for`.
 
     `key_store` and `locks` are null until the replica has caught up. A token that may
     not discover every service gets no `reasons`, `ip_address` or `locks`, and gets
@@ -125,29 +140,35 @@ class Cluster(Struct):
     index: int
     cluster_id: str
     epoch: int
-    caught_up: bool
+    caught_up: Annotated[bool, if_missing(True)]
     contact_age_ms: int | None
     degraded: list[str]
     waiting_for: str
-    written_schema: int
-    members: list[Member]
+    members: Essential[list[Member]]
     version: str
     schema: int
     open: bool
-    time_ms: int
+    time_ms: Annotated[int | UnsetType, if_missing(UNSET)]
     disk_free_bytes: int | None
     sync_p99_ms: float | None
     partly_reachable: list[PartlyReachable]
+    written_schema: int
     client_address: str
-    raft_security: list[Literal["certificate", "key"]]
+    raft_security: list[Credential]
     disk_free_inodes: int | None
     reasons: dict[str, str]
     findings: list[ClusterFinding]
     consul_agent_per_machine: bool
-    tokens: bool
+    tokens: Annotated[bool | UnsetType, if_missing(UNSET)]
     key_store: KeyUsage | None
     locks: LockUsage | None
     datacenter: str
+    waiting_code: str
+
+    @property
+    def hears_leader(self) -> bool:
+        """True if the replica knows a leader, and has heard from it lately."""
+        return bool(self.leader) and LEADER_SILENT not in self.degraded
 
 
 class Activity(Struct):
@@ -179,6 +200,7 @@ class Access(Struct):
     tokens: bool
     client: str
     admin: bool
+    backup: bool
     register: list[str]
     discover: list[str]
     report: list[str]
@@ -187,7 +209,6 @@ class Access(Struct):
     link: list[str]
     read_keys: list[str]
     write_keys: list[str]
-    backup: bool
     page_writes: str
 
 
@@ -200,7 +221,7 @@ class SnapshotAccess(Struct):
     snapshots lack if the readers are `discover`.
     """
 
-    readers: Literal["backup", "discover", "anyone"]
+    readers: SnapshotReaders
     exposed: list[str]
     keys_left_out: int
 
@@ -226,8 +247,8 @@ class Upgrade(Struct):
     ``agreed`` is false in a new cluster that has not reached all members yet.
     """
 
-    written: int
-    agreed: bool
+    written: Essential[int]
+    agreed: Annotated[bool, if_missing(True)]
     understood: dict[str, int | None]
     pending: bool
     waits_for: list[str]

@@ -12,6 +12,7 @@ from typing import NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec import UNSET
 
 from registry.client.asking.addresses import DEFAULT_URL, MAX_REPLICAS, URL_SETTING
 from registry.client.asking.plain_http import CONNECT_TIMEOUT_S, FAILURES
@@ -26,7 +27,8 @@ from registry.client.asking.reasons import (
 from registry.client.authorities import CA_SETTING
 from registry.client.credentials import FILE_SETTING, Authorization
 from registry.commands.asking import own_replica
-from registry.commands.asking.answer import LEADER_SILENT, TOKEN_CODES, JsonAnswer
+from registry.commands.asking.answer import TOKEN_CODES, JsonAnswer
+from registry.commands.asking.older_sentences import add_codes
 from registry.commands.asking.replicas import (
     TOKEN_WITHHELD,
     ask,
@@ -34,12 +36,13 @@ from registry.commands.asking.replicas import (
     no_answer,
     request,
 )
+from registry.commands.failures import Unavailable
 from registry.commands.printing.waiting import Cause, waiting_for
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
 from registry.diagnosis.replica_rules import is_heard
 from registry.names.addresses import host_port, is_loopback, split_host_port
-from registry.wire.cluster import KeyUsage, LockUsage
+from registry.wire.cluster import Cluster, Member
 from registry.wording.enumerations import listed
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
@@ -48,6 +51,8 @@ CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
 EACH_TIMEOUT_S = 3.0
 NO_REGISTRY = "it is not a service registry"
 NO_ADDRESS = "its address is not known"
+# Without these fields of `GET /cluster`, the doctor would misjudge a replica.
+JUDGED_FIELDS = ("node_id", "role", "term", "index", "leader")
 
 A = TypeVar("A")
 T = TypeVar("T")
@@ -68,93 +73,15 @@ class Place(NamedTuple):
     is_name_outdated: bool = False
 
 
-class MemberStatus(msgspec.Struct, frozen=True):
-    """One member, as the answering replica sees it."""
-
-    node_id: str
-    http: str = ""
-    connected: bool = False
-    index: int | None = None
-    lag: int | None = None
-    trouble: str = ""
-    contact_age_ms: int | None = None
-    # The member's Raft address.
-    raft: str = ""
-    # What protects the connection to the member: "certificate", "key", or nothing.
-    secured_by: str = ""
-    # Whether the member has greeted the answering replica since that replica started.
-    greeted: bool | None = None
-    # The address at which the answering replica is connected to the member.
-    ip_address: str = ""
-    votes: bool = True
-    # Whether it has the tokens of the answering replica; None if that is not known.
-    same_tokens: bool | None = None
-
-    @property
-    def place(self) -> Place:
-        """Where to ask the member. A loopback URL cannot be outdated."""
-        is_local = is_loopback(urlsplit(self.http).hostname or "localhost")
-        return Place(self.http, "" if is_local else self.ip_address)
+def _place_of(member: Member) -> Place:
+    """Return where to ask a member. A loopback URL cannot be outdated."""
+    is_local = is_loopback(urlsplit(member.http).hostname or "localhost")
+    return Place(member.http, "" if is_local else member.ip_address)
 
 
-def connection_to(member: Mapping[str, object]) -> object:
+def connection_to(member: Member) -> bool | str:
     """Return True, False, or "silent" if a connected member sends nothing."""
-    age_ms = member.get("contact_age_ms")
-    if member.get("connected") is True and isinstance(age_ms, int):
-        return is_heard(True, age_ms) or "silent"
-    return member.get("connected")
-
-
-class PartlyReachable(msgspec.Struct, frozen=True):
-    """An instance that the leader cannot reach, while most replicas can."""
-
-    name: str
-    host: str
-    port: int
-    cause: str
-
-
-class ReplicaStatus(msgspec.Struct, frozen=True):
-    """The answer to ``GET /cluster``. Older versions leave out the later fields."""
-
-    node_id: str
-    role: str
-    term: int
-    index: int
-    leader: str | None
-    members: tuple[MemberStatus, ...]
-    cluster_id: str = ""
-    caught_up: bool = True
-    degraded: tuple[str, ...] = ()
-    waiting_for: str = ""
-    version: str = ""
-    schema: int = 0
-    written_schema: int = 0
-    open: bool = False
-    time_ms: int | None = None
-    disk_free_bytes: int | None = None
-    # None also if the file system has no limit.
-    disk_free_inodes: int | None = None
-    sync_p99_ms: float | None = None
-    partly_reachable: tuple[PartlyReachable, ...] = ()
-    # How other replicas may authenticate themselves: "certificate", "key".
-    raft_security: tuple[str, ...] | None = None
-    # Details for some of the codes in ``degraded``.
-    reasons: Mapping[str, str] = {}
-    consul_agent_per_machine: bool = False
-    tokens: bool | None = None
-    # Also None while the replica catches up, or if the token may not see the totals.
-    key_store: KeyUsage | None = None
-    locks: LockUsage | None = None
-
-    @property
-    def hears_leader(self) -> bool:
-        """True if the replica knows a leader, and has heard from it lately."""
-        return bool(self.leader) and LEADER_SILENT not in self.degraded
-
-
-# Made once, as msgspec crashes if several threads use a new type at the same time.
-_STATUS = msgspec.json.Decoder(ReplicaStatus)
+    return member.connected and (is_heard(True, member.contact_age_ms) or "silent")
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +91,7 @@ class Replica:
     node_id: str
     # Where it was asked; empty if its address is not known.
     url: str
-    status: ReplicaStatus | None
+    status: Cluster | None
     # Why there is no status.
     reason: str = ""
     # If the replica runs but refuses us: the setting that would let us in.
@@ -195,7 +122,7 @@ class ClusterState:
         return all(one.status is not None for one in self.replicas)
 
     @property
-    def statuses(self) -> list[ReplicaStatus]:
+    def statuses(self) -> list[Cluster]:
         """The answers that we got."""
         return [one.status for one in self.replicas if one.status is not None]
 
@@ -211,12 +138,12 @@ class ClusterState:
         return {r.node_id: r.place for r in self.replicas if r.status is not None}
 
     @property
-    def views(self) -> list[tuple[ReplicaStatus, MemberStatus]]:
+    def views(self) -> list[tuple[Cluster, Member]]:
         """A pair for each answering replica and each member that it describes."""
         return [(status, one) for status in self.statuses for one in status.members]
 
     @property
-    def seen_by_leader(self) -> list[MemberStatus]:
+    def seen_by_leader(self) -> list[Member]:
         """The members as the leader sees them; empty if no leader has answered."""
         leader = self.leader
         return [member for status, member in self.views if status.node_id == leader]
@@ -321,15 +248,15 @@ def peers_with_data() -> dict[str, str]:
     }
 
 
-def _members_of(replicas: Iterable[Replica]) -> list[MemberStatus]:
+def _members_of(replicas: Iterable[Replica]) -> list[Member]:
     """Return all members that these replicas name, with their addresses."""
-    known: dict[str, MemberStatus] = {}
+    known: dict[str, Member] = {}
     for replica in replicas:
         for member in replica.status.members if replica.status else ():
-            before = known.get(member.node_id) or MemberStatus(member.node_id)
-            known[member.node_id] = MemberStatus(
-                member.node_id,
-                before.http or _known_url(member.http),
+            before = known.get(member.node_id, member)
+            known[member.node_id] = msgspec.structs.replace(
+                member,
+                http=_known_url(before.http) or _known_url(member.http),
                 raft=before.raft or member.raft,
                 ip_address=before.ip_address or member.ip_address,
             )
@@ -344,27 +271,21 @@ def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
 
     Raises Unavailable if no replica names the members.
     """
-    cluster = ask(urls, "GET", "/cluster", has="members")
-    members = [
-        MemberStatus(
-            str(member.get("node_id")),
-            _known_url(member.get("http")),
-            raft=str(member.get("raft") or ""),
-            ip_address=str(member.get("ip_address") or ""),
-        )
-        for member in cluster.items("members")[:MAX_REPLICAS]
-    ]
+    cluster = ask(urls, "GET", "/cluster", has="members").read(Cluster)
+    members = cluster.members[:MAX_REPLICAS]
+    for member in members:
+        member.http = _known_url(member.http)
     token = authorization_for([*urls, *(one.http for one in members)])
 
-    def place_of(member: MemberStatus) -> Place:
-        if urls == [DEFAULT_URL] and member.node_id == cluster.field("node_id"):
+    def locate(member: Member) -> Place:
+        if urls == [DEFAULT_URL] and member.node_id == cluster.node_id:
             # The replica on this machine, perhaps by its socket.
             return Place(DEFAULT_URL)
         if not _second_url(member):
-            return member.place
+            return _place_of(member)
         return _ask_member(member, partial(replica_at, token=token)).place
 
-    places = _at_once(place_of, {one.node_id: one for one in members})
+    places = _at_once(locate, {one.node_id: one for one in members})
     return places, authorization_for([*urls, *(at.url for at in places.values())])
 
 
@@ -456,9 +377,12 @@ def replica_at(
     began_s, at_s = time.monotonic(), time.time()
     try:
         status, content, ip_address = _get(place, "/cluster", token, timeout_s)
+        answer = JsonAnswer.of(status, content)
         if status != HTTPStatus.OK:
-            return _refused(url, JsonAnswer.of(status, content), token)
-        found = _STATUS.decode(content)
+            return _refused(url, answer, token)
+        if not all(name in answer.fields() for name in JUDGED_FIELDS):
+            return Replica("", url, None, NO_REGISTRY)
+        found = answer.read(Cluster)
     except SSLCertVerificationError as error:
         is_ours = error.verify_code in (*UNKNOWN_AUTHORITY, NO_KEY_USAGE)
         return Replica("", url, None, reason(error), CA_SETTING if is_ours else "")
@@ -466,10 +390,11 @@ def replica_at(
         if may_need_certificate(error, url):
             return Replica("", url, None, reason(error, url), CERTIFICATE_SETTING)
         return Replica("", url, None, reason(error))
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except Unavailable:
         return Replica("", url, None, NO_REGISTRY)
+    add_codes(found)
     half_s = (time.monotonic() - began_s) / 2
-    ahead_s = 0.0 if found.time_ms is None else found.time_ms / 1000 - at_s - half_s
+    ahead_s = 0.0 if found.time_ms is UNSET else found.time_ms / 1000 - at_s - half_s
     return Replica(
         found.node_id,
         url,
@@ -481,20 +406,20 @@ def replica_at(
 
 
 def _refused(url: str, answer: JsonAnswer, token: Authorization) -> Replica:
-    if answer.field("code") not in TOKEN_CODES:
+    if answer.refusal.code not in TOKEN_CODES:
         return Replica("", url, None, answer.problem())
     if token.is_withheld_from(url):
         return Replica("", url, None, TOKEN_WITHHELD, URL_SETTING)
     return Replica("", url, None, answer.problem(), FILE_SETTING)
 
 
-def _ask_member(member: MemberStatus, ask_one: Callable[[Place], Replica]) -> Replica:
+def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
     """Ask a member at its address, or else where the other replicas reach it.
 
     A replica in a container can have the address of a port that is published to its
     host. From other containers, that address leads elsewhere.
     """
-    first = _as_member(member.node_id, ask_one(member.place))
+    first = _as_member(member.node_id, ask_one(_place_of(member)))
     second_url = _second_url(member)
     if first.status or not second_url:
         return first
@@ -512,7 +437,7 @@ def _as_member(node_id: str, answer: Replica) -> Replica:
     return Replica(node_id, answer.url, None, f"{answer.node_id} answers there")
 
 
-def _second_url(member: MemberStatus) -> str:
+def _second_url(member: Member) -> str:
     """For a member with a loopback URL, make a URL from the host of its Raft address.
 
     Empty if the member's own URL works from anywhere, or if that host is this machine.
@@ -530,7 +455,7 @@ def _url_like_own(own: Config, host: str, scheme: str = "") -> str:
     return f"{scheme}://{host_port(host, own.bind_address.port)}"
 
 
-def _known_url(reported: object) -> str:
+def _known_url(reported: str) -> str:
     """Return the HTTP address of a member; empty if ``reported`` is not valid."""
     try:
         return parse_advertise(reported)

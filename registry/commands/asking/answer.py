@@ -1,6 +1,7 @@
 """What one replica has answered, for the command line."""
 
 import json
+import threading
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -11,6 +12,7 @@ from registry.client.credentials import FILE_SETTING
 from registry.commands.failures import Unavailable
 from registry.commands.printing.output import plain
 from registry.errors import TokenRequired, UnknownToken
+from registry.wire.problems import Problem
 from registry.wire.reading import read
 
 T = TypeVar("T")
@@ -18,8 +20,8 @@ T = TypeVar("T")
 # The codes of refusals that another token would avoid.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
 GIVE_A_TOKEN = f"set {FILE_SETTING} to a token file, or use --token-file"
-# In ``degraded`` of a replica that hears no leader.
-LEADER_SILENT = "leader_silent"
+# msgspec crashes if several threads use a new type at the same time.
+_READING = threading.Lock()
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +51,15 @@ class JsonAnswer:
 
     def read(self, kind: type[T]) -> T:
         """Return the body as its wire type. Raises Unavailable if it is no such one."""
+        return read_as(self.body, kind)
+
+    @property
+    def refusal(self) -> Problem:
+        """The problem document. Its code is empty if the answer is something else."""
         try:
-            return read(self.body, kind)
-        except msgspec.ValidationError:
-            raise Unavailable(NOT_A_REGISTRY) from None
+            return self.read(Problem)
+        except Unavailable:
+            return read_as({}, Problem)
 
     def field(self, name: str) -> object:
         """Look up a field; None if it is missing, or the answer is not an object."""
@@ -90,23 +97,22 @@ class JsonAnswer:
 
     def problem(self) -> str:
         """Describe a refusal in one line."""
-        detail = self.field("detail") or self.field("title")
-        code = self.field("code")
+        refusal = self.refusal
+        code, detail = refusal.code, refusal.detail or refusal.title
         if code == TokenRequired.code:
             return f"it needs a token; {GIVE_A_TOKEN} ({code})"
         if not code:
             return f"answered {self.status}; is a service registry there?"
         return plain(f"{detail or 'refused'} ({code})")
 
-    @property
-    def hears_leader(self) -> bool:
-        """True if a replica's ``GET /cluster`` names a leader that it has heard."""
-        return bool(self.field("leader")) and not self.is_leader_silent
 
-    @property
-    def is_leader_silent(self) -> bool:
-        """True if a replica says in its ``GET /cluster`` that it hears no leader."""
-        return LEADER_SILENT in self.texts("degraded")
+def read_as(document: object, kind: type[T]) -> T:
+    """Convert parsed JSON to a wire type. Raises Unavailable if it does not fit."""
+    try:
+        with _READING:
+            return read(document, kind)
+    except msgspec.ValidationError:
+        raise Unavailable(NOT_A_REGISTRY) from None
 
 
 def objects_in(value: object) -> list[dict[str, object]]:

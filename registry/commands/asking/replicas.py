@@ -9,7 +9,7 @@ import re
 import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import partial, wraps
 from http import HTTPStatus
@@ -54,6 +54,7 @@ from registry.commands.printing.waiting import (
 from registry.config.env_values import plain_value
 from registry.config.parsers import NO_LOGIN, items, parse_advertise
 from registry.errors import NoAvailableInstance, NoLeader, TokenRequired
+from registry.wire.cluster import Cluster
 from registry.wording.enumerations import listed
 from registry.wording.redaction import redact_address
 
@@ -240,8 +241,11 @@ def _look_at(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
 
 
 def _is_leaderless(found: Mapping[str, JsonAnswer | str]) -> bool:
-    answers = [one for one in found.values() if isinstance(one, JsonAnswer)]
-    hearing = [one.hears_leader for one in answers if one.field("node_id")]
+    hearing = []
+    for answer in found.values():
+        if isinstance(answer, JsonAnswer):
+            with suppress(Unavailable):  # A refusal says nothing about the leader.
+                hearing.append(answer.read(Cluster).hears_leader)
     return bool(hearing) and not any(hearing)
 
 
@@ -322,7 +326,7 @@ def ask(
                 return answer
             else:
                 old.append(answer)
-        elif not answer.field("code"):
+        elif not answer.refusal.code:
             tried.append({"url": url, "detail": answer.problem()})
         elif status == absent:
             return answer

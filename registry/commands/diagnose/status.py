@@ -9,7 +9,6 @@ import click
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.arguments.login_files import to_copy
 from registry.commands.asking.all_replicas import (
     ClusterState,
@@ -17,7 +16,6 @@ from registry.commands.asking.all_replicas import (
     connection_to,
     metrics_of,
 )
-from registry.commands.asking.answer import LEADER_SILENT, objects_in
 from registry.commands.asking.replicas import (
     ask,
     authorization_for,
@@ -37,6 +35,7 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.commands.printing.waiting import end_notices
+from registry.wire.cluster import LEADER_SILENT, Cluster, Member
 from registry.wording.phrases import age
 
 COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
@@ -69,19 +68,19 @@ def status(url: str, output: str, *, watch: bool) -> None:
         except KeyboardInterrupt:
             return
     answer = ask(parse_urls(url), "GET", "/cluster", has="node_id")
-    answer.name("node_id")
+    cluster = answer.read(Cluster)
     if output == "json":
         print_json(answer.body)
     else:
-        say(*summary_lines(answer.body))
-        print_table(COLUMNS, member_rows(answer.body))
-    if not answer.field("leader"):
+        say(*summary_lines(cluster))
+        print_table(COLUMNS, [member_row(one, cluster) for one in cluster.members])
+    if not cluster.leader:
         raise _without_leader("there is no leader now", "no_leader")
-    if answer.is_leader_silent:
-        heard = age(answer.field("contact_age_ms")) or "long ago"
+    if not cluster.hears_leader:
+        heard = age(cluster.contact_age_ms) or "long ago"
         detail = f"this replica last heard the leader {heard}, so there may be none"
         raise _without_leader(detail, LEADER_SILENT)
-    if answer.field("caught_up") is False:
+    if not cluster.caught_up:
         raise CommandFailed("this replica has not caught up yet", code="not_caught_up")
     if output != "json" and (line := Headlines(REFRESH_S).ask(parse_urls(url))).text:
         say(f"{line.text}; see `registry services`", err=True, colour=line.colour)
@@ -95,42 +94,32 @@ def _without_leader(detail: str, code: str) -> CommandFailed:
 # -- once
 
 
-def summary_lines(body: object) -> list[str]:
+def summary_lines(cluster: Cluster) -> list[str]:
     """Summarize the answer to ``GET /cluster`` in a line or two."""
-    if not isinstance(body, dict):
-        raise CommandFailed(NOT_A_REGISTRY)
     lines = [
-        f"cluster {plain(body.get('cluster_id'))}, epoch {plain(body.get('epoch'))},"
-        f" term {plain(body.get('term'))}, leader {plain(body.get('leader'))},"
-        f" index {plain(body.get('index'))}; as seen by {plain(body.get('node_id'))}"
+        f"cluster {plain(cluster.cluster_id)}, epoch {plain(cluster.epoch)},"
+        f" term {plain(cluster.term)}, leader {plain(cluster.leader)},"
+        f" index {plain(cluster.index)}; as seen by {plain(cluster.node_id)}"
     ]
-    if body.get("degraded"):
-        lines.append(f"degraded: {plain(body['degraded'])}")
-    if body.get("waiting_for"):
-        lines.append(f"waiting for {plain(body['waiting_for'])}")
+    if cluster.degraded:
+        lines.append(f"degraded: {plain(cluster.degraded)}")
+    if cluster.waiting_for:
+        lines.append(f"waiting for {plain(cluster.waiting_for)}")
     return lines
 
 
-def member_rows(body: object) -> list[tuple[object, ...]]:
-    """Make one row per member, without values that are out of date."""
-    if not isinstance(body, dict):
-        return []
-    return [_member_row(member, body) for member in objects_in(body.get("members"))]
-
-
-def _member_row(
-    member: dict[str, object], body: dict[str, object]
-) -> tuple[object, ...]:
-    node_id, connected = member.get("node_id"), connection_to(member)
+def member_row(member: Member, cluster: Cluster) -> tuple[object, ...]:
+    """Make the row of a member, without values that are out of date."""
+    node_id, connected = member.node_id, connection_to(member)
     role: object = None
-    if node_id == body.get("node_id"):
-        role = body.get("role")
+    if node_id == cluster.node_id:
+        role = cluster.role
     elif connected is True:
-        role = "leader" if node_id == body.get("leader") else "follower"
+        role = "leader" if node_id == cluster.leader else "follower"
     # The index of a member that is not heard is old, and so is its lag.
-    lag = member.get("lag") if connected is True else None
-    heard = age(member.get("contact_age_ms"))
-    return node_id, role, member.get("http"), connected, member.get("index"), lag, heard
+    lag = member.lag if connected is True else None
+    heard = age(member.contact_age_ms)
+    return node_id, role, member.http, connected, member.index, lag, heard
 
 
 # -- live

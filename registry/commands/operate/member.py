@@ -16,12 +16,13 @@ from registry.commands.printing.output import (
     note,
     plain,
     print_json,
-    print_objects,
     print_result,
+    print_table,
     say,
 )
 from registry.commands.printing.waiting import waiting_for
 from registry.diagnosis.advice import OTHER_CLUSTER
+from registry.wire.cluster import LEADER_SILENT, Cluster, Roster, RosterAfterAdding
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")
 LOOK_EVERY_S = 0.5
@@ -58,20 +59,21 @@ def list_members(url: str, output: str) -> None:
     if output == "json":
         print_json(answer.body)
         return
-    known = answer.items("members")
+    cluster = answer.read(Cluster)
+    known, rows = cluster.members, []
     for one in known:
-        one["connected"] = connection_to(one)
-        if one["connected"] is not True:
-            one["lag"] = None  # The last known lag is out of date.
-    print_objects(COLUMNS, known, member="node_id")
-    if answer.is_leader_silent:
+        connected = connection_to(one)
+        lag = one.lag if connected is True else None  # Otherwise it is out of date.
+        rows.append((one.node_id, one.votes, connected, lag, one.raft, one.http))
+    print_table(COLUMNS, rows)
+    if LEADER_SILENT in cluster.degraded:
         heard = "this replica hears no leader, so the list may be old"
         say(f"registry: {heard}", err=True)
     # No replica starts with an even number of peers.
-    if len(known) % 2 and all(one.get("raft") for one in known):
-        peers = ",".join(f"{one['node_id']}={one['raft']}" for one in known)
+    if len(known) % 2 and all(one.raft for one in known):
+        peers = ",".join(f"{one.node_id}={one.raft}" for one in known)
         say(f"SERVICE_REGISTRY_PEERS={plain(peers)}")
-    voters = sum(one.get("votes") is not False for one in known)
+    voters = sum(one.votes for one in known)
     if voters % 2 == 0:
         note(
             f"{voters} replicas vote: they survive no more failures than {voters - 1}"
@@ -104,8 +106,8 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
     if wait_s:
         with waiting_for(f"{node_id} to catch up, for up to {wait_s:g} s"):
             answer = _wait_until_it_votes(urls, node_id, answer, wait_s)
-    trouble = str(answer.field("trouble") or "")
-    is_joining = node_id in answer.texts("joining")
+    roster = answer.read(RosterAfterAdding)
+    trouble, is_joining = roster.trouble or "", node_id in roster.joining
     if wait_s and is_joining:
         late = f"{node_id} has not caught up within {wait_s:g} s"
         detail = f"{late}; it still may"
@@ -127,7 +129,7 @@ def _wait_until_it_votes(
     """Ask again until the member votes, time is up, or waiting is in vain."""
     now_s = time.monotonic()
     ends_s, in_vain_s = now_s + wait_s, now_s + IN_VAIN_S
-    while node_id in answer.texts("joining") and now_s < min(ends_s, in_vain_s):
+    while node_id in answer.read(Roster).joining and now_s < min(ends_s, in_vain_s):
         time.sleep(LOOK_EVERY_S)
         answer = ask(urls, "PUT", _path(node_id), has="members")
         now_s = time.monotonic()
@@ -137,7 +139,7 @@ def _wait_until_it_votes(
 
 
 def _is_in_vain(answer: JsonAnswer) -> bool:
-    return answer.field("trouble_code") == OTHER_CLUSTER
+    return answer.read(RosterAfterAdding).trouble_code == OTHER_CLUSTER
 
 
 @member.command()
@@ -156,9 +158,9 @@ def remove(node_id: str, url: str, output: str) -> None:
     """
     answer = ask(parse_urls(url), "DELETE", _path(node_id), absent=404, has="members")
     if answer.status == 404 and not answer.repeated:
-        raise CommandFailed(str(answer.field("detail")), answer.document())
+        raise CommandFailed(answer.refusal.detail, answer.document())
     if answer.status == 404 and output != "json":
-        say(f"{plain(answer.field('detail'))}. An earlier try may have removed it")
+        say(f"{plain(answer.refusal.detail)}. An earlier try may have removed it")
         return
     _print(answer, output, f"{node_id} is removed")
 
@@ -168,5 +170,5 @@ def _path(node_id: str) -> str:
 
 
 def _print(answer: JsonAnswer, output: str, what: str) -> None:
-    members = plain(answer.field("members"))
+    members = plain(answer.read(Roster).members)
     print_result(output, answer.body, f"{what}; members: {members}")

@@ -5,6 +5,7 @@ import click
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.printing.output import plain, print_json, print_table, say
+from registry.wire.cluster import Upgrade
 
 
 @click.group()
@@ -49,12 +50,12 @@ def _print(answer: JsonAnswer, output: str) -> None:
     if output == "json":
         print_json(answer.body)
         return
-    understood = answer.field("understood")
-    if isinstance(understood, dict):
-        print_table(("member", "understands schema"), list(understood.items()))
-    say(f"schema {plain(answer.field('written'))} is written")
-    brings, missing = answer.texts("brings"), answer.field("waits_for")
-    if answer.field("agreed") is False:
+    state = answer.read(Upgrade)
+    if state.understood:
+        print_table(("member", "understands schema"), list(state.understood.items()))
+    say(f"schema {state.written} is written")
+    brings, missing = state.brings, state.waits_for
+    if not state.agreed:
         say(
             "no upgrade is pending: this cluster is new, and has yet to reach all"
             " members"
@@ -62,7 +63,7 @@ def _print(answer: JsonAnswer, output: str) -> None:
         say(*(f"not possible until then: {plain(each)}" for each in brings))
         if missing:
             say(f"start these: {plain(missing)}. The rest happens by itself")
-    elif not answer.field("pending"):
+    elif not state.pending:
         say("no upgrade is pending")
     else:
         say(*(f"the upgrade brings {plain(each)}" for each in brings))

@@ -18,6 +18,7 @@ from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.profiles import Conditions
 from tests.programs.simulation.versions import NEW, marked
 from tests.programs.simulation.watched_machine import Comparable
+from tests.support.oracles.status_codes import codes_fit
 from tests.support.simulation.host import NodeDown, ReplicaPort
 from tests.support.simulation.loop import SimLoop
 from tests.support.simulation.network import SimNetwork
@@ -231,7 +232,10 @@ class Caller:
     ) -> T | Exception:
         """Ask for what only a member can answer."""
         removals, life = self.judge.removals, (node.node_id, node.lives)
-        removals.check_status(life, node.status())
+        view = node.status()
+        if view is not None and not codes_fit(view):
+            self.judge.violated(f"a sentence has the wrong code in {view}")
+        removals.check_status(life, view)
         notice = removals.notice(life)
         answer = await self._answer(node, ask, wait_s)
         removals.check_answer(life, notice, answer)

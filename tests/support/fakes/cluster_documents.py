@@ -4,38 +4,37 @@ from collections.abc import Mapping
 
 import msgspec
 
-from registry.commands.asking.all_replicas import (
-    ClusterState,
-    MemberStatus,
-    Replica,
-    ReplicaStatus,
-)
+from registry.commands.asking.all_replicas import ClusterState, Replica
+from registry.commands.asking.older_sentences import add_codes
+from registry.wire.cluster import Cluster
+from registry.wire.reading import read
 
 IDS = ("a", "b", "c")
-ALL = tuple(
-    MemberStatus(node_id, f"http://{node_id}:8100", True, 9, 0) for node_id in IDS
-)
 
 
-def status(node_id: str, **changes: object) -> ReplicaStatus:
-    """Return the status of a replica in a healthy cluster, with changes."""
-    role = "leader" if node_id == "a" else "follower"
-    healthy = ReplicaStatus(
-        node_id,
-        role,
-        term=3,
-        index=9,
-        leader="a",
-        members=ALL,
-        cluster_id="cafe",
-        version="1.0",
-        schema=4,
-        time_ms=0,
-        disk_free_bytes=2**34,
-        disk_free_inodes=2**20,
-        sync_p99_ms=2.0,
-    )
-    return msgspec.structs.replace(healthy, **changes)
+def status(node_id: str, **changes: object) -> Cluster:
+    """Return the status of a replica in a healthy cluster, with changes.
+
+    It is read as commands read it, so a sentence without codes is an older replica's.
+    """
+    healthy = {
+        "node_id": node_id,
+        "role": "leader" if node_id == "a" else "follower",
+        "term": 3,
+        "index": 9,
+        "leader": "a",
+        **members(),
+        "cluster_id": "cafe",
+        "version": "1.0",
+        "schema": 4,
+        "time_ms": 0,
+        "disk_free_bytes": 2**34,
+        "disk_free_inodes": 2**20,
+        "sync_p99_ms": 2.0,
+    }
+    found = read(msgspec.json.decode(msgspec.json.encode(healthy | changes)), Cluster)
+    add_codes(found)
+    return found
 
 
 def cluster(
@@ -62,9 +61,10 @@ def cluster(
 
 def members(**changes: dict[str, object]) -> dict[str, object]:
     """Return the members as one replica sees them, with changes."""
+    well = {"connected": True, "index": 9, "lag": 0}
     changed = (
-        msgspec.structs.replace(member, **changes.get(member.node_id, {}))
-        for member in ALL
+        {"node_id": one, "http": f"http://{one}:8100", **well, **changes.get(one, {})}
+        for one in IDS
     )
     return {"members": tuple(changed)}
 

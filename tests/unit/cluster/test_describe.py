@@ -9,11 +9,14 @@ from cluster.identity import Identity, Standing
 from cluster.status import ClusterView, Role
 from cluster.storage.wal import Wal
 from tests.scenarios.support_stage import Stage
+from tests.support.oracles.status_codes import codes_fit
 
 
 def told(stage: Stage, name: str) -> ClusterView:
     """Return what a replica says of itself."""
-    return describe(stage[name].node, stopping=False)
+    view = describe(stage[name].node, stopping=False)
+    assert codes_fit(view)
+    return view
 
 
 def test_before_the_disk_is_read_nothing_is_known() -> None:

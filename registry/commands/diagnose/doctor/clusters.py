@@ -3,9 +3,10 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 
-from registry.commands.asking.all_replicas import ClusterState, ReplicaStatus
+from registry.commands.asking.all_replicas import ClusterState
 from registry.diagnosis.advice import OTHER_CLUSTER, finding
 from registry.diagnosis.replica_rules import OTHER_HISTORY
+from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
 from registry.wording.enumerations import in_words, listed
 
@@ -89,7 +90,7 @@ def histories(state: ClusterState) -> Iterator[Finding]:
     asked = {status.node_id for status in state.statuses}
     refusing: dict[str, list[str]] = {}
     for status, member in state.views:
-        if member.node_id not in asked and OTHER_HISTORY in member.trouble:
+        if member.node_id not in asked and OTHER_HISTORY in member.trouble_codes:
             refusing.setdefault(member.node_id, []).append(status.node_id)
     for node_id, by in refusing.items():
         lack = "lacks" if len(by) == 1 else "lack"
@@ -108,7 +109,7 @@ def conflicts_of(state: ClusterState) -> dict[str, set[str]]:
     """Return for each replica the peers whose data is of another cluster."""
     found: dict[str, set[str]] = {}
     for status, member in state.views:
-        if OTHER_CLUSTER in member.trouble:
+        if OTHER_CLUSTER in member.trouble_codes:
             found.setdefault(status.node_id, set()).add(member.node_id)
             found.setdefault(member.node_id, set()).add(status.node_id)
     return found
@@ -180,7 +181,7 @@ def _restored_beside(node_id: str, running: list[str]) -> Finding:
     return finding("restored_beside", text, node_id=node_id, others=others)
 
 
-def _first_state(status: ReplicaStatus) -> str:
+def _first_state(status: Cluster) -> str:
     """Return the checksum of a restored state; empty if writes may have followed."""
     restored = _RESTORED.fullmatch(status.cluster_id)
     return restored[1] if restored and status.term == 0 else ""

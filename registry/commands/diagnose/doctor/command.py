@@ -6,7 +6,7 @@ that `GET /cluster` shares it. If replicas report the problem themselves, by a c
 ``degraded``, add a row to COMPLAINTS in `registry.diagnosis.advice` instead. All advice
 is in that module, too.
 
-Services are judged separately, in `findings.outages` and `findings.services`.
+Services are judged separately, in `outages` and `services` of this folder.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -6,20 +6,27 @@
 from collections.abc import Iterator
 from itertools import combinations
 
+from msgspec import UNSET
+
 from registry.commands.asking.all_replicas import ClusterState
-from registry.commands.asking.answer import LEADER_SILENT
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
-from registry.commands.diagnose.doctor.reachability import is_locked_out, not_running
+from registry.commands.diagnose.doctor.reachability import (
+    DISK_WAS_EMPTY,
+    is_locked_out,
+    not_running,
+)
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.names.addresses import host_port
+from registry.ports import WaitingCode
+from registry.wire.cluster import LEADER_SILENT
 from registry.wire.findings import Finding
 from registry.wording.enumerations import in_words, listed
 
 SKEW_S = 1.0
 
-# How ``waiting_for`` begins while too few replicas run; ``cluster.describe`` writes it.
-AWAITED = ("a leader", "more members of its cluster", "all members")
+# What a replica waits for while too few replicas run.
+AWAITED = (WaitingCode.LEADER, WaitingCode.FOUNDING, *DISK_WAS_EMPTY)
 # The schema that a new cluster writes until its members have agreed on one.
 NONE_YET = 1
 
@@ -40,7 +47,7 @@ def behind(state: ClusterState) -> Iterator[Finding]:
         node_id = status.node_id
         if node_id in conflicts or not rules.EXPLAINED.isdisjoint(status.degraded):
             continue  # `complaints` says why.
-        awaits_others = not status.caught_up and status.waiting_for.startswith(AWAITED)
+        awaits_others = not status.caught_up and status.waiting_code in AWAITED
         if awaits_others and is_explained:
             continue  # See `no_leader` and `silent`.
         lag = min(lags.get(node_id, 0), newest - status.index)
@@ -86,7 +93,7 @@ def unreported(state: ClusterState) -> Iterator[Finding]:
         if is_mixed and not status.version:
             continue
         missing = ["free disk space"] if status.disk_free_bytes is None else []
-        missing += ["clock"] if status.time_ms is None else []
+        missing += ["clock"] if status.time_ms is UNSET else []
         if missing:
             silent.setdefault(in_words(missing), []).append(status.node_id)
     for what, ids in silent.items():
@@ -104,7 +111,7 @@ def disks(state: ClusterState) -> Iterator[Finding]:
 
 def clocks(state: ClusterState) -> Iterator[Finding]:
     """Only the two clocks that are furthest apart: one wrong clock is one finding."""
-    timed = [r for r in state.replicas if r.status and r.status.time_ms is not None]
+    timed = [r for r in state.replicas if r.status and r.status.time_ms is not UNSET]
     for replica in timed:
         if replica.clock_error_s > SKEW_S:
             text = f"{replica.node_id} took {2 * replica.clock_error_s:.1f} s to answer"

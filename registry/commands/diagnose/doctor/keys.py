@@ -86,7 +86,7 @@ def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Find
             path = path_of("sessions", endless="true", limit=MAX_SHOWN)
             answer = ask(urls, "GET", path, has="sessions")
             sessions = msgspec.convert(answer.field("sessions"), list[_Session])
-    has_tokens = any(status.tokens for status in state.statuses)
+    has_tokens = any(status.tokens is True for status in state.statuses)
     for session in sessions:
         yield _of_session(session, urls[0], has_tokens=has_tokens)
     if (count := usage.endless_sessions - len(sessions)) > 0:

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
+from msgspec import UnsetType
+
 from registry.client.asking import reasons
 from registry.client.asking.addresses import URL_SETTING
 from registry.client.asking.reasons import NOT_LISTENING, UNKNOWN_HOST
@@ -11,25 +13,23 @@ from registry.client.credentials import FILE_SETTING
 from registry.commands.asking.all_replicas import (
     CERTIFICATE_SETTING,
     ClusterState,
-    MemberStatus,
     Replica,
-    ReplicaStatus,
 )
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
-from registry.commands.diagnose.doctor.security import certificate_refusal
+from registry.commands.diagnose.doctor.security import is_certificate_refused
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import ADVICE, finding
 from registry.names.addresses import is_loopback, split_host_port
+from registry.ports import TroubleCode, WaitingCode
+from registry.wire.cluster import Cluster, Member
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
-REFUSED = "hello_refused"
 DUPLICATE = "duplicate_id"
 NO_ANSWER = reasons.reason(TimeoutError())
 # While a replica reports one of these, any disk may have the only copy of some writes.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
-# Part of ``waiting_for``; ``cluster.describe`` writes it.
-DISK_WAS_EMPTY = "this disk was empty"
+DISK_WAS_EMPTY = (WaitingCode.MORE_MEMBERS, WaitingCode.LEADER_WITH_LOG)
 # By the setting that would let us in: what we lack, and what to do.
 LACKING = {
     FILE_SETTING: (
@@ -59,7 +59,7 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
         return
     total, down = len(state.replicas), not_running(state)
     running, needed = total - len(down), total // 2 + 1
-    empty = [s.node_id for s in state.statuses if DISK_WAS_EMPTY in s.waiting_for]
+    empty = [s.node_id for s in state.statuses if s.waiting_code in DISK_WAS_EMPTY]
     if is_new(state):
         yield rules.not_founded(running, total)
     elif running < needed:
@@ -82,8 +82,7 @@ def may_have_leader(state: ClusterState) -> bool:
 
 def is_new(state: ClusterState) -> bool:
     """True if the replicas that answer wait for others, to found the cluster."""
-    waiting = [status.waiting_for for status in state.statuses]
-    return bool(waiting) and all(rules.TO_FOUND in one for one in waiting)
+    return {status.waiting_code for status in state.statuses} == {WaitingCode.FOUNDING}
 
 
 def not_running(state: ClusterState) -> list[str]:
@@ -139,10 +138,10 @@ def _down(state: ClusterState, replica: Replica, text: str) -> Iterator[Finding]
         yield finding("replica_down", text, or_empty=or_empty)
 
 
-def _greeted(state: ClusterState, node_id: str) -> set[bool | None]:
+def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
     """Return the peers' answers to "has this replica greeted you since your start?".
 
-    Older versions do not say, which gives None.
+    Older versions do not say, which gives UNSET.
     """
     return {m.greeted for by, m in state.views if m.node_id == node_id != by.node_id}
 
@@ -193,7 +192,7 @@ def _peers_in_contact(state: ClusterState, node_id: str) -> list[str]:
         for status, member in state.views
         if member.node_id == node_id != status.node_id
         if rules.is_heard(member.connected, member.contact_age_ms)
-        or REFUSED in member.trouble
+        or TroubleCode.HELLO_REFUSED in member.trouble_codes
     ]
 
 
@@ -202,7 +201,7 @@ def _unauthenticated(state: ClusterState) -> set[str]:
     return {member.node_id for _, member in state.views if _is_unauthenticated(member)}
 
 
-def is_locked_out(status: ReplicaStatus, leader: str | None) -> bool:
+def is_locked_out(status: Cluster, leader: str | None) -> bool:
     """True if a refused key or certificate keeps this replica from the leader.
 
     If no leader is known, the replica must be locked out by all other members.
@@ -214,11 +213,9 @@ def is_locked_out(status: ReplicaStatus, leader: str | None) -> bool:
     )
 
 
-def _is_unauthenticated(member: MemberStatus) -> bool:
-    if certificate_refusal(member) is not None:
-        return True
-    reason = member.trouble.partition(": ")[2]  # The address may be hockey:8101.
-    return "key" in reason or "certificate" in reason
+def _is_unauthenticated(member: Member) -> bool:
+    lacks_key = TroubleCode.NOT_AUTHENTICATED in member.trouble_codes
+    return is_certificate_refused(member) or (lacks_key and not member.connected)
 
 
 def _is_local_elsewhere(state: ClusterState, replica: Replica) -> bool:
@@ -266,7 +263,7 @@ def duplicates(state: ClusterState) -> Iterator[Finding]:
     for status, member in state.views:
         # Without a connection, the replica that we asked is itself the second process.
         # It then complains: see `complaints`.
-        if member.connected and f"{REFUSED}: {DUPLICATE}" in member.trouble:
+        if member.connected and DUPLICATE in member.trouble_codes:
             refusing.setdefault(member.node_id, []).append(status.node_id)
     for node_id, by in refusing.items():
         text = f"a second process runs as {node_id}, and is refused by {listed(by)}"
@@ -281,13 +278,13 @@ def links(state: ClusterState) -> Iterator[Finding]:
     refused = {
         frozenset((status.node_id, member.node_id))
         for status, member in state.views
-        if certificate_refusal(member) is not None
+        if is_certificate_refused(member)
     }
     for status, member in state.views:
         if member.node_id in conflicts.get(status.node_id, ()):
             continue
         # A refused replica complains itself: see `complaints`.
-        if not member.trouble or REFUSED in member.trouble:
+        if not member.trouble or TroubleCode.HELLO_REFUSED in member.trouble_codes:
             continue
         if frozenset((status.node_id, member.node_id)) in refused:
             continue

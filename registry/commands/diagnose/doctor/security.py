@@ -1,40 +1,26 @@
 """Who may connect, and how that is protected."""
 
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from contextlib import suppress
 
-from registry.commands.asking.all_replicas import ClusterState, MemberStatus, ask_each
+from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
+from registry.commands.failures import Unavailable
 from registry.diagnosis.advice import finding
 from registry.diagnosis.replica_rules import other_tokens
+from registry.ports import TroubleCode
+from registry.wire.cluster import Member, SnapshotAccess
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
 # How a replica authenticates others, in ``raft_security`` and ``secured_by``.
 CERTIFICATE, KEY = "certificate", "key"
-# These precede the reason in a member's ``trouble``; see ``cluster.transport``.
-THEIRS_REFUSED = "we do not trust its certificate"
-OURS_REFUSED = "it refuses our certificate"
-# A replica reports this reason itself, as ``raft_certificate_ends``.
-EXPIRED = "it has expired"
 
 
-class Refusal(NamedTuple):
-    """A certificate that one replica refuses."""
-
-    # True if it is the certificate of the member, not of the replica that we asked.
-    is_theirs: bool
-    reason: str
-
-
-def certificate_refusal(member: MemberStatus) -> Refusal | None:
-    """Return whose certificate keeps a replica and this member apart, if one does."""
-    for phrase in (THEIRS_REFUSED, OURS_REFUSED):
-        _, found, rest = member.trouble.partition(phrase)
-        if found:
-            reason = rest.removeprefix(": ").partition("; ")[0]
-            return Refusal(phrase == THEIRS_REFUSED, reason)
-    return None
+def is_certificate_refused(member: Member) -> bool:
+    """True if a replica refuses this member's certificate, or the other way round."""
+    codes = {TroubleCode.THEIR_CERTIFICATE, TroubleCode.OUR_CERTIFICATE}
+    return not codes.isdisjoint(member.trouble_codes)
 
 
 def certificates(state: ClusterState) -> Iterator[Finding]:
@@ -42,30 +28,35 @@ def certificates(state: ClusterState) -> Iterator[Finding]:
 
     Both sides report a refusal, and the refusing side knows the reason best.
     """
-    refused: dict[str, dict[str, str]] = {}
+    # The reports by the certificate's owner, then by the replica that refuses it.
+    refused: dict[str, dict[str, Member]] = {}
     for status, member in state.views:
-        if (refusal := certificate_refusal(member)) is None:
+        if not is_certificate_refused(member):
             continue
         owner, by = member.node_id, status.node_id
-        if not refusal.is_theirs:
+        is_theirs = TroubleCode.THEIR_CERTIFICATE in member.trouble_codes
+        if not is_theirs:
             owner, by = by, owner
-        reasons = refused.setdefault(owner, {})
-        if refusal.is_theirs or by not in reasons:
-            reasons[by] = refusal.reason
+        reports = refused.setdefault(owner, {})
+        if is_theirs or by not in reports:
+            reports[by] = member
     others = len(state.replicas) - 1
-    judges = {by for reasons in refused.values() for by in reasons}
+    judges = {by for reports in refused.values() for by in reports}
     for judge in sorted(judges):
-        owners = [owner for owner, reasons in refused.items() if [*reasons] == [judge]]
+        owners = [owner for owner, reports in refused.items() if [*reports] == [judge]]
         if len(owners) == others > 1:
-            why = "; ".join(sorted({refused.pop(owner)[judge] for owner in owners}))
+            whys = {refused.pop(owner)[judge].certificate_problem for owner in owners}
+            why = "; ".join(sorted(whys))
             text = f"{judge} refuses the certificates of all others: {why}"
             yield finding("refuses_certificates", text, node_id=judge)
     degraded = {status.node_id: status.degraded for status in state.statuses}
-    for owner, reasons in refused.items():
-        why, by = "; ".join(dict.fromkeys(reasons.values())), listed(sorted(reasons))
+    for owner, reports in refused.items():
+        why = "; ".join(dict.fromkeys(m.certificate_problem for m in reports.values()))
+        by, first = listed(sorted(reports)), next(iter(reports.values()))
         codes = degraded.get(owner, ())
-        is_expired = "raft_certificate_ends" in codes and why.startswith(EXPIRED)
-        if "raft_certificate_refused" in codes or is_expired:
+        is_expired = TroubleCode.CERTIFICATE_EXPIRED in first.trouble_codes
+        reports_expiry = is_expired and "raft_certificate_ends" in codes
+        if "raft_certificate_refused" in codes or reports_expiry:
             continue  # The owner complains itself: see `complaints`.
         text = f"{owner}: its certificate for the other replicas is refused by {by}:"
         text = f"{text} {why}. Open connections stay, but new ones fail"
@@ -78,7 +69,7 @@ def raft_security(state: ClusterState) -> Iterator[Finding]:
     The last step is to remove the key. That must cut no connection, so we advise it
     only if every replica was asked.
     """
-    accepted = {s.node_id: s.raft_security or () for s in state.statuses}
+    accepted = {s.node_id: s.raft_security for s in state.statuses}
     certified = [n for n, ways in accepted.items() if CERTIFICATE in ways]
     with_key = [n for n, ways in accepted.items() if KEY in ways]
     links = [
@@ -135,24 +126,27 @@ def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Findi
     """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/access/snapshot", token)
-    if lacking := [n for n, answer in answers.items() if answer.field("keys_left_out")]:
+    access = {}
+    for node_id, answer in answers.items():
+        with suppress(Unavailable):
+            access[node_id] = answer.read(SnapshotAccess)
+    if lacking := [n for n, one in access.items() if one.keys_left_out]:
         yield finding(
             "keys_not_backed_up",
             f"{listed(lacking)}: there are keys, but no entry of the tokens file has"
             " `backup`. So no key can be written there, and only the snapshots of"
             " administrators hold the keys",
         )
-    exposing = {n: answer for n, answer in answers.items() if answer.field("exposed")}
-    if exposing:
-        first = next(iter(exposing.values()))
-        names = listed(first.texts("exposed"))
+    if exposing := [n for n, one in access.items() if one.exposed]:
+        first = access[exposing[0]]
+        names = listed(first.exposed)
         who = 'every token with discover = ["*"]'
         code = "secrets_in_snapshots"
-        if first.field("readers") == "anyone":
+        if first.readers == "anyone":
             who, code = "every client", "secrets_without_tokens"
         yield finding(
             code,
-            f"{listed(list(exposing))}: {who} can get a snapshot, which shows the"
+            f"{listed(exposing)}: {who} can get a snapshot, which shows the"
             " headers, bodies, passwords and queries of checks, such as those of"
             f" {names}",
         )

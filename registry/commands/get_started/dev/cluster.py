@@ -18,12 +18,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from registry.commands.asking.all_replicas import Place, ReplicaStatus, replica_at
+from registry.commands.asking.all_replicas import Place, replica_at
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.credentials import Credentials
 from registry.config.names import ENV_PREFIX
 from registry.config.table import BY_ENV, BY_NAME
+from registry.wire.cluster import Cluster
 
 HOST = "127.0.0.1"
 NODE_IDS = ("a", "b", "c")
@@ -184,7 +185,7 @@ class MemberState:
     # None while the process runs.
     exit_code: int | None
     # None while the replica does not answer.
-    status: ReplicaStatus | None
+    status: Cluster | None
 
     @property
     def phase(self) -> str:
@@ -420,6 +421,6 @@ class DevCluster:
         return sorted(running, key=lambda m: m.node_id in leaders)
 
 
-def _status_of(member: DevReplica) -> ReplicaStatus | None:
+def _status_of(member: DevReplica) -> Cluster | None:
     token = authorization_for([member.url])
     return replica_at(Place(member.url), token, timeout_s=POLL_TIMEOUT_S).status

@@ -6,16 +6,16 @@ than those that make backups, and whether backups lack the keys.
 
 import re
 
-import orjson
 from aiohttp import web
 
 from registry.discovery import reads as discovery
 from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
-from registry.http.answers import json_response
+from registry.http.answers import struct_response
 from registry.http.guard import grant_of, page_obstacle
 from registry.model import Instance
 from registry.protocols.hidden_values import may_hold_secret
 from registry.protocols.native.endpoints import Endpoints, handles
+from registry.wire.cluster import Access, SnapshotAccess, SnapshotReaders
 from registry.wording.redaction import redact_url
 
 # A URL in the JSON of an annotation.
@@ -38,32 +38,33 @@ class AccessApi(Endpoints):
     async def access(self, request: web.Request) -> web.Response:
         gate = self._context.gate
         grant = grant_of(request, gate, request.headers.get("Authorization"))
-        document: dict[str, object] = {
-            "tokens": not gate.is_open,
-            "client": "" if grant is None or gate.is_open else grant.name,
-            "admin": grant is not None and grant.is_admin,
-            "backup": grant is None or grant.allows(Right.BACKUP, EVERY),
-        }
+        patterns: dict[str, list[str]] = {}
         for right in (*PER_NAME, *PER_KEY):
             if grant is None:
-                patterns: tuple[str, ...] = (EVERY,) if right in _ANYONE else ()
+                patterns[right.value] = [EVERY] if right in _ANYONE else []
             else:
-                patterns = grant.patterns(right)
-            document[right.value] = patterns
-        document["page_writes"] = page_obstacle(request, gate)
-        return json_response(orjson.dumps(document))
+                patterns[right.value] = list(grant.patterns(right))
+        access = Access(
+            tokens=not gate.is_open,
+            client="" if grant is None or gate.is_open else grant.name,
+            admin=grant is not None and grant.is_admin,
+            backup=grant is None or grant.allows(Right.BACKUP, EVERY),
+            page_writes=page_obstacle(request, gate),
+            **patterns,
+        )
+        return struct_response(access)
 
     @handles("GET /access/snapshot")
     async def snapshot(self, request: web.Request) -> web.Response:
         tokens = self._context.gate.tokens
+        readers: SnapshotReaders
         if tokens is not None and tokens.has_backup_entry:
             readers, exposed = "backup", []
         else:
             readers = "anyone" if tokens is None else "discover"
             exposed = await self._services_with_secrets()
         left_out = len(self._context.keys.store.pairs) if readers == "discover" else 0
-        document = {"readers": readers, "exposed": exposed, "keys_left_out": left_out}
-        return json_response(orjson.dumps(document))
+        return struct_response(SnapshotAccess(readers, exposed, left_out))
 
     async def _services_with_secrets(self) -> list[str]:
         """Return the first few such services."""

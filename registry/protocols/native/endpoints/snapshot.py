@@ -22,7 +22,12 @@ from aiohttp import web
 
 from registry.catalog.rules import rules_of
 from registry.errors import Overloaded
-from registry.http.answers import INDEX_HEADER, NODE_HEADER, age_headers, json_response
+from registry.http.answers import (
+    INDEX_HEADER,
+    NODE_HEADER,
+    age_headers,
+    struct_response,
+)
 from registry.http.connections.connection import ApiProtocol
 from registry.http.guard import judged_grant, secrets_obstacle
 from registry.keys.state.snapshot import without_keys
@@ -30,6 +35,7 @@ from registry.ports import Clock
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
+from registry.wire.cluster import SnapshotSaved
 
 # Each snapshot keeps its state in memory until the client has read it.
 MAX_AT_ONCE = 2
@@ -94,7 +100,7 @@ class SnapshotApi(Endpoints):
         """
         if not self._keys_left_out(request):
             self._saved = _Moment.now(self._context.clock)
-        return json_response(b'{"status":"saved"}')
+        return struct_response(SnapshotSaved("saved"))
 
     @handles("GET /snapshot")
     async def snapshot(self, request: web.Request) -> web.StreamResponse:

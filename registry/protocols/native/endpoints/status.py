@@ -9,11 +9,11 @@ import ipaddress
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-import orjson
 from aiohttp import web
+from msgspec import UNSET
 
 from registry.http.access.grants import EVERY, Right
-from registry.http.answers import json_response
+from registry.http.answers import struct_response
 from registry.http.guard import may
 from registry.names.addresses import canonical_host
 from registry.ports import ClusterView
@@ -21,11 +21,14 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.keys import readable_keys
 from registry.protocols.native.messages import options
-from registry.protocols.native.messages.render import activity_body, cluster_body
+from registry.protocols.native.messages.cluster import cluster_answer
 from registry.replication.readiness import DISK_FAILED, degraded, unready
 from registry.service_states.series import ServiceSeries
 from registry.telemetry import logs
+from registry.telemetry.activity import EVERY_S, Sample
 from registry.telemetry.metrics import CONTENT_TYPE, Metrics, services_text
+from registry.wire.cluster import Activity, Health, HealthStatus, Ready
+from registry.wire.times import time_of
 
 # As in COMPLAINTS of ``registry.diagnosis.advice``.
 TASK_FAILING = "task_failing"
@@ -48,23 +51,21 @@ class StatusApi(Endpoints):
         """The status, and the numbers of instances."""
         view = self._context.view()
         counts = self._context.discovery.counts()
-        status, code = "healthy", 200
+        status: HealthStatus = "healthy"
         if DISK_FAILED in view.degraded:
-            status, code = "unhealthy", 503
+            status = "unhealthy"
         elif view.stopping:
             status = "stopping"
         elif counts is None:
             status = "starting"
-        document: dict[str, object] = {
-            "status": status,
-            "registered_services": None if counts is None else counts.instances,
-            "healthy_services": None if counts is None else counts.healthy,
-        }
-        reasons = self._degraded(view)
-        if reasons:
-            document["degraded"] = reasons
-        response = json_response(orjson.dumps(document))
-        response.set_status(code)
+        health = Health(
+            status=status,
+            registered_services=None if counts is None else counts.instances,
+            healthy_services=None if counts is None else counts.healthy,
+            degraded=self._degraded(view) or UNSET,
+        )
+        response = struct_response(health)
+        response.set_status(503 if status == "unhealthy" else 200)
         return response
 
     @handles("GET /ready")
@@ -75,11 +76,7 @@ class StatusApi(Endpoints):
         refusal = unready(view, leader_required=needs_leader)
         if refusal is not None:
             raise refusal
-        document: dict[str, object] = {"status": "ready"}
-        reasons = self._degraded(view)
-        if reasons:
-            document["degraded"] = reasons
-        return json_response(orjson.dumps(document))
+        return struct_response(Ready("ready", self._degraded(view) or UNSET))
 
     @handles("GET /cluster")
     async def cluster(self, request: web.Request) -> web.Response:
@@ -97,15 +94,19 @@ class StatusApi(Endpoints):
         if view.caught_up and sees_all:
             locks = self._context.lock_meter.usage()
         datacenter = self._context.config.consul.datacenter
-        body = cluster_body(view, vitals, codes, client, key_store, locks, datacenter)
-        return json_response(body)
+        body = cluster_answer(view, vitals, codes, client, key_store, locks, datacenter)
+        return struct_response(body)
 
     @handles("GET /activity")
     async def activity(self, request: web.Request) -> web.Response:
         """What this replica did in the last minutes."""
-        return json_response(
-            activity_body(self._context.view().node_id, self._context.activity)
-        )
+        node_id, activity = self._context.view().node_id, self._context.activity
+        series = {
+            name: [sample[place] for sample in activity.samples]
+            for place, name in enumerate(Sample._fields)
+        }
+        at = time_of(activity.ended_ms())
+        return struct_response(Activity(node_id, EVERY_S, at, **series))
 
     @handles("GET /metrics")
     async def metrics(self, request: web.Request) -> web.Response:

@@ -1,12 +1,11 @@
 """`/upgrade`: shows and finishes a rolling upgrade."""
 
-import orjson
 from aiohttp import web
 
-from registry.http.answers import json_response
+from registry.http.answers import struct_response
 from registry.protocols.native.endpoints import Endpoints, handles
-from registry.replication import upgrade
 from registry.replication.readiness import not_caught_up
+from registry.replication.upgrade import upgrade_of
 
 
 class UpgradeApi(Endpoints):
@@ -18,23 +17,11 @@ class UpgradeApi(Endpoints):
         view = self._context.consensus.view()
         if not view.caught_up:
             raise not_caught_up(view)
-        return _answer(upgrade.upgrade_of(view))
+        return struct_response(upgrade_of(view))
 
     @handles("POST /upgrade/finalize")
     async def finalize(self, request: web.Request) -> web.Response:
-        """May be repeated."""
+        """May be repeated, but cannot be undone. Raises UpgradePending."""
         deadline_s = self._context.deadline_s()
-        found = await upgrade.finalize(self._context.consensus, deadline_s=deadline_s)
-        return _answer(found)
-
-
-def _answer(found: upgrade.Upgrade) -> web.Response:
-    document = {
-        "written": found.written,
-        "agreed": found.is_agreed,
-        "understood": found.understood,
-        "pending": found.is_pending,
-        "waits_for": found.waits_for,
-        "brings": found.brings,
-    }
-    return json_response(orjson.dumps(document))
+        await self._context.consensus.finalize(deadline_s=deadline_s)
+        return struct_response(upgrade_of(self._context.consensus.view()))

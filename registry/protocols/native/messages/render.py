@@ -1,16 +1,13 @@
 """Renders instances, services and the cluster as JSON."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
 
-import msgspec
 import orjson
 
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.diagnosis.cluster_findings import cluster_findings
-from registry.diagnosis.vitals import Vitals
 from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
 from registry.model import (
     BreakerState,
@@ -21,10 +18,7 @@ from registry.model import (
     Status,
 )
 from registry.names.labels import labels_of
-from registry.ports import ClusterView, Condition, MemberView
 from registry.protocols.registrations.checks import fields_of
-from registry.telemetry.activity import EVERY_S, Activity, Sample
-from registry.wire.cluster import KeyUsage, LockUsage
 from registry.wording.redaction import redact_url
 
 # Returns the fields of one instance.
@@ -162,103 +156,3 @@ def written(service_id: str, status: str, index: int) -> Reply:
 @lru_cache(4)
 def _written_at(index: int) -> Headers:
     return ((INDEX_HEADER, str(index)), JSON_TYPE)
-
-
-def cluster_body(
-    view: ClusterView,
-    vitals: Vitals,
-    degraded: Sequence[str],
-    client_address: str,
-    key_store: KeyUsage | None = None,
-    locks: LockUsage | None = None,
-    datacenter: str = "",
-) -> bytes:
-    """Return the body of ``GET /cluster``."""
-    own = Condition(vitals.version, vitals.sync_p99_s, tuple(degraded))
-    return orjson.dumps(
-        {
-            "node_id": view.node_id,
-            "role": view.role,
-            "term": view.term,
-            "leader": view.leader,
-            "index": view.applied_index,
-            "cluster_id": view.cluster_id,
-            "epoch": view.epoch,
-            "caught_up": view.caught_up,
-            "contact_age_ms": _age_ms(view.contact_age_s),
-            "degraded": degraded,
-            "waiting_for": view.waiting_for,
-            "members": [_member_fields(m, view, vitals, own) for m in view.members],
-            "version": vitals.version,
-            "schema": vitals.schema,
-            "open": vitals.is_open,
-            "time_ms": vitals.at_ms,
-            "disk_free_bytes": vitals.disk_free_bytes,
-            "sync_p99_ms": _rounded_ms(vitals.sync_p99_s),
-            "partly_reachable": msgspec.to_builtins(vitals.partly_reachable),
-            "written_schema": view.written_schema,
-            "client_address": client_address,
-            "raft_security": vitals.raft_security,
-            "disk_free_inodes": vitals.disk_free_inodes,
-            "reasons": vitals.reasons,
-            "findings": [
-                msgspec.structs.asdict(finding)
-                for finding in cluster_findings(view, vitals, degraded)
-            ],
-            "consul_agent_per_machine": vitals.consul_agent_per_machine,
-            "tokens": vitals.has_tokens,
-            "key_store": msgspec.to_builtins(key_store),
-            "locks": msgspec.to_builtins(locks),
-            "datacenter": datacenter,
-        }
-    )
-
-
-def activity_body(node_id: str, activity: Activity) -> bytes:
-    """Return the body of ``GET /activity``: a list for each field of the samples."""
-    samples = activity.samples
-    return orjson.dumps(
-        {
-            "node_id": node_id,
-            "every_seconds": EVERY_S,
-            "at": timestamp(activity.ended_ms()),
-            **{
-                name: [sample[place] for sample in samples]
-                for place, name in enumerate(Sample._fields)
-            },
-        }
-    )
-
-
-def _member_fields(
-    member: MemberView, view: ClusterView, vitals: Vitals, own: Condition
-) -> dict[str, object]:
-    condition = own if member.node_id == view.node_id else member.condition
-    known = condition or Condition()
-    return {
-        "node_id": member.node_id,
-        "http": member.advertise,
-        "connected": member.connected,
-        "index": member.applied_index,
-        "lag": view.lag_of(member),
-        "contact_age_ms": _age_ms(member.contact_age_s),
-        "trouble": member.trouble,
-        "votes": member.votes,
-        "raft": member.address,
-        "schema": member.schema,
-        "secured_by": vitals.secured_by.get(member.node_id, ""),
-        "ip_address": vitals.ip_addresses.get(member.node_id, ""),
-        "greeted": member.greeted,
-        "version": known.version,
-        "sync_p99_ms": _rounded_ms(known.sync_p99_s),
-        "degraded": None if condition is None else condition.degraded,
-        "same_tokens": vitals.same_tokens.get(member.node_id),
-    }
-
-
-def _age_ms(age_s: float | None) -> int | None:
-    return None if age_s is None else int(age_s * 1000)
-
-
-def _rounded_ms(duration_s: float | None) -> float | None:
-    return None if duration_s is None else round(duration_s * 1000, 1)

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from bench.launchers.ports import reserved_port
+from cluster.status import Trouble
 from cluster.transport import race
 from cluster.transport.addresses import Resolved, Resolver, literal
 from cluster.transport.settings import Address, NoSecurity
@@ -142,7 +143,7 @@ def test_address_where_another_replica_listens_is_not_dialled_again(run: Run) ->
             await until(lambda: c.links.stats().dials > dials + 3)
             assert a.refused("other_node") == 1
             assert c.links.problems() == {
-                "x": f"127.0.0.1:{NOWHERE[1]}: connection refused"
+                "x": Trouble(f"127.0.0.1:{NOWHERE[1]}: connection refused")
             }
             await c.links.close()
 

@@ -16,6 +16,7 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from bench.launchers.certificates import DAY, Authority
+from cluster.status import Trouble
 from cluster.transport import tls
 from cluster.transport.keys import generate_key, read_key_file
 from cluster.transport.settings import SharedKeys, Tls
@@ -271,7 +272,10 @@ def test_both_sides_know_why_a_certificate_is_refused(
         async with replicas("ab", tls) as (a, b):
             assert expected in a.links.flaw
             await until(
-                lambda: f"{OURS_REFUSED}: {expected}" in a.links.problems().get("b", "")
+                lambda: (
+                    f"{OURS_REFUSED}: {expected}"
+                    in a.links.problems().get("b", Trouble("")).text
+                )
             )
             await until(lambda: any(expected in text for text in b.rejected))
 
@@ -315,8 +319,16 @@ def test_a_peer_that_no_longer_trusts_us_is_noticed_while_the_link_is_up(
             # b forgets the authority of a.
             shutil.copy(second.ca_file, tls["b"].ca_file)
             expected = f"{OURS_REFUSED}: {UNKNOWN_AUTHORITY}"
-            await until(lambda: a.links.problems().get("b") == expected)
-            await until(lambda: "we do not trust" in b.links.problems().get("a", ""))
+            await until(
+                lambda: a.links.problems().get("b", Trouble("")).text == expected
+            )
+            await until(
+                lambda: (
+                    "we do not trust" in b.links.problems().get("a", Trouble("")).text
+                )
+            )
+            assert a.links.problems()["b"].codes == ("our_certificate_refused",)
+            assert b.links.problems()["a"].codes == ("their_certificate_refused",)
             assert (a.breaks, b.breaks) == (0, 0)
 
     run(scenario())

@@ -66,6 +66,7 @@ def test_trouble_names_the_reasons_of_all_ways(run: Run, tmp_path: Path) -> None
         assert peer == "b"
         assert text.startswith(f"127.0.0.1:{b.links.port}: ")
         assert text.endswith("; it does not know our key")
+        assert a.links.problems()["b"].codes == ("not_authenticated", "unknown_key")
         await a.links.close()
         await b.links.close()
 

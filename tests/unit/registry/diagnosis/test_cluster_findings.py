@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from bench.fakes.consensus import LEADING
+from cluster.status import Trouble
 from registry.diagnosis.advice import COMPLAINTS
 from registry.diagnosis.cluster_findings import cluster_findings
 from registry.diagnosis.vitals import Vitals
@@ -44,7 +45,7 @@ def test_nothing_is_found_in_a_cluster_that_is_well() -> None:
 
 
 def test_a_lost_replica_is_named_with_the_reason() -> None:
-    (one,) = found(but(WELL, "b", connected=False, trouble="b:8101: refused"))
+    (one,) = found(but(WELL, "b", connected=False, trouble=Trouble("b:8101: refused")))
 
     assert (one.code, one.node_id) == ("unreachable", "b")
     assert one.text == "b does not answer a: b:8101: refused"
@@ -57,7 +58,10 @@ def test_a_replica_that_hangs_is_lost_though_its_connection_stands() -> None:
 
 
 def test_a_replica_with_another_history_is_not_called_unreachable() -> None:
-    refusing = {"connected": False, "trouble": "hello_refused: other_history: …"}
+    refusing = {
+        "connected": False,
+        "trouble": Trouble("any words", ("hello_refused", "other_history")),
+    }
     (one,) = found(but(WELL, "b", **refusing))
     assert (one.code, one.node_id) == ("histories_differ", "b")
     assert one.advice.startswith("empty no disk yet")
@@ -90,7 +94,11 @@ def test_without_a_majority_it_says_what_still_works() -> None:
         ({"caught_up": False, "waiting_for": "the leader's log"}, "not_caught_up"),
         ({"recovered": False, "caught_up": False}, "not_caught_up"),
         (
-            {"caught_up": False, "waiting_for": "all members, to found the cluster"},
+            {
+                "caught_up": False,
+                "waiting_for": "any words",
+                "waiting_code": "founding",
+            },
             "not_founded",
         ),
     ],

@@ -15,7 +15,8 @@ from tests.support.fakes.canned_server import canned_server
 from tests.support.fakes.web_server import web_server
 
 REGISTER = ("register", "shop", "10.0.0.7", "9000")
-LED, LEADERLESS = '{"node_id": "a", "leader": "a"}', '{"node_id": "a", "leader": null}'
+LED = '{"node_id": "a", "leader": "a", "members": []}'
+LEADERLESS = '{"node_id": "a", "leader": null, "members": []}'
 DONE = (200, '{"service_id": "shop-7"}')
 NO_LEADER = (503, '{"code": "no_leader", "detail": "late"}')
 

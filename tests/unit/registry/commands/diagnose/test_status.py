@@ -6,17 +6,20 @@ import pytest
 from rich.console import Console
 
 from registry.commands.asking.all_replicas import sums
+from registry.commands.asking.answer import JsonAnswer
 from registry.commands.diagnose.status import (
     REQUESTS,
     WRITES,
     Moment,
     age,
-    member_rows,
+    member_row,
     summary_lines,
 )
 from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import plain
 from registry.commands.printing.tables import styled
+from registry.wire.cluster import Cluster
+from registry.wire.reading import read
 from tests.support.fakes.cluster_documents import CUT_OFF, cluster, members
 
 CLUSTER = {
@@ -33,8 +36,13 @@ CLUSTER = {
 ONE_DOWN = cluster({"a": members(c=CUT_OFF), "b": members(c=CUT_OFF), "c": "refused"})
 
 
+def member_rows(body: object) -> list[tuple[object, ...]]:
+    told = JsonAnswer(200, body).read(Cluster)
+    return [member_row(member, told) for member in told.members]
+
+
 def test_summary_names_leader_term_and_problems() -> None:
-    text = "\n".join(summary_lines(CLUSTER))
+    text = "\n".join(summary_lines(read(CLUSTER, Cluster)))
 
     assert "term 3, leader a, index 42" in text
     assert "degraded: disk_low" in text
@@ -72,10 +80,8 @@ def test_ages_have_one_unit() -> None:
 
 @pytest.mark.parametrize("body", [None, [], "x", {"members": [5]}, {"members": 5}])
 def test_answer_of_another_program_gives_no_traceback(body: object) -> None:
-    assert member_rows(body) == []
-    if not isinstance(body, dict):
-        with pytest.raises(CommandFailed, match="service registry"):
-            summary_lines(body)
+    with pytest.raises(CommandFailed, match="service registry"):
+        member_rows(body)
 
 
 def moment(at_s: float, before: Moment | None = None, **requests: float) -> Moment:

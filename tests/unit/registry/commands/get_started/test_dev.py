@@ -11,7 +11,6 @@ from click.testing import CliRunner
 from rich.console import Console
 
 from bench.launchers.dev_ports import free_base
-from registry.commands.asking.all_replicas import ReplicaStatus
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev import dev
 from registry.commands.get_started.dev.clients import shell_lines
@@ -36,6 +35,7 @@ from registry.commands.get_started.dev.view import (
     leader_of,
 )
 from registry.config.load import load
+from tests.support.fakes import cluster_documents
 
 MEMBERS = plan(8100)
 WRITE, READ = example_lines(MEMBERS)
@@ -168,7 +168,9 @@ def state(
     member: DevReplica, role: str = "", *, term: int = 1, exit_code: int | None = None
 ) -> MemberState:
     """Return the state of one member; without a role it does not answer yet."""
-    status = ReplicaStatus(member.node_id, role, term, index=7, leader=None, members=())
+    status = cluster_documents.status(
+        member.node_id, role=role, term=term, index=7, leader=None, members=()
+    )
     return MemberState(member, 1, exit_code, status if role else None)
 
 

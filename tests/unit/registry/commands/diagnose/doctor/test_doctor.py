@@ -10,13 +10,7 @@ from cluster.transport import verdicts
 from cluster.transport.verdicts import OURS_REFUSED, THEIRS_REFUSED, UNKNOWN_AUTHORITY
 from registry.client.asking.reasons import NOT_LISTENING, UNKNOWN_HOST
 from registry.client.credentials import FILE_SETTING
-from registry.commands.asking.all_replicas import (
-    ClusterState,
-    MemberStatus,
-    PartlyReachable,
-    Replica,
-)
-from registry.commands.diagnose.doctor import security
+from registry.commands.asking.all_replicas import ClusterState, Replica
 from registry.commands.diagnose.doctor.command import (
     CHECKS,
     NOTES,
@@ -24,16 +18,13 @@ from registry.commands.diagnose.doctor.command import (
     findings_of,
     unchecked,
 )
-from registry.commands.diagnose.doctor.condition import AWAITED
 from registry.commands.diagnose.doctor.reachability import (
-    DISK_WAS_EMPTY,
     LACKING,
     NO_ANSWER,
     may_have_leader,
 )
 from registry.diagnosis.advice import ADVICE, COMPLAINTS
-from registry.diagnosis.replica_rules import TO_FOUND
-from registry.wire.cluster import KeyUsage, LockUsage
+from registry.wire.cluster import KeyUsage, LockUsage, PartlyReachable
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
     IDS,
@@ -54,7 +45,7 @@ ALONE = {
 }
 WIPED: dict[str, object] = {
     "leader": None,
-    "waiting_for": f"more members of its cluster ({DISK_WAS_EMPTY})",
+    "waiting_for": "more members of its cluster (this disk was empty)",
 }
 HANGS: dict[str, object] = {"contact_age_ms": 7_000}
 NO_KEY: dict[str, object] = {**CUT_OFF, "trouble": "c:8101: it does not know our key"}
@@ -83,7 +74,7 @@ NEW: dict[str, object] = {
     **members(c={**CUT_OFF, "http": "", "trouble": "host3:8101: connection refused"}),
     "leader": None,
     "caught_up": False,
-    "waiting_for": f"all members, {TO_FOUND}; out of reach: c",
+    "waiting_for": "all members, to found the cluster; out of reach: c",
 }
 
 
@@ -561,7 +552,7 @@ def test_restored_replica_is_not_given_up_for_a_cluster_that_began_empty() -> No
 def advice_for_two_copies(name: str, url: str) -> str:
     pods = [f"{name}-0", f"{name}-1"]
     trouble = "h:1: hello_refused: other_cluster"
-    both = tuple(MemberStatus(one, url.format(one), trouble=trouble) for one in pods)
+    both = [{"node_id": p, "http": url.format(p), "trouble": trouble} for p in pods]
     change = {**FORMER, "term": 0, "members": both}
     replicas = [
         Replica(
@@ -609,14 +600,6 @@ def test_replicas_that_refuse_the_only_one_that_was_asked_are_not_called_down() 
     assert found[0].text.startswith("c has data of another cluster than a and b")
     assert found[1].text.startswith("a, b: not asked")
     assert unchecked(state) == ["a", "b"]
-
-
-def test_empty_disks_are_recognized_by_the_texts_of_the_cluster() -> None:
-    texts = (TOP / "cluster" / "describe.py").read_text()
-
-    assert f"({DISK_WAS_EMPTY})" in texts
-    assert f"all members, {TO_FOUND}" in texts
-    assert [text for text in AWAITED if f'"{text}' not in texts] == []
 
 
 def test_both_sides_of_a_refused_certificate_are_one_finding() -> None:
@@ -699,12 +682,36 @@ def test_leader_is_unknown_if_only_a_replica_that_is_cut_off_was_asked() -> None
     assert "not_asked" in codes
 
 
-def test_refused_certificates_are_recognized_by_the_texts_of_the_cluster() -> None:
-    assert (security.THEIRS_REFUSED, security.OURS_REFUSED) == (
-        verdicts.THEIRS_REFUSED,
-        verdicts.OURS_REFUSED,
-    )
-    assert verdicts.EXPIRED.startswith(security.EXPIRED)
+@pytest.mark.parametrize(
+    "changes",
+    [
+        *(
+            changes
+            for _, changes, _ in FINDINGS
+            if re.search("trouble|wait", str(changes))
+        ),
+        {"a": members(c=REFUSED), "c": FORMER},
+        {"a": members(c={"trouble": "hello_refused: duplicate_id"})},
+        {"a": members(c={"trouble": "hello_refused: other_history"}), "c": "refused"},
+        {"c": members(a=NO_KEY, b=CUT_OFF | TOLD)},
+        {
+            "a": members(c={"trouble": f"{THEIRS_REFUSED}: {verdicts.EXPIRED}"}),
+            "c": {"degraded": ["raft_certificate_ends"]},
+        },
+    ],
+)
+def test_reworded_sentences_change_no_finding(changes: dict) -> None:
+    state = cluster(changes)
+    expected = [(one.code, one.advice) for one in findings_of(state)]
+    misleading = f"to found the cluster: hello_refused: other_cluster; {OURS_REFUSED}"
+
+    for words in ("other words", misleading):
+        for told, member in state.views:
+            told.waiting_for = told.waiting_for and words
+            member.trouble = member.trouble and words
+            member.certificate_problem = member.certificate_problem and words
+
+        assert [(one.code, one.advice) for one in findings_of(state)] == expected != []
 
 
 def test_reason_stands_behind_a_complaint() -> None:

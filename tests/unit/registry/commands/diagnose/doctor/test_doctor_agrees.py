@@ -9,18 +9,15 @@ import msgspec
 import pytest
 
 from bench.fakes.consensus import LEADING
-from registry.commands.asking.all_replicas import (
-    ClusterState,
-    Replica,
-    ReplicaStatus,
-    connection_to,
-)
+from registry.commands.asking.all_replicas import ClusterState, Replica, connection_to
 from registry.commands.diagnose.doctor.command import findings_of
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER
 from registry.diagnosis.vitals import Vitals
 from registry.ports import ClusterView
-from registry.protocols.native.messages.render import cluster_body
+from registry.protocols.native.messages.cluster import cluster_answer
+from registry.wire.cluster import Cluster
+from registry.wire.reading import read
 from tests.support.pages import TOP
 
 INDEX = 5_000
@@ -38,9 +35,8 @@ WELL = replace(
 
 def document(node_id="a", view=WELL, vitals=VITALS, degraded=()) -> dict:
     """Return one replica's answer to `GET /cluster`."""
-    return json.loads(
-        cluster_body(replace(view, node_id=node_id), vitals, degraded, "")
-    )
+    answer = cluster_answer(replace(view, node_id=node_id), vitals, degraded, "")
+    return json.loads(msgspec.json.encode(answer))
 
 
 def with_b(**changes: object) -> ClusterView:
@@ -53,7 +49,7 @@ def by_doctor(**documents: dict | None) -> list[tuple[str, str, str]]:
     replicas = []
     for node_id in "abc":
         told = documents.get(node_id, document(node_id))
-        status = told and msgspec.convert(told, ReplicaStatus)
+        status = told and read(told, Cluster)
         reason = "" if told else "timed out"
         replicas.append(Replica(node_id, f"http://{node_id}:8100", status, reason))
     found = findings_of(ClusterState(tuple(replicas)))
@@ -120,7 +116,7 @@ def test_a_replica_is_silent_after_the_same_time(age_s: float | None) -> None:
 
     assert ("unreachable" in [one[0] for one in by_server(a)]) is is_silent
     assert (by_doctor(a=a, b=None, c=c)[0][0] == "replica_down") is is_silent
-    assert (connection_to(a["members"][1]) == "silent") is is_silent
+    assert (connection_to(read(a, Cluster).members[1]) == "silent") is is_silent
 
 
 def test_the_console_and_the_alerts_wait_as_long() -> None:

@@ -1,0 +1,48 @@
+"""Derives the codes in `GET /cluster` from the sentences of 0.4.0 and earlier.
+
+The phrases are those of the releases, so they never change. Only the codes that
+findings depend on are derived.
+"""
+
+import re
+
+from registry.ports import TroubleCode, WaitingCode
+from registry.wire.cluster import Cluster, Member
+
+# The first phrase with which ``waiting_for`` begins counts.
+_WAITING = {
+    "all members, to found the cluster": WaitingCode.FOUNDING,
+    "more members of its cluster": WaitingCode.MORE_MEMBERS,
+    "a leader of members that still hold the log": WaitingCode.LEADER_WITH_LOG,
+    "a leader": WaitingCode.LEADER,
+}
+_CERTIFICATES = {
+    "we do not trust its certificate": TroubleCode.THEIR_CERTIFICATE,
+    "it refuses our certificate": TroubleCode.OUR_CERTIFICATE,
+}
+
+
+def add_codes(status: Cluster) -> None:
+    """Give codes to the sentences that came without any."""
+    codes = (c for start, c in _WAITING.items() if status.waiting_for.startswith(start))
+    status.waiting_code = status.waiting_code or next(codes, "")
+    for member in status.members:
+        if member.trouble and not member.trouble_codes:
+            _add_trouble_codes(member)
+
+
+def _add_trouble_codes(member: Member) -> None:
+    text, codes = member.trouble, member.trouble_codes
+    if hello := re.search(r"hello_refused: (?:by the other side: )?(\w*)", text):
+        codes += TroubleCode.HELLO_REFUSED, hello[1]
+    for phrase, code in _CERTIFICATES.items():
+        if phrase in text:
+            why = text.partition(phrase)[2].removeprefix(": ").partition("; ")[0]
+            member.certificate_problem = why
+            codes.append(code)
+            if why.startswith("it has expired"):
+                codes.append(TroubleCode.CERTIFICATE_EXPIRED)
+            return
+    # Skip the address, which may be hockey:8101.
+    if re.search("key|certificate", text.partition(": ")[2]):
+        codes.append(TroubleCode.NOT_AUTHENTICATED)
