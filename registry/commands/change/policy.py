@@ -4,7 +4,7 @@ import json
 from contextlib import suppress
 from http.client import HTTPResponse
 from tempfile import mkstemp
-from typing import IO, TYPE_CHECKING, TypeVar
+from typing import IO, TYPE_CHECKING
 
 import click
 import msgspec
@@ -13,7 +13,6 @@ from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.catalog.policies.policy_history import MAX_UNDONE, ReleasePhase
 from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
-from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.commands.arguments.known_names import service_names
 from registry.commands.arguments.login_files import command_line
 from registry.commands.asking.answer import JsonAnswer
@@ -25,12 +24,11 @@ from registry.commands.change.policy_lines import (
     share_lines,
     undoable,
 )
-from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
+from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.look.services import NOTHING_REGISTERED, is_known, similar_names
 from registry.commands.printing.output import (
     is_terminal,
     note,
-    plain,
     print_json,
     print_result,
     print_table,
@@ -39,18 +37,22 @@ from registry.commands.printing.output import (
 from registry.errors import NotFound
 from registry.parsing.text_files import decode, parse_json
 from registry.routing.policies.document import Document, difference, full
-from registry.wire.policies import ChangeOfPolicy, PolicyChanges, PolicyPreview
+from registry.wire.explanations import Why
+from registry.wire.policies import (
+    ChangeOfPolicy,
+    PolicyChanges,
+    PolicyHeader,
+    PolicyPreview,
+)
 from registry.wording.phrases import ago
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-T = TypeVar("T")
-
 COLUMNS = ("field", "value", "")
 HISTORY_COLUMNS = ("undo", "at", "by", "change")
 # Fields of an answer that are not part of the policy.
-ANSWER_FIELDS = ("service_name", "default", "position", "updated_at")
+ANSWER_FIELDS = PolicyHeader.__struct_fields__
 # Begins each line of explanation in the editor.
 COMMENT = "// "
 HEAD = "Deleted fields get their defaults. To cancel, leave this unchanged or empty."
@@ -130,8 +132,8 @@ def show(url: str, output: str, *, every: bool) -> None:
     if output == "json":
         print_json(answer.body)
         return
-    is_default, at = answer.field("default") is True, answer.field("updated_at")
-    document = policy_of(answer)
+    header, document = answer.read(PolicyHeader), policy_of(answer)
+    is_default, at = header.default, header.updated_at
     own = None if every or not is_terminal() else _understood(document)
     what = f"its own policy, set {f'at {at}' if own is None else ago(at)}"
     say(f"{_name()}: {'all defaults' if is_default else what}")
@@ -181,7 +183,7 @@ def set_(file: IO[bytes], url: str, output: str, *, dry_run: bool) -> None:
     if not dry_run:
         _report_set(urls, answer, output)
         return
-    preview = _typed(answer, PolicyPreview)
+    preview = answer.read(PolicyPreview)
     changes = preview.changes or ["No field differs from the present policy."]
     shares = share_lines(preview, is_compared=True)
     head = f"{_name()}: nothing was changed (dry run). With this policy:"
@@ -232,7 +234,7 @@ def history(url: str, output: str) -> None:
     """
     urls = parse_urls(url)
     answer = _ask(urls, "GET", None, "history")
-    known = _typed(answer, PolicyChanges)
+    known = answer.read(PolicyChanges)
     changes = known.changes
     numbers = {place: str(n) for n, place in enumerate(undoable(changes), 1)}
     if output == "json":
@@ -246,9 +248,8 @@ def history(url: str, output: str) -> None:
         if numbers:
             say(f"To take back the changes 1 to N: {_line('undo', 'N')}")
     else:
-        times = [one.get("at") for one in answer.items("changes")]
         lines = [
-            (numbers.get(place), times[place], author(one), " ".join(one.summary))
+            (numbers.get(place), one.at, author(one), " ".join(one.summary))
             for place, one in enumerate(changes)
         ]
         print_table(HISTORY_COLUMNS, lines)
@@ -272,7 +273,7 @@ def undo(count: int | None, url: str, output: str) -> None:
     """
     urls = parse_urls(url)
     answer = _ask(urls, "GET", None, "history", consistent="true")
-    known = _typed(answer, PolicyChanges)
+    known = answer.read(PolicyChanges)
     if (wanted := _before(urls, known, count)).policy == known.changes[0].policy:
         _done(answer, output, "nothing changed: that policy is in force already")
         return
@@ -282,7 +283,7 @@ def undo(count: int | None, url: str, output: str) -> None:
     except CommandFailed as error:
         hint = f"see what is in force now: {_line('history')}"
         raise error.with_hint(hint) from None
-    changes = _typed(answer, PolicyChanges).changes
+    changes = answer.read(PolicyChanges).changes
     done = next((one for one in changes if one.restores == wanted.position), None)
     what = f"the policy of {_origin(wanted)}" if wanted.at else "the defaults"
     said = done.summary[1:] if done else []  # The first one only says "undo".
@@ -302,7 +303,7 @@ def edit(url: str, output: str) -> None:
     """
     urls = parse_urls(url)
     answer = _ask(urls, "GET")
-    position, text = answer.field("position"), text_of(policy_of(answer))
+    position, text = answer.read(PolicyHeader).position, text_of(policy_of(answer))
     comments = first = [HEAD, *_unknown(urls)]
     while True:
         offered = commented(comments) + text
@@ -323,7 +324,7 @@ def edit(url: str, output: str) -> None:
                 _keep(text)
                 raise
             answer = _ask(urls, "GET")
-            position, theirs = answer.field("position"), policy_of(answer)
+            position, theirs = answer.read(PolicyHeader).position, policy_of(answer)
             # If the policy is ours, an earlier try worked, and its answer was lost.
             if differing(theirs) == differing(wanted):
                 return _report_set(urls, answer, output)
@@ -424,9 +425,9 @@ def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:
     _warn_if_unknown(urls)
     _report_shares(urls, policy_of(answer))
     with suppress(CommandFailed):  # The token may lack the right to look up.
-        for found in ask(urls, "GET", path_of("why", q=_name())).items("findings"):
-            if found.get("code") == "unrouted":
-                say(f"registry: {plain(found.get('text'))}", err=True)
+        for found in ask(urls, "GET", path_of("why", q=_name())).read(Why).findings:
+            if found.code == "unrouted":
+                say(f"registry: {found.text}", err=True)
 
 
 def _report_shares(urls: list[str], document: Document) -> None:
@@ -452,7 +453,7 @@ def _preview_if_possible(urls: list[str], document: Document) -> PolicyPreview |
     if document.get("routes") or document.get("failover"):
         # The replica may be older, or the token may lack the right to look up.
         with suppress(CommandFailed):
-            return _typed(_ask(urls, "POST", document, "preview"), PolicyPreview)
+            return _ask(urls, "POST", document, "preview").read(PolicyPreview)
     return None
 
 
@@ -509,13 +510,6 @@ def _understood(document: Document) -> Policy | None:
         known = msgspec.convert(document, Policy)
         return known if full(known) == document else None
     return None
-
-
-def _typed(answer: JsonAnswer, wanted: type[T]) -> T:
-    try:
-        return msgspec.convert(answer.body, wanted)
-    except msgspec.ValidationError:
-        raise Unavailable(NOT_A_REGISTRY) from None
 
 
 def _line(*words: str) -> str:

@@ -27,7 +27,7 @@ def policy_lines(policy: Policy, preview: PolicyPreview | None) -> Iterator[str]
 
 
 def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
-    """Say where the calls of each route go. ``is_compared``: and where they go now."""
+    """Say where each route's calls go, and if ``is_compared``, where they go now."""
     policy = Policy(routes=tuple(Route(one.match) for one in preview.routes))
     for route, one in zip(policy.routes, preview.routes, strict=True):
         if shares := _shares(one, is_compared=is_compared):
@@ -62,5 +62,5 @@ def _share(one: VersionShare, *, is_compared: bool) -> str:
 
 
 def _pct(pct: float) -> str:
-    """Round, but never to none or all."""
+    """Round a share, but never to 0 % or 100 %."""
     return f"{round(pct, 1) if 1 <= pct <= 99 else pct:g} %"

@@ -22,11 +22,12 @@ from registry.commands.printing.output import (
     note,
     plain,
     print_json,
-    print_objects,
     print_result,
+    print_table,
     say,
 )
 from registry.locks.state.limits import ELECTION_PREFIX, MAX_TTL_S, elected_service
+from registry.wire.locks import Lock, LockList
 from registry.wording.phrases import age
 
 COLUMNS = ("lock", "state", "fence", "age", "token", "holder")
@@ -82,89 +83,83 @@ def locks(
     elif breaks:
         _break(urls, name, fence, output)
     else:
-        found = _ask(urls, "GET", path_of("locks", name), has="state").fields()
+        answer = _ask(urls, "GET", path_of("locks", name), has="state")
         if output == "json":
-            print_json(found)
+            print_json(answer.body)
         else:
-            _print([found])
+            _print([found := answer.read(Lock)])
             _hint_at_election(urls, name, found)
 
 
-def _hint_at_election(urls: list[str], name: str, found: dict[str, object]) -> None:
+def _hint_at_election(urls: list[str], name: str, found: Lock) -> None:
     """The name of a service looks like that of a free lock."""
     election = ELECTION_PREFIX + name
-    if found["state"] == "free" and not elected_service(name):
+    if found.state == "free" and not elected_service(name):
         with suppress(CommandFailed):
             answer = ask(urls, "GET", path_of("locks", election), has="state")
-            if answer.field("state") != "free":
+            if answer.read(Lock).state != "free":
                 note(f"registry: for the leader of this service, ask for {election}")
 
 
 def _list(urls: list[str], output: str) -> None:
-    listed: list[dict[str, object]] = []
-    after, all_delayed = None, False
+    answers, after = [], None
     for _ in range(MAX_PAGES):
-        page = _ask(urls, "GET", path_of("locks", limit=PAGE, after=after), has="locks")
-        listed += page.items("locks")
-        all_delayed = page.field("all_delayed") is True
-        if page.field("next") in (None, after):
+        path = path_of("locks", limit=PAGE, after=after)
+        answers.append(_ask(urls, "GET", path, has="locks"))
+        if (page := answers[-1].read(LockList)).next in (None, after):
             break
-        after = page.name("next")
+        after = page.next
     if output == "json":
-        print_json({"locks": listed, "all_delayed": all_delayed})
+        sent = [one for answer in answers for one in answer.items("locks")]
+        print_json({"locks": sent, "all_delayed": page.all_delayed})
         return
-    if listed:
+    if listed := [one for answer in answers for one in answer.read(LockList).locks]:
         _print(listed)
     else:
         say("no lock that you may see is held")
-    if all_delayed:
+    if page.all_delayed:
         note(f"registry: {RESTORED}")
 
 
-def _print(found: list[dict[str, object]]) -> None:
-    rows = [one | {"age": _age(one)} for one in found]
-    print_objects(COLUMNS, rows, lock="name", token="client")
+def _print(found: list[Lock]) -> None:
+    print_table(COLUMNS, map(_row, found))
     for one in found:
-        end = plain(one.get("reason"))
+        end = plain(one.reason)
         if end == LockEnd.RESTORED:
             note(f"registry: {RESTORED}")
-        elif one.get("state") == "delayed":
-            note(
-                f"registry: {plain(one.get('name'))} is delayed, as"
-                f" {DELAYS.get(end, end)}. {_passes_on(one)}"
-            )
+        elif one.state == "delayed":
+            why = DELAYS.get(end, end)
+            note(f"registry: {one.name} is delayed, as {why}. {_passes_on(one)}")
 
 
 def _break(urls: list[str], name: str, fence: int | None, output: str) -> None:
     path = path_of("locks", name, consistent="true")
-    before = _ask(urls, "GET", path, has="state").fields()
-    if before["state"] != "held":
+    before = _ask(urls, "GET", path, has="state").read(Lock)
+    if before.state != "held":
         text = f"{name} has no holder, so nothing was broken"
         raise CommandFailed(text, code="lock_not_held")
-    if fence not in (None, before.get("fence")):
-        text = f"{name} has the fence {before.get('fence')}, so nothing was broken"
+    if fence not in (None, before.fence):
+        text = f"{name} has the fence {before.fence}, so nothing was broken"
         raise CommandFailed(text, code="lock_not_held")
-    path = path_of("locks", name, fence=before.get("fence"))
+    path = path_of("locks", name, fence=before.fence)
     answer = ask(urls, "DELETE", path, has="state")
     print_result(
         output,
         answer.body,
-        f"{name} is broken; its holder was {plain(before.get('holder'))}, with the"
-        f" fence {plain(before.get('fence'))}",
+        f"{name} is broken; its holder was {plain(before.holder)}, with the"
+        f" fence {plain(before.fence)}",
         _passes_on(before),
     )
 
 
-def _age(lock: dict[str, object]) -> str | None:
-    age_s = lock.get("age_seconds")
-    text = age(age_s * 1000) if isinstance(age_s, int | float) else None
-    return text and text.removesuffix(" ago")
+def _row(lock: Lock) -> tuple[object, ...]:
+    granted = None if lock.age_seconds is None else age(lock.age_seconds * 1000)
+    held_for = granted and granted.removesuffix(" ago")
+    return lock.name, lock.state, lock.fence, held_for, lock.client, lock.holder
 
 
-def _passes_on(lock: dict[str, object]) -> str:
-    ttl_s = lock.get("ttl_seconds")
+def _passes_on(lock: Lock) -> str:
     return (
-        "It can be granted again within"
-        f" {ttl_s if isinstance(ttl_s, int | float) else MAX_TTL_S:g} s, when its"
+        f"It can be granted again within {lock.ttl_seconds or MAX_TTL_S:g} s, when its"
         " former holder has certainly stopped"
     )

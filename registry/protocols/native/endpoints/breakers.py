@@ -6,13 +6,16 @@ catches up with all acknowledged writes, such as a registration at another repli
 
 from functools import partial
 
-import msgspec
 from aiohttp import web
 
 from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.causes.cause_texts import BreakerCause
 from registry.discovery.reads import CONSISTENT
-from registry.http.answers import INDEX_HEADER, json_response, read_headers
+from registry.http.answers import (
+    INDEX_HEADER,
+    read_headers,
+    struct_response,
+)
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port
@@ -37,7 +40,7 @@ class BreakerApi(Endpoints):
             name, host, port = answer.next
             page.next = f"{name}/{host}:{port}"
         headers = read_headers(answer.index, provenance)
-        return json_response(msgspec.json.encode(page), headers)
+        return struct_response(page, headers)
 
     @handles("POST /breakers/{service_name}/{instance}/{action}")
     async def order(self, request: web.Request) -> web.Response:
@@ -55,8 +58,8 @@ class BreakerApi(Endpoints):
         ordered = await self._context.breakers.order(
             name, meant or sent_id, order, deadline_s=deadline_s
         )
-        body = msgspec.json.encode(_breaker_of(ordered.instance))
-        return json_response(body, {INDEX_HEADER: str(ordered.index)})
+        answer = _breaker_of(ordered.instance)
+        return struct_response(answer, {INDEX_HEADER: str(ordered.index)})
 
     def _refuse_stand_in(self, name: ServiceName, instance: str) -> None:
         """Raise RemoteInstance if an id or an address names a link's copy."""

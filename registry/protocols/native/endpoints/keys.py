@@ -11,11 +11,10 @@ from heapq import nsmallest
 from itertools import islice
 from operator import attrgetter
 
-import msgspec
 from aiohttp import web
 
 from registry.http.access.grants import EVERY, Right
-from registry.http.answers import json_response, read_headers
+from registry.http.answers import read_headers, struct_response
 from registry.http.guard import judged_grant, may
 from registry.keys.folders import Folders
 from registry.keys.state.records import Pair, Session
@@ -64,7 +63,7 @@ class KeysApi(Endpoints):
                 if with_sizes:
                     page.folders[-1].size_bytes = await tree.size_bytes(one)
                 after = one
-        return json_response(msgspec.json.encode(page), headers)
+        return struct_response(page, headers)
 
     @handles("GET /sessions")
     async def sessions(self, request: web.Request) -> web.Response:
@@ -85,7 +84,7 @@ class KeysApi(Endpoints):
         page = Sessions([await self._session(request, one) async for one in shown])
         if start + limit < len(sessions):
             page.next = str(sessions[start + limit - 1].created_at)
-        return json_response(msgspec.json.encode(page), headers)
+        return struct_response(page, headers)
 
     def _key(self, pair: Pair) -> KeyName:
         key = KeyName(pair.key, size_bytes=len(pair.value))

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-import msgspec
 import orjson
 from aiohttp import web
 from msgspec.structs import asdict
@@ -26,6 +25,7 @@ from registry.http.answers import (
     Source,
     age_headers,
     json_response,
+    struct_response,
 )
 from registry.http.callers import client_of, note
 from registry.http.guard import permit
@@ -135,7 +135,7 @@ class RouteApi(Endpoints):
             _, host, port = lease.key
             lease_ms = round((lease.ends_s - lease.began_s) * 1000)
             answer = TrialPermit(lease.pick, lease_ms, host, port)
-        return json_response(msgspec.json.encode(answer), NO_STORE)
+        return struct_response(answer, NO_STORE)
 
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:
         """After a failover, the caller is noted for both services, and misses none."""

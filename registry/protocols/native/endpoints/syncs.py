@@ -26,7 +26,11 @@ from registry.errors import (
 )
 from registry.fields import invalid
 from registry.http.access.grants import Right
-from registry.http.answers import INDEX_HEADER, json_response, read_headers
+from registry.http.answers import (
+    INDEX_HEADER,
+    read_headers,
+    struct_response,
+)
 from registry.http.guard import judged_grant, permit
 from registry.http.warnings import Warn, warn
 from registry.machines.records import maintenance_warnings
@@ -65,8 +69,8 @@ class SyncsApi(Endpoints):
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
         names, after = _page_of(catalog.syncs.names(), page)
         found = [syncs.sync_of(catalog, name, now_ms) for name in names]
-        body = msgspec.json.encode(wire.Syncs(found, next=after))
-        return json_response(body, read_headers(catalog.index, provenance))
+        answer = wire.Syncs(found, next=after)
+        return struct_response(answer, read_headers(catalog.index, provenance))
 
     @handles("PUT /syncs/{sync}")
     async def report(self, request: web.Request) -> web.Response:
@@ -107,9 +111,9 @@ class SyncsApi(Endpoints):
         owners = self._names(request).owners()
         names, after = _page_of(owners, page)
         found = [wire.ReservedName(name, owners[ServiceName(name)]) for name in names]
-        body = msgspec.json.encode(wire.ReservedNames(found, next=after))
+        answer = wire.ReservedNames(found, next=after)
         headers = read_headers(self._context.catalog.index, provenance)
-        return json_response(body, headers)
+        return struct_response(answer, headers)
 
     @handles("POST /syncs/{sync}/names")
     async def reserve(self, request: web.Request) -> web.Response:
@@ -154,8 +158,8 @@ class SyncsApi(Endpoints):
             for r in map(catalog.copy, ids)
             if r and r.copy
         ]
-        body = msgspec.json.encode(wire.Copies(found, next=after))
-        return json_response(body, read_headers(catalog.index, provenance))
+        answer = wire.Copies(found, next=after)
+        return struct_response(answer, read_headers(catalog.index, provenance))
 
     @handles("POST /syncs/{sync}/copies")
     async def write(self, request: web.Request) -> web.Response:
@@ -300,7 +304,7 @@ class SyncsApi(Endpoints):
 
     def _written(self, answer: msgspec.Struct) -> web.Response:
         headers = {INDEX_HEADER: str(self._context.catalog.index)}
-        return json_response(msgspec.json.encode(answer), headers)
+        return struct_response(answer, headers)
 
 
 def _waiting(
