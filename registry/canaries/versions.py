@@ -9,7 +9,7 @@ from registry.catalog.policies.policy_history import ReleasePhase
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import shares_of
 from registry.selection.steps import is_in, subsets_of
-from registry.traffic.last_hour import LastHour
+from registry.service_states.charts.last_hour import LastHour
 from registry.traffic.last_minute import Instances, LastMinute
 from registry.traffic.latencies import add_latencies, percentile_ms
 from registry.traffic.meter import Counted, TrafficMeter, summed

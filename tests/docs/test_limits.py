@@ -79,13 +79,7 @@ from registry.protocols.consul.writing.services import (
     MAX_NODE_ADDRESSES,
     MAX_PORTS,
 )
-from registry.protocols.dns import (
-    known_names,
-    listings,
-    questions,
-    responder,
-    tcp,
-)
+from registry.protocols.dns import known_names, listings, questions, responder, tcp
 from registry.protocols.eureka.reading import answers, mirror, paths
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.frontend import Context
@@ -124,12 +118,12 @@ from registry.routing.outcomes import attribution, pending
 from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
-from registry.service_states import chart_marks as marks
+from registry.service_states.charts import last_hour, marks
 from registry.service_states.series import MAX_DOWN, MAX_VERSIONS
 from registry.syncs.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
-from registry.traffic import counter, last_hour
+from registry.traffic import counter
 from registry.wire.states import MAX_NAMED_CALLERS
 from tests.support.pages import TOP
 

@@ -23,11 +23,11 @@ from registry.catalog.views import is_listed, is_panic
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
-from registry.service_states.chart_marks import PastOutages, policy_marks, version_mark
+from registry.service_states.charts.marks import PastOutages, policy_marks, version_mark
+from registry.service_states.charts.minutes import MINUTE_MS, MINUTES, Minutes
 from registry.traffic.last_minute import LastMinute
 from registry.traffic.latencies import short
 from registry.traffic.meter import COMPLETE_MS, Counted, TrafficMeter, per_second
-from registry.traffic.minutes import MINUTE_MS, MINUTES, Minutes
 from registry.traffic.splits import canary_of
 from registry.wire.times import time_of
 from registry.wire.traffic import TrafficHistory, VersionSeries

@@ -11,8 +11,8 @@ from bench.fakes.clock import START_WALL_MS, LoopClock
 from registry.canaries.versions import Versions
 from registry.catalog.commands import NoteCallers
 from registry.catalog.policies.policy import Policy, Route, Subset
-from registry.service_states.chart_marks import MAX_OUTAGES
-from registry.traffic import last_hour
+from registry.service_states.charts import last_hour
+from registry.service_states.charts.marks import MAX_OUTAGES
 from registry.traffic.meter import TrafficMeter
 from tests.support.until import until
 from tests.unit.registry.traffic.figures_world import World

@@ -1,0 +1,1 @@
+"""The charts of a service's last hour: instances, calls, releases and outages."""
