@@ -3,13 +3,13 @@
 from collections import Counter
 from heapq import nlargest
 
+from registry.canaries.verdicts.comparisons import Comparisons
 from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
 from registry.catalog.commands import VersionCounts
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.replication.context import ReplicaContext
 from registry.selection.shares import shares_of
 from registry.selection.steps import is_in, subsets_of
-from registry.service_states.charts.last_hour import LastHour
 from registry.traffic.last_minute import Instances, LastMinute
 from registry.traffic.latencies import add_latencies, percentile_ms
 from registry.traffic.meter import Counted, TrafficMeter, summed
@@ -29,7 +29,7 @@ NO_CALLS = "no call has been reported for it"
 
 
 class Versions:
-    """Hears the counts of versions and instances, and answers for them."""
+    """The reported calls of each service, and the verdicts on its versions."""
 
     def __init__(
         self, context: ReplicaContext, traffic: TrafficMeter, strategy: str
@@ -37,12 +37,12 @@ class Versions:
         """``strategy``: where the policy of a service does not say."""
         self._catalog = context.catalog
         self._clock = context.clock
-        self._traffic = traffic
+        self.traffic = traffic
         self._strategy = strategy
         self.last_minute = LastMinute(context)
-        self.last_hour = LastHour(context, traffic, self.last_minute)
+        self.comparisons = Comparisons(context.catalog, context.clock)
+        context.listen(self.comparisons)
         context.listen(self.last_minute)
-        context.listen(self.last_hour)
 
     def of(
         self,
@@ -57,7 +57,7 @@ class Versions:
         shown = self.foremost(name, versions, MAX_SHOWN)
         return ServiceTraffic(
             service_name=name,
-            traffic=self._traffic.of(name),
+            traffic=self.traffic.of(name),
             versions=shown,
             canary=self._canary(name),
             policy_etag=etag,
@@ -85,7 +85,7 @@ class Versions:
             and any(is_in(one.registration, subset) for subset in subsets)
         }
         rounds = self.last_minute.of_versions(name)
-        judged = self._traffic.comparisons.of(name)
+        judged = self.comparisons.of(name)
         release = catalog.release(name)
         canary = canary_of(policy, release)
         # The calls before a release do not count for it.

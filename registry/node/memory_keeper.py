@@ -47,7 +47,7 @@ class MemoryKeeper:
         free_replaced: Callable[[], Iterable[None]] = tuple,
         measure: Callable[[], int | None] = resident_bytes,
     ) -> None:
-        """``figures`` are the tables besides those of ``traffic``."""
+        """``figures`` are the tables besides ``traffic``."""
         self._catalog = context.catalog
         self._clock = context.clock
         self._lane = context.pacer.lane("memory")
@@ -57,8 +57,7 @@ class MemoryKeeper:
         # This guess holds until a measurement succeeds.
         self._resident_bytes = limit_bytes // 2
         self._trimmed_s = -inf
-        tables: Sequence[Figures] = (traffic, traffic.comparisons, *figures)
-        self.budget = MemoryBudget(limit_bytes, tables, self._worth_of)
+        self.budget = MemoryBudget(limit_bytes, (traffic, *figures), self._worth_of)
 
     async def run(self) -> None:
         """Look again and again until cancelled."""

@@ -67,6 +67,7 @@ from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
 from registry.replication.readiness import reasons
 from registry.replication.supervise import supervise
+from registry.service_states.charts.last_hour import LastHour
 from registry.telemetry import logs
 from registry.telemetry.activity import Activity
 from registry.telemetry.catalog_events import CatalogEventLogger
@@ -275,10 +276,11 @@ class RegistryNode:
             self.replication.memory_bytes,
             self._context.traffic,
             (
+                versions.comparisons,
                 routing.counter,
                 routing.picker.pools,
                 versions.last_minute,
-                versions.last_hour,
+                self._context.last_hour,
             ),
             machine.free_replaced,
         )
@@ -383,7 +385,7 @@ class RegistryNode:
             "callers": self._callers.run,
             "traffic": context.traffic.run,
             "versions": self.routing.counter.run,
-            "last hour": context.versions.last_hour.run,
+            "last hour": context.last_hour.run,
         }
         async with asyncio.TaskGroup() as group:
             for name, task in tasks.items():
@@ -414,6 +416,7 @@ class RegistryNode:
         hosts = HostAddresses(shared.catalog, shared.pacer)
         shared.listen(hosts)
         traffic = TrafficMeter(shared)
+        versions = Versions(shared, traffic, self._config.load_balancing.strategy)
         return Context(
             **vars(shared),
             config=self._config,
@@ -431,7 +434,8 @@ class RegistryNode:
             policies=self.routing.policies,
             breakers=self.routing.breakers,
             traffic=traffic,
-            versions=Versions(shared, traffic, self._config.load_balancing.strategy),
+            versions=versions,
+            last_hour=LastHour(shared, versions),
             why=Why(
                 replace(shared, view=self._view_with_problems),
                 refusals,

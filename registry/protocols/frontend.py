@@ -27,6 +27,7 @@ from registry.routing.outcomes.reports import Reports
 from registry.routing.picks.picker import Picker
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.policies.policies import Policies
+from registry.service_states.charts.last_hour import LastHour
 from registry.telemetry.activity import Activity
 from registry.traffic.meter import TrafficMeter
 
@@ -45,6 +46,7 @@ class Context(ServerContext):
     breakers: BreakerControl
     traffic: TrafficMeter
     versions: Versions
+    last_hour: LastHour
     why: Why
     activity: Activity
     consensus: Operated

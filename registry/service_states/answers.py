@@ -3,6 +3,7 @@
 import re
 from typing import Literal
 
+from registry.canaries.versions import Versions
 from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.limits import MAX_EXPECTED
 from registry.catalog.outages.declarations import EXPECT, Expectation, wrong_expectation
@@ -13,7 +14,6 @@ from registry.service_states import wording
 from registry.service_states.dependencies import Dependencies
 from registry.service_states.survey import since_ms, survey_of, together
 from registry.service_states.verdict import Problem, ServiceVerdict, verdict_of
-from registry.traffic.meter import TrafficMeter
 from registry.wire.states import (
     HealthCounts,
     HealthList,
@@ -31,18 +31,16 @@ _LINK = re.compile(r"https?://[^\s/]\S*", re.IGNORECASE)
 class States:
     """Answers one request."""
 
-    def __init__(
-        self, context: ReplicaContext, traffic: TrafficMeter, sees: Sees
-    ) -> None:
+    def __init__(self, context: ReplicaContext, versions: Versions, sees: Sees) -> None:
         self._context = context
         self._catalog = context.catalog
-        self._traffic = traffic
+        self._versions = versions
         self._sees = sees
-        self._dependencies = Dependencies(context, traffic, sees)
+        self._dependencies = Dependencies(context, versions, sees)
 
     async def unwell(self, limit: int) -> HealthList:
         """Return the first services that are not healthy, and count all."""
-        found = await survey_of(self._context, self._traffic, self._sees)
+        found = await survey_of(self._context, self._versions, self._sees)
         first = self._context.pacer.lane("states").paced(found.unwell[:limit])
         services = [self._described(verdict) async for verdict in first]
         names = HealthCounts.__struct_fields__
@@ -53,7 +51,7 @@ class States:
     def of(self, name: str) -> ServiceHealth:
         """Return the state of one service."""
         now_ms = self._context.clock.wall_ms()
-        return self._described(verdict_of(self._catalog, self._traffic, name, now_ms))
+        return self._described(verdict_of(self._catalog, self._versions, name, now_ms))
 
     def _described(self, verdict: ServiceVerdict) -> ServiceHealth:
         catalog, name = self._catalog, verdict.name
@@ -76,7 +74,7 @@ class States:
             lost=tally.lost,
             expected=None if expectation is None else expectation.instances,
             expected_by=None if expectation is None else _by(expectation),
-            traffic=self._traffic.of(name),
+            traffic=self._versions.traffic.of(name),
             callers=callers,
             caller_count=caller_count,
             owner=contact.owner,

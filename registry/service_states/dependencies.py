@@ -12,6 +12,7 @@ from itertools import islice
 
 from registry.callers.naming import Naming
 from registry.callers.protocols import PERIOD_MS, recent_in, without_stamps
+from registry.canaries.versions import Versions
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_wording import without_codes
 from registry.catalog.commands import Dependency, DependencyKey
@@ -32,7 +33,6 @@ from registry.replication.context import ReplicaContext
 from registry.service_states.survey import down_of, together
 from registry.service_states.verdict import ServiceVerdict, problem_of, verdict_of
 from registry.service_states.wording import advice_of, text_of
-from registry.traffic.meter import TrafficMeter
 from registry.wire.findings import Finding
 from registry.wire.outages import (
     NOTES,
@@ -64,23 +64,21 @@ NO_ADDRESS = "unknown address"
 class Dependencies:
     """Answers one request. It leaves the fields ``nearest`` to ``Suggestions``."""
 
-    def __init__(
-        self, context: ReplicaContext, traffic: TrafficMeter, sees: Sees
-    ) -> None:
+    def __init__(self, context: ReplicaContext, versions: Versions, sees: Sees) -> None:
         self._context = context
         self._catalog = context.catalog
         self._now_ms = context.clock.wall_ms()
-        judge = partial(verdict_of, context.catalog, traffic, now_ms=self._now_ms)
+        judge = partial(verdict_of, context.catalog, versions, now_ms=self._now_ms)
         self._verdict = cache(judge)
         self._lane = context.pacer.lane("dependencies")
         self._naming = Naming(context.catalog)
-        self._traffic = traffic
+        self._versions = versions
         self._sees = sees
 
     async def outages(self, limit: int) -> OutageList:
         """Return the services that are down, and the unknown names."""
         catalog, lane = self._catalog, self._lane
-        found = await down_of(self._context, self._traffic, self._sees)
+        found = await down_of(self._context, self._versions, self._sees)
         down = [self._down(one) async for one in lane.paced(found[:limit])]
         names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
         asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
@@ -108,7 +106,7 @@ class Dependencies:
             is_full or (name, OTHERS, "") in known.entries,
             await self._visible(self._of(EVERYTHING)),
             await self._called_by(name),
-            self._traffic.of(name),
+            self._versions.traffic.of(name),
             verdict.health,
             tuple(note for note in NOTES if has_dns or not note.startswith("DNS")),
         )
@@ -186,7 +184,7 @@ class Dependencies:
         if not verdict.calls.errors:
             return self._first(name)
         return self._first(
-            name, lambda one: -self._traffic.failed(name, [one.key]).errors
+            name, lambda one: -self._versions.traffic.failed(name, [one.key]).errors
         )
 
     def _advice(self, verdict: ServiceVerdict) -> str:
@@ -274,7 +272,7 @@ class Dependencies:
             list(islice(others, MAX_NAMED_CALLERS)),
             without_stamps(one.ways),
             time_of(self._seen_ms(one)),
-            self._traffic.of(service, [one.key]),
+            self._versions.traffic.of(service, [one.key]),
             self._is_dismissed(one),
         )
 
@@ -309,7 +307,7 @@ class Dependencies:
                     {way for one in found[service] for way in without_stamps(one.ways)}
                 ),
                 time_of(max(map(self._seen_ms, found[service]))),
-                self._traffic.of(service, map(_key, found[service])),
+                self._versions.traffic.of(service, map(_key, found[service])),
                 self._verdict(service).health,
                 all(map(self._is_dismissed, found[service])),
             )

@@ -29,7 +29,6 @@ from registry.service_states.survey import (
     together,
 )
 from registry.service_states.verdict import ServiceVerdict, verdict_of
-from registry.traffic.meter import TrafficMeter
 from registry.wire.states import HealthState, ProblemCode
 from registry.wire.traffic import Traffic, VersionTraffic
 
@@ -66,14 +65,12 @@ class ServiceSeries:
     def __init__(
         self,
         context: ReplicaContext,
-        traffic: TrafficMeter,
         versions: Versions,
         max_others: int,
     ) -> None:
         self._context = context
         self._catalog = context.catalog
         self._lane = context.pacer.lane("metrics")
-        self._traffic = traffic
         self._versions = versions
         self._max_others = max_others
         # The services that had series at the last scrape, by their state then.
@@ -88,7 +85,7 @@ class ServiceSeries:
         # A replica that replays its log shows outages that are long over (I10).
         if not self._context.view().caught_up:
             return {}
-        survey = await survey_of(self._context, self._traffic, lambda _: True)
+        survey = await survey_of(self._context, self._versions, lambda _: True)
         down = await self._first(survey, HealthState.DOWN, MAX_DOWN)
         degraded = await self._first(survey, HealthState.DEGRADED, self._max_others)
         back = await self._back(survey)
@@ -106,7 +103,7 @@ class ServiceSeries:
         }
         async for verdict in self._lane.paced(verdicts):
             of_contact = self._of_contact(verdict.name) if with_details else ()
-            of_calls = _of_calls(self._traffic.of(verdict.name), _OF_SERVICE)
+            of_calls = _of_calls(self._versions.traffic.of(verdict.name), _OF_SERVICE)
             each = chain(_of_verdict(verdict), of_calls, of_contact)
             for metric, labels, value in each:
                 found.setdefault(metric, {})[verdict.name, *labels] = value
@@ -186,7 +183,7 @@ class ServiceSeries:
         called: list[str] = []
         async for part in self._lane.slices(names):
             called += filter(catalog.callers.of_service.__contains__, part)
-        compared = sorted(self._traffic.comparisons.names())
+        compared = sorted(self._versions.comparisons.names())
         rest: dict[str, ServiceVerdict] = {}
         now_ms = self._context.clock.wall_ms()
         async for name in self._lane.paced(chain(back, compared, called, names)):
@@ -194,7 +191,7 @@ class ServiceSeries:
                 break
             is_ours = catalog.service_record(name) is not None and not is_remote(name)
             if is_ours and name not in shown and name not in rest:
-                verdict = verdict_of(catalog, self._traffic, name, now_ms)
+                verdict = verdict_of(catalog, self._versions, name, now_ms)
                 if not verdict.problems:
                     rest[name] = verdict
         return list(rest.values())

@@ -5,13 +5,13 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from heapq import merge
 
+from registry.canaries.versions import Versions
 from registry.catalog.views import Catalog
 from registry.names.addresses import split_host_port
 from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.service_states.verdict import ServiceVerdict, is_plain, verdict_of
-from registry.traffic.meter import TrafficMeter
 from registry.wire.states import HealthState, Together
 from registry.wire.times import time_of
 from registry.wording.enumerations import listed
@@ -43,15 +43,13 @@ class Survey:
         return self.unwell[: self.counts[HealthState.DOWN]]
 
 
-async def survey_of(
-    context: ReplicaContext, traffic: TrafficMeter, sees: Sees
-) -> Survey:
+async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> Survey:
     """Judge each service. One that is plain costs about a microsecond or two."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     setbacks, expectations = catalog.setbacks, catalog.expectations
-    suspects: set[str] = {*_may_be_down(catalog), *traffic.with_errors()}
+    suspects: set[str] = {*_may_be_down(catalog), *versions.traffic.with_errors()}
     suspects.update(setbacks.losses.entries, setbacks.failures.entries)
-    suspects.update(traffic.comparisons.names())
+    suspects.update(versions.comparisons.names())
     suspects.update(expectations.by_operator, expectations.left.entries)
     suspects.update(catalog.failed_over())
     counts: Counter[HealthState] = Counter()
@@ -68,7 +66,7 @@ async def survey_of(
     async for suspect in lane.paced(filter(sees, suspects)):
         if is_remote(suspect):
             continue
-        verdict = verdict_of(catalog, traffic, suspect, context.clock.wall_ms())
+        verdict = verdict_of(catalog, versions, suspect, context.clock.wall_ms())
         is_dismissed = verdict.health is HealthState.DISMISSED
         if not catalog.may_be_empty(suspect) and not is_dismissed:
             failed += verdict.tally.lost + verdict.tally.unhealthy
@@ -82,13 +80,13 @@ async def survey_of(
 
 
 async def down_of(
-    context: ReplicaContext, traffic: TrafficMeter, sees: Sees
+    context: ReplicaContext, versions: Versions, sees: Sees
 ) -> list[ServiceVerdict]:
     """Return the services that are down, newest first, without judging all others."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     names = lane.paced(filter(sees, _may_be_down(catalog)))
     now_ms = context.clock.wall_ms()
-    judged = [verdict_of(catalog, traffic, name, now_ms) async for name in names]
+    judged = [verdict_of(catalog, versions, name, now_ms) async for name in names]
     down = [one for one in judged if one.health is HealthState.DOWN]
     return sorted(down, key=lambda one: (since_ms(one), one.name), reverse=True)
 

@@ -18,6 +18,7 @@ from collections.abc import Hashable, Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
+from registry.canaries.versions import Versions
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_texts import LEAD_ENDED
 from registry.catalog.failovers.failovers import Failover
@@ -39,7 +40,7 @@ from registry.service_states.standby import (
     outdated_since_ms,
     takes_calls,
 )
-from registry.traffic.meter import Calls, TrafficMeter
+from registry.traffic.meter import Calls
 from registry.wire.states import HealthState, ProblemCode
 
 # So many outages, crashes, or failures at one address, each soon after the last.
@@ -141,14 +142,14 @@ _LAST_LEADER = {
 
 
 def verdict_of(
-    catalog: Catalog, traffic: TrafficMeter, name: str, now_ms: int
+    catalog: Catalog, versions: Versions, name: str, now_ms: int
 ) -> ServiceVerdict:
     """Judge one service. It reads each instance only if some are not listed."""
     worse = [
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
-        for version, reason in traffic.worse(name)
+        for version, reason in versions.comparisons.worse(name)
     ]
-    calls = traffic.failed(name)
+    calls = versions.traffic.failed(name)
     return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict()
 
 

@@ -15,7 +15,6 @@ from registry.budgets.memory_budget import Worth
 from registry.callers.naming import Client, Naming
 from registry.callers.reporter import MAX_BYTES, ROUND_S
 from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
-from registry.canaries.verdicts.comparisons import Comparisons
 from registry.catalog.commands import CallCounts, DependencyKey, NoteTraffic
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
@@ -78,9 +77,7 @@ class TrafficMeter(Listener):
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
         # The errors in ``_heard``, by service; only of those that have any.
         self._errors: dict[str, int] = {}
-        self.comparisons = Comparisons(context.catalog, context.clock)
         context.listen(self)
-        context.listen(self.comparisons)
 
     def add(
         self,
@@ -201,10 +198,6 @@ class TrafficMeter(Listener):
     def with_errors(self) -> list[str]:
         """Return the services of which a call may have failed lately; a copy."""
         return list(self._errors)
-
-    def worse(self, service: str) -> tuple[tuple[str, str], ...]:
-        """Return the versions that do worse than the others, with the reasons."""
-        return self.comparisons.worse(service)
 
     def failed(
         self, service: str, keys: Iterable[DependencyKey] | None = None

@@ -50,9 +50,7 @@ class Platform(CatalogDriver):
 
     def restart(self, *, caught_up=True):
         self.view = replace(LEADING, caught_up=caught_up)
-        self._series = ServiceSeries(
-            self.context, self._traffic, self._versions, self.max_services
-        )
+        self._series = ServiceSeries(self.context, self._versions, self.max_services)
 
     async def scrape(self, *, with_details=True):
         """Return the values by series."""

@@ -41,7 +41,10 @@ class Story(CatalogDriver):
     def verdict(self):
         return verdict_of(
             self.catalog,
-            SimpleNamespace(failed=lambda _: self.calls, worse=lambda _: ()),
+            SimpleNamespace(
+                traffic=SimpleNamespace(failed=lambda _: self.calls),
+                comparisons=SimpleNamespace(worse=lambda _: ()),
+            ),
             "web",
             now_ms=0,
         )

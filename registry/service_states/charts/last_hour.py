@@ -16,6 +16,7 @@ from math import inf
 from msgspec import Struct
 
 from registry.budgets.memory_budget import Worth
+from registry.canaries.versions import Versions
 from registry.catalog.commands import Key, NoteVersions, ServiceCounts
 from registry.catalog.machine import Listener
 from registry.catalog.outages.setbacks import began_ms
@@ -25,9 +26,8 @@ from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
 from registry.service_states.charts.marks import PastOutages, policy_marks, version_mark
 from registry.service_states.charts.minutes import MINUTE_MS, MINUTES, Minutes
-from registry.traffic.last_minute import LastMinute
 from registry.traffic.latencies import short
-from registry.traffic.meter import COMPLETE_MS, Counted, TrafficMeter, per_second
+from registry.traffic.meter import COMPLETE_MS, Counted, per_second
 from registry.traffic.splits import canary_of
 from registry.wire.times import time_of
 from registry.wire.traffic import TrafficHistory, VersionSeries
@@ -70,18 +70,13 @@ class LastHour(Listener):
 
     evictable_up_to = Worth.FAILING
 
-    def __init__(
-        self,
-        context: ReplicaContext,
-        traffic: TrafficMeter,
-        last_minute: LastMinute,
-    ) -> None:
+    def __init__(self, context: ReplicaContext, versions: Versions) -> None:
         self._context = context
         self._catalog = context.catalog
         self._clock = context.clock
         self._lane = context.pacer.lane("callers")
-        self._last_minute = last_minute
-        self._outages = PastOutages(context.catalog, traffic)
+        self._last_minute = versions.last_minute
+        self._outages = PastOutages(context.catalog, versions)
         self._waiting: deque[tuple[int, list[ServiceCounts]]] = deque(
             maxlen=MAX_WAITING
         )
@@ -89,6 +84,7 @@ class LastHour(Listener):
         self._looked_ms = 0
         self.restored()
         context.listen(self._outages)
+        context.listen(self)
 
     def restored(self) -> None:
         """Calls and changes may have been skipped, so the hour begins again."""

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
+from registry.canaries.versions import Versions
 from registry.catalog.commands import Key
 from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
@@ -13,7 +14,6 @@ from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.model import ServiceName
 from registry.service_states.verdict import Problem, problem_of, verdict_of
-from registry.traffic.meter import TrafficMeter
 from registry.traffic.splits import split_of
 from registry.wire.states import HealthState, ProblemCode
 from registry.wire.times import time_of
@@ -77,9 +77,9 @@ class PastOutages(Listener):
     kept. Only a verdict tells the others, and ``judge`` finds those.
     """
 
-    def __init__(self, catalog: Catalog, traffic: TrafficMeter) -> None:
+    def __init__(self, catalog: Catalog, versions: Versions) -> None:
         self._catalog = catalog
-        self._traffic = traffic
+        self._versions = versions
         # Oldest first.
         self._outages: dict[str, list[_Outage]] = {}
         # The services whose last outage goes on.
@@ -117,7 +117,7 @@ class PastOutages(Listener):
             return
         if name not in self.down and not _may_be_down(catalog, ServiceName(name)):
             return
-        verdict = verdict_of(catalog, self._traffic, name, now_ms)
+        verdict = verdict_of(catalog, self._versions, name, now_ms)
         if verdict.health is HealthState.DOWN:
             self._begin(name, verdict.problems[0])
         elif name in self.down:
@@ -152,7 +152,7 @@ class PastOutages(Listener):
     def marks(self, name: str, since_ms: int, now_ms: int) -> list[ChartMark]:
         """Return the outages that lasted beyond ``since_ms``, also the present one."""
         outages = list(self._outages.get(name, ()))
-        verdict = verdict_of(self._catalog, self._traffic, name, now_ms)
+        verdict = verdict_of(self._catalog, self._versions, name, now_ms)
         if verdict.health is not HealthState.DOWN:
             outages = [replace(o, until_ms=o.until_ms or now_ms) for o in outages]
         elif name not in self.down:

@@ -50,7 +50,10 @@ CRASHES_STAY_S, CRASHES_LAPSE_S = 150.0, 200.0
 # No instance is replaced by one that began so soon after it.
 SIBLINGS_S = 1.5
 
-_NO_CALLS = SimpleNamespace(failed=lambda _: Calls(), worse=lambda _: ())
+_NO_CALLS = SimpleNamespace(
+    traffic=SimpleNamespace(failed=lambda _: Calls()),
+    comparisons=SimpleNamespace(worse=lambda _: ()),
+)
 
 
 def health_of(catalog: Catalog, name: str) -> str:

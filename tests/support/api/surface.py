@@ -20,6 +20,7 @@ from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.frontend import NativeFrontend
 from registry.protocols.native.rules import WITHOUT_HEAD
+from registry.service_states.charts.last_hour import LastHour
 from registry.traffic.meter import TrafficMeter
 from tests.support.api.use_cases import UseCases
 
@@ -42,6 +43,7 @@ def context_of(
     if request_deadline_s is not None:
         config = replace(config, request_deadline_seconds=request_deadline_s)
     traffic = TrafficMeter(cases.context)
+    versions = Versions(cases.context, traffic, config.load_balancing.strategy)
     usual: dict[str, Any] = vars(cases.context) | {
         "metrics": cases.metrics,
         "discovery": cases.discovery,
@@ -57,7 +59,8 @@ def context_of(
         "policies": cases.routing.policies,
         "breakers": cases.routing.breakers,
         "traffic": traffic,
-        "versions": Versions(cases.context, traffic, config.load_balancing.strategy),
+        "versions": versions,
+        "last_hour": LastHour(cases.context, versions),
         "why": cases.why,
         "activity": cases.activity,
         "consensus": cases.consensus,

@@ -148,7 +148,7 @@ class ExplainApi(Endpoints):
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
         sees = _sees(request)
-        known = Dependencies(self._context, self._context.traffic, sees)
+        known = Dependencies(self._context, self._context.versions, sees)
         answer = _why(explanation, why)
         if explanation.links:
             catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
@@ -158,7 +158,7 @@ class ExplainApi(Endpoints):
         found = {n: one async for n in lane.paced(names) if (one := known.finding(n))}
         lost = (one for name, one in explanation.lost.items() if name not in found)
         answer.outages = [*found.values(), *lost] or UNSET
-        states = States(self._context, self._context.traffic, sees)
+        states = States(self._context, self._context.versions, sees)
         seen = lane.paced(filter(sees, dict.fromkeys(names)))
         judged = [states.of(name) async for name in seen]
         known_states = [one for one in judged if one.health is not HealthState.UNKNOWN]

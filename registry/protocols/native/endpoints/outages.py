@@ -99,7 +99,7 @@ class OutagesApi(Endpoints):
         deadline_s = context.deadline_s()
         await self._reach(CONSISTENT)
         catalog, at_ms = context.catalog, context.clock.wall_ms()
-        verdict = verdict_of(catalog, context.traffic, name, at_ms)
+        verdict = verdict_of(catalog, context.versions, name, at_ms)
         is_typo = (
             verdict.health is HealthState.UNKNOWN and name in catalog.callers.of_service
         )
@@ -116,7 +116,7 @@ class OutagesApi(Endpoints):
         if applied.outcome.code is not Code.OK:
             changes = "returned, failed or taken the lead"
             raise NotDown(f"an instance of {name} has {changes} meanwhile")
-        health = verdict_of(context.catalog, context.traffic, name, at_ms).health
+        health = verdict_of(context.catalog, context.versions, name, at_ms).health
         body = _encode(Dismissed(name, "dismissed", health))
         return json_response(body, {INDEX_HEADER: str(context.catalog.index)})
 
@@ -129,7 +129,7 @@ class OutagesApi(Endpoints):
         return read_headers(catalog.index, provenance)
 
     def _of(self, request: web.Request) -> Dependencies:
-        return Dependencies(self._context, self._context.traffic, _sees(request))
+        return Dependencies(self._context, self._context.versions, _sees(request))
 
     async def _nearest(self, request: web.Request, *names: str) -> list[str | None]:
         return await self._suggestions.of(names, _rights(request), _sees(request))

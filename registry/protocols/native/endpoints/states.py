@@ -75,4 +75,4 @@ class StatesApi(Endpoints):
 
     def _of(self, request: web.Request) -> States:
         sees = partial(may, request, Right.DISCOVER)
-        return States(self._context, self._context.traffic, sees)
+        return States(self._context, self._context.versions, sees)

@@ -42,9 +42,7 @@ class StatusApi(Endpoints):
         super().__init__(context)
         context.metrics.register_families(self._complaints)
         max_services = context.config.metrics.max_services
-        self._series = ServiceSeries(
-            context, context.traffic, context.versions, max_services
-        )
+        self._series = ServiceSeries(context, context.versions, max_services)
 
     @handles("GET /health")
     async def health(self, request: web.Request) -> web.Response:

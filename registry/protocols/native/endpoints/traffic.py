@@ -42,7 +42,7 @@ class TrafficApi(Endpoints):
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
         author = authors_for(request, name)
-        found = await self._context.versions.last_hour.of(name, author)
+        found = await self._context.last_hour.of(name, author)
         return json_response(_encode(found), headers)
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
@@ -61,6 +61,6 @@ async def traffic_answer(
     """Return the traffic of a service. Its canary and its ETag are of one moment."""
     instances = await context.versions.last_minute.of_instances(name, max_instances)
     sees = partial(may, request, Right.DISCOVER)
-    callers = await Dependencies(context, context.traffic, sees).without_policies(name)
+    callers = await Dependencies(context, context.versions, sees).without_policies(name)
     etag = present_etag(context, name)
     return context.versions.of(name, instances=instances, callers=callers, etag=etag)

@@ -51,7 +51,7 @@ async def test_the_browser_finds_the_last_row_of_some_hundred() -> None:
 
 async def test_every_time_is_local_and_names_its_zone() -> None:
     async with running() as harness, browsing(timezone_id="Asia/Tokyo") as page:
-        last_hour = harness.context.versions.last_hour
+        last_hour = harness.context.last_hour
         last_hour.restored()
         for number, ago_ms in ((1, 120_000), (2, 0)):
             await harness.add("shop", number, version=f"v{number}")

@@ -8,6 +8,7 @@ from registry.callers.lookups import BY_CONSUL, DNS, READ, WATCH
 from registry.callers.protocols import PERIOD_MS
 from registry.callers.reporter import COMMAND_BYTES, RESTS_S
 from registry.callers.spreading import STEP
+from registry.canaries.versions import Versions
 from registry.catalog.commands import OUTAGES, Forget, decode
 from registry.errors import NoLeader
 from registry.service_states.dependencies import Dependencies
@@ -302,7 +303,8 @@ async def test_a_caller_ignores_policies_until_it_stops_or_moves_to_our_api():
         world.a.ask("moves", way=moved_asks_by)
 
     async def ignoring():
-        found = Dependencies(world.a.context, world.a.traffic, lambda _: True)
+        versions = Versions(world.a.context, world.a.traffic, "round_robin")
+        found = Dependencies(world.a.context, versions, lambda _: True)
         return [one.name for one in (await found.without_policies("web"))[0]]
 
     world.c.ask("stops", way=READ + BY_CONSUL)

@@ -14,6 +14,7 @@ from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.routing.outcomes.gatherer import OutcomeGatherer
 from registry.routing.outcomes.reports import Reports
 from registry.routing.picks.leases import PickLeases
+from registry.service_states.charts.last_hour import LastHour
 from registry.traffic.counter import CallCounter
 from registry.traffic.meter import TrafficMeter
 from tests.support.registrations import register_command
@@ -40,6 +41,7 @@ class Replica:
         self.reports = Reports(context, self.leases, gatherer, self.counter)
         self.traffic = TrafficMeter(context)
         self.versions = Versions(context, self.traffic, "round_robin")
+        self.last_hour = LastHour(context, self.versions)
 
     def count(self, version, calls, errors=0, ms=10.0, name="shop", host="h"):
         self.counter.add((name, host, 80), version, calls, errors, [ms])
@@ -48,7 +50,7 @@ class Replica:
         return self.reports.report(reports, reporter="r", add_traffic=lambda *_: None)
 
     async def hour(self, name="shop"):
-        return await self.versions.last_hour.of(name, str)
+        return await self.last_hour.of(name, str)
 
     async def instances(self, name="shop", limit=5_000):
         return await self.versions.last_minute.of_instances(name, limit)
@@ -108,7 +110,7 @@ class World:
                 if step_s >= 10 or now_ms % 10_000 == 3_000 * place:
                     await replica.counter.report()
                 if now_ms % 10_000 == 0:
-                    await replica.versions.last_hour.look(now_ms)
+                    await replica.last_hour.look(now_ms)
                     await replica.versions.last_minute.forget_old()
 
     def written(self):

@@ -13,7 +13,12 @@ pytestmark = pytest.mark.usefixtures("own_caches")
 
 
 def starved(replica):
-    tables = (replica.counter, replica.versions.last_minute, replica.versions.last_hour)
+    tables = (
+        replica.versions.comparisons,
+        replica.counter,
+        replica.versions.last_minute,
+        replica.last_hour,
+    )
     return MemoryKeeper(replica.context, 1, replica.traffic, tables, measure=lambda: 1)
 
 
@@ -45,11 +50,11 @@ async def test_releases_verdicts_and_failing_calls_keep_their_figures():
     for name in ("shop", "failing", "plain"):
         assert short.versions.versions(name) == other.versions.versions(name)
     assert await short.hour() == await other.hour()
-    assert short.versions.last_hour.names() == ["shop"]
+    assert short.last_hour.names() == ["shop"]
     assert short.traffic.failed("failing") == (100, 90)
     assert short.traffic.of("plain") is None
-    assert "ended" in other.traffic.comparisons.names()
-    assert "ended" not in short.traffic.comparisons.names()
+    assert "ended" in other.versions.comparisons.names()
+    assert "ended" not in short.versions.comparisons.names()
     assert "ended" not in short.versions.last_minute.names()
 
 
@@ -68,9 +73,7 @@ async def test_each_figure_is_true_or_unknown(seed):
             await world.start(f"h{step}", "v1", random.choice(("shop", "quiet")))
         if step < 60 and random.random() < 0.1:
             await starved(short).look()
-            assert (
-                short.traffic.memory_bytes == short.versions.last_hour.memory_bytes == 0
-            )
+            assert short.traffic.memory_bytes == short.last_hour.memory_bytes == 0
         for name in ("shop", "quiet"):
             ours, true = await short.hour(name), await other.hour(name)
             assert all(mark in true.marks for mark in ours.marks)
@@ -105,7 +108,9 @@ async def test_caches_and_figures_make_room_for_a_snapshot():
     await world.start("a", "v1")
     await called(world, "shop")
     cache.put("key", "answer", 1)
-    keeper = MemoryKeeper(world.a.context, 2**30, world.a.traffic, ())
+    keeper = MemoryKeeper(
+        world.a.context, 2**30, world.a.traffic, [world.a.versions.comparisons]
+    )
     world.machine.make_room = keeper.make_room
 
     def chunks():

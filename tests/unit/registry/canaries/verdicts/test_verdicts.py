@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from registry.canaries.verdicts import comparisons
+from registry.canaries.versions import Versions
 from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
 from registry.service_states.survey import survey_of
 from registry.service_states.verdict import verdict_of
@@ -16,7 +17,8 @@ from tests.unit.registry.canaries.release_world import SHOP, Shop, split
 class CalledShop(Shop):
     def __init__(self):
         super().__init__()
-        self.traffic = TrafficMeter(self.cases.context)
+        context = self.cases.context
+        self.versions = Versions(context, TrafficMeter(context), "round_robin")
 
     async def round(self, times=1, *, step_ms=None, **versions):
         """Each version has its calls, its errors, and perhaps a sample of latencies."""
@@ -37,10 +39,10 @@ class CalledShop(Shop):
             )
 
     def verdict(self, version="v2"):
-        return self.traffic.comparisons.of(SHOP)[version].verdict
+        return self.versions.comparisons.of(SHOP)[version].verdict
 
     def problems(self):
-        found = verdict_of(self.catalog, self.traffic, SHOP, now_ms=0).problems
+        found = verdict_of(self.catalog, self.versions, SHOP, now_ms=0).problems
         return [(problem.code, problem.version) for problem in found]
 
 
@@ -162,14 +164,14 @@ async def test_a_retired_version_is_a_problem_if_its_calls_go_on():
 async def test_a_worse_version_degrades_its_service_until_it_gets_no_calls():
     shop = await called()
     await shop.round(v1=(800, 0), v2=(200, 20))
-    survey = await survey_of(shop.cases.context, shop.traffic, lambda _: True)
+    survey = await survey_of(shop.cases.context, shop.versions, lambda _: True)
     assert [(one.name, one.health) for one in survey.unwell] == [(SHOP, "degraded")]
 
     await shop.round(7, v1=(1_000, 0))
     assert shop.problems() == []
 
     await shop.round(66, v1=(1_000, 0))
-    assert shop.traffic.comparisons.names() == []
+    assert shop.versions.comparisons.names() == []
 
 
 async def test_states_lag_by_seconds_while_very_many_services_are_compared():
@@ -196,10 +198,10 @@ async def test_a_slow_canary_is_worse_but_not_while_it_warms_up():
 
     await shop.round(3, v1=(800, 0, *QUICK), v2=(200, 0, *SLOW))
     assert shop.verdict() == "too_few_calls"
-    assert "may still be warming up" in shop.traffic.comparisons.of(SHOP)["v2"].reason
+    assert "may still be warming up" in shop.versions.comparisons.of(SHOP)["v2"].reason
 
     await shop.round(v1=(800, 0, *QUICK), v2=(200, 0, *SLOW))
-    reason = shop.traffic.comparisons.of(SHOP)["v2"].reason
+    reason = shop.versions.comparisons.of(SHOP)["v2"].reason
     assert (shop.verdict(), "took longer than 36 ms" in reason) == ("worse", True)
 
 
@@ -335,4 +337,4 @@ async def test_running_releases_are_compared_up_to_a_limit(monkeypatch):
 
     await shop.round(v1=(900, 0), v2=(100, 0))
 
-    assert shop.traffic.comparisons.names() == []
+    assert shop.versions.comparisons.names() == []

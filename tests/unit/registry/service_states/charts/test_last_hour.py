@@ -95,7 +95,7 @@ async def test_an_hour_later_all_is_forgotten_and_no_old_minute_comes_round_agai
     assert set(hour.versions[0].error_ratio[:-1]) == {0}
     assert set(hour.versions[0].listed) == {1}
     assert (await world.a.hour("never-there")).versions == []
-    kept = world.a.versions.last_hour
+    kept = world.a.last_hour
     assert (list(kept._services), kept._kept, kept._outages.names()) == (
         ["shop"],
         1,
@@ -243,7 +243,7 @@ async def test_the_task_counts_the_instances_by_itself(monkeypatch):
     world = World(replicas="a")
     await world.start("a", "v1")
     context = replace(world.a.context, clock=LoopClock())
-    kept = Versions(context, TrafficMeter(context), "").last_hour
+    kept = last_hour.LastHour(context, Versions(context, TrafficMeter(context), ""))
     task = asyncio.create_task(kept.run())
 
     await until(lambda: "shop" in kept._services)
