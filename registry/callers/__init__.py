@@ -1,5 +1,6 @@
-"""Who calls whom, and which services they miss.
+"""Records who looks each service up, and which look-ups get no instance.
 
-protocols -> lookups -> reporter -> NoteCallers (log) -> catalog -> dependencies
-reports   -> traffic -> Traffic (log) -> traffic of every replica ------^
+requests -> lookups -> reporter -> NoteCallers (log) -> catalog
+
+``service_states.dependencies`` answers from these records.
 """

@@ -14,9 +14,9 @@ from registry.catalog.views import Catalog
 
 # How a caller asks. The catalog stores these words.
 READ, WATCH, PICK, DNS = "read", "watch", "pick", "dns"
-# In front of a way: the caller has got what it wanted, even if nothing is listed.
+# A prefix of these words: the caller is content even if nothing is listed.
 FOUND = "found:"
-# Behind a way: the caller's protocol, if that knows no policies. DNS needs none.
+# A suffix: the caller's protocol, if that knows no policies. DNS needs none.
 BY_CONSUL, BY_EUREKA = "/consul", "/eureka"
 MAX_SAID_CHARS = 255
 # Further look-ups are not noted until the reporter has taken these.
@@ -42,7 +42,7 @@ def said_name(text: str) -> str | None:
 
 
 class Lookups:
-    """What the protocols note. They leave out refused requests and operators' tools."""
+    """The pending look-ups, without refused requests and those of operators' tools."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog

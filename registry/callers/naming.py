@@ -6,7 +6,7 @@ from registry.catalog.outages.callers import ADDRESS, ITSELF, SERVICE, TOKEN
 from registry.catalog.views import Catalog
 from registry.names.addresses import canonical_host
 
-# The name that it gave itself, that of its token, and its address. Each may be empty.
+# A caller's own name, the name of its token, and its address. Each may be empty.
 Client = tuple[str, str, str]
 
 
@@ -23,7 +23,7 @@ class Naming:
         if said or token:
             return service, ITSELF if said else TOKEN, (said or token)[:MAX_NAME_LENGTH]
         if is_direct:
-            # Without the service itself, so that the name stays while that is down.
+            # Skip the called service, so that its outage does not rename the caller.
             others = [name for name in self.services_on(address)[:3] if name != service]
             if len(others) == 1:
                 return service, SERVICE, others[0]

@@ -42,7 +42,7 @@ ROUND_S = 10.0
 # Each look-up lengthens the next pause by this, up to a round. Repeated look-ups are
 # then taken as one, which keeps the reporter below a hundredth of the processor.
 PAUSE_PER_LOOKUP_S = 0.000_5
-# What the rests of one report may add to its time.
+# The total time that one report may pause.
 RESTS_S = 2.0
 WATCHES_EACH_S = 5.0
 # Tools that follow all services need some time to end the watch of a finished job.
@@ -57,7 +57,7 @@ RECENT_MS = 10_000
 MISS_EACH_S = 600.0
 # At a limit, a caller that has been silent for this time makes room for a new one.
 IDLE_MS = 600_000
-# What a replica writes for each second, and in one command.
+# The most that a replica writes per second, and in one command.
 MAX_BYTES, COMMAND_BYTES = 48 * 1024, 24 * 1024
 MAX_MISSED = 100
 # How many idle callers each round selects while the catalog is full.
@@ -79,7 +79,7 @@ class _Sighting(msgspec.Struct, gc=False):
 
 
 class CallerReporter:
-    """Runs on every replica."""
+    """Turns this replica's look-ups into commands."""
 
     def __init__(
         self, context: ReplicaContext, lookups: Lookups, sleep: Sleep = asyncio.sleep
@@ -96,7 +96,7 @@ class CallerReporter:
         self._due: dict[DependencyKey, None] = {}
         # The index of the last look-up that got nothing.
         self._missed: dict[ServiceName, int] = {}
-        # The same for those that are no miss by themselves.
+        # The same for empty look-ups that are a miss only if they are repeated.
         self._looked: dict[ServiceName, int] = {}
         # The time and the index of each report within LOOKS_APART_S, and the index of
         # the one before.
@@ -163,7 +163,7 @@ class CallerReporter:
         return len(taken)
 
     async def _take(self, taken: Iterable[tuple[Seen, int]]) -> set[str]:
-        """Return the services among them that list nothing."""
+        """Record look-ups. Return the services of those that got no instance."""
         naming, empty = Naming(self._catalog), set()
         has_stamps = self._catalog.rules.version_traffic
         async for part in self._spreader.steps(taken):
@@ -224,7 +224,7 @@ class CallerReporter:
 
     async def _end_round(self) -> None:
         callers = self._catalog.callers
-        # Before a restart, this replica may have marked some as steady.
+        # Before a restart, this replica may have marked callers as steady.
         async for part in self._spreader.steps(self._steady()):
             for key in part:
                 if key not in self._seen and (stored := callers.entries.get(key)):
@@ -276,7 +276,7 @@ class CallerReporter:
         return state is ServiceState.UNKNOWN and name != EVERYTHING
 
     async def _write_due(self, commands: int, *, has_pulse: bool) -> None:
-        """The pulse comes last: a mark that is yet to be removed would hold it back."""
+        """Write the pulse last, as a former steady caller would keep its time old."""
         for left in reversed(range(commands)):
             written, dropped = await self._take_due()
             is_last = not (left and self._due)
@@ -316,7 +316,7 @@ class CallerReporter:
         await self._context.propose(command)
 
     async def _take_due(self) -> tuple[list[Dependency], list[DependencyKey]]:
-        """Return the dependencies for one command, and those that make room."""
+        """Return the dependencies for one command, and the keys that they evict."""
         written: list[Dependency] = []
         dropped: list[DependencyKey] = []
         size_bytes = 0

@@ -23,7 +23,7 @@ _Key = tuple[Hashable, str]
 
 
 class Suggestions:
-    """All requests of a replica share it."""
+    """Runs the searches and caches their results, for all requests of a replica."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._catalog = context.catalog

@@ -15,7 +15,7 @@ from registry.model import ServiceName
 from registry.replication.context import ReplicaContext
 
 EACH_S = 1.0
-# A needless split stays so long: a retired version that keeps crashing may come back.
+# How long a needless split stays, as a retired version that crashed may come back.
 NEEDLESS_S = 600.0
 
 
@@ -27,7 +27,7 @@ def planner_of(context: ReplicaContext, name: str, strategy: str) -> Planner:
 
 
 class SplitKeeper:
-    """``strategy``: where the policy of a service does not say."""
+    """``strategy`` is the balancing for a policy that names none."""
 
     def __init__(self, context: ReplicaContext, strategy: str) -> None:
         self._context = context

@@ -39,7 +39,7 @@ MAX_NAMED = 10
 
 
 class Plan(NamedTuple):
-    """A policy, and what its split is for. None: the defaults, and no release."""
+    """The policy and the release to store. None means the defaults, or no release."""
 
     policy: Policy | None
     release: Release | None
@@ -59,7 +59,7 @@ class Planner:
         release: Release | None,
         strategy: str,
     ) -> None:
-        """``strategy``: where the policy does not say."""
+        """``strategy`` is the balancing for a policy that names none."""
         split = split_of(policy)
         if split is None:
             raise CanaryRefused(
@@ -68,7 +68,7 @@ class Planner:
             )
         self._name, self._policy, self._release = name, policy, release
         self._conditions, self._pcts = split
-        # The weight of each version's healthy instances; 0 if it has only others.
+        # The weight of each version's healthy instances; 0 if none is healthy.
         weights: dict[str, float] = defaultdict(float)
         for one in view.every() if view else ():
             if is_in(one.registration, self._conditions):

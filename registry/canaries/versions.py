@@ -34,7 +34,7 @@ class Versions:
     def __init__(
         self, context: ReplicaContext, traffic: TrafficMeter, strategy: str
     ) -> None:
-        """``strategy``: where the policy of a service does not say."""
+        """``strategy`` is the balancing for a policy that names none."""
         self._catalog = context.catalog
         self._clock = context.clock
         self.traffic = traffic
@@ -101,17 +101,17 @@ class Versions:
             )
             found.append(
                 VersionTraffic(
-                    version,
-                    listed.get(version, 0),
-                    every.get(version, 0),
-                    shares.get(version, 0.0),
-                    summed(own, now_ms),
-                    counts.calls,
-                    counts.errors,
-                    percentile_ms(counts.latencies, 0.95),
-                    verdict,
-                    reason,
-                    version in matched,
+                    version=version,
+                    listed=listed.get(version, 0),
+                    instances=every.get(version, 0),
+                    share_pct=shares.get(version, 0.0),
+                    traffic=summed(own, now_ms),
+                    calls=counts.calls,
+                    errors=counts.errors,
+                    p95_ms=percentile_ms(counts.latencies, 0.95),
+                    verdict=verdict,
+                    reason=reason,
+                    has_only_matched_calls=version in matched,
                 )
             )
         return found

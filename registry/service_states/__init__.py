@@ -1,4 +1,6 @@
 """The state of each service: down, degraded, healthy or idle.
 
-catalog, traffic -> verdict (one service) -> survey (all) -> answers (in words)
+catalog, calls -> verdict (one service) -+-> survey (all) -+-> answers (states)
+                                         +-> charts        +-> dependencies (outages)
+                                                           +-> series (metrics)
 """

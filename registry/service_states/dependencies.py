@@ -82,10 +82,10 @@ class Dependencies:
         down = [self._down(one) async for one in lane.paced(found[:limit])]
         names = filter(self._sees, {key[0] for key in catalog.callers.unknown})
         asked = [(ms, n) async for n in lane.paced(names) if (ms := self._asked_ms(n))]
-        unknown = [
-            UnknownName(name, None, time_of(ms), *self._first(name))
-            for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked)
-        ]
+        unknown = []
+        for ms, name in nlargest(MAX_UNKNOWN_NAMES, asked):
+            callers, count = self._first(name)
+            unknown.append(UnknownName(name, None, time_of(ms), callers, count))
         shown = list(filter(None, down))
         return OutageList(shown, len(found), unknown, len(asked), together(found))
 
@@ -97,18 +97,20 @@ class Dependencies:
         has_dns = any("dns" in caller.ways for caller in callers)
         verdict = self._verdict(name)
         return ServiceCallers(
-            name,
-            verdict.state,
-            self._down(verdict),
-            None,
-            callers,
-            len(stored) - len(callers),
-            is_full or (name, OTHERS, "") in known.entries,
-            await self._visible(self._of(EVERYTHING)),
-            await self._called_by(name),
-            self._versions.traffic.of(name),
-            verdict.health,
-            tuple(note for note in NOTES if has_dns or not note.startswith("DNS")),
+            service_name=name,
+            state=verdict.state,
+            outage=self._down(verdict),
+            nearest=None,
+            callers=callers,
+            hidden_callers=len(stored) - len(callers),
+            has_more=is_full or (name, OTHERS, "") in known.entries,
+            fetch_everything=await self._visible(self._of(EVERYTHING)),
+            calls=await self._called_by(name),
+            traffic=self._versions.traffic.of(name),
+            health=verdict.health,
+            notes=tuple(
+                note for note in NOTES if has_dns or not note.startswith("DNS")
+            ),
         )
 
     async def edges(self, limit: int) -> Edges:
@@ -225,16 +227,18 @@ class Dependencies:
         cause, kind = cause_for(problem.cause, self._sees), kind_of(problem.cause)
         if problem.code is ProblemCode.UNROUTED:
             cause, kind = text_of(problem, verdict, self._catalog), CauseKind.POLICY
+        callers, caller_count = self._first(name)
         return DownService(
-            name,
-            time_of(problem.since_ms),
-            verdict.reason,
-            cause,
-            kind,
-            problem.address,
-            self._catalog.counts(name)[0],
-            *self._first(name),
-            problem.code,
+            service_name=name,
+            since=time_of(problem.since_ms),
+            reason=verdict.reason,
+            cause=cause,
+            cause_kind=kind,
+            address=problem.address,
+            instances=self._catalog.counts(name)[0],
+            callers=callers,
+            caller_count=caller_count,
+            problem=problem.code,
         )
 
     def _of(self, name: str) -> list[Dependency]:
@@ -266,14 +270,14 @@ class Dependencies:
         there = self._naming.services_on(name) if named_by == ADDRESS else ()
         others = (each for each in there if each != service and self._sees(each))
         return Caller(
-            name or NO_ADDRESS,
-            named_by,
-            one.address,
-            list(islice(others, MAX_NAMED_CALLERS)),
-            without_stamps(one.ways),
-            time_of(self._seen_ms(one)),
-            self._versions.traffic.of(service, [one.key]),
-            self._is_dismissed(one),
+            name=name or NO_ADDRESS,
+            named_by=named_by,
+            address=one.address,
+            services_at_address=list(islice(others, MAX_NAMED_CALLERS)),
+            ways=without_stamps(one.ways),
+            last_seen=time_of(self._seen_ms(one)),
+            traffic=self._versions.traffic.of(service, [one.key]),
+            dismissed=self._is_dismissed(one),
         )
 
     def _is_dismissed(self, one: Dependency) -> bool:

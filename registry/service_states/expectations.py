@@ -6,7 +6,7 @@ from registry.wire.states import Expectation, Expectations
 
 
 async def expectations_of(context: ReplicaContext, sees: Sees) -> Expectations:
-    """Return those of the services that a client may discover."""
+    """Return the expectations of the services that a client may discover."""
     declared = list(context.catalog.expectations.by_operator.items())
     found: list[Expectation] = []
     async for part in context.pacer.lane("states").slices(declared):

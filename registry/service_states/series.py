@@ -56,7 +56,7 @@ _COUNTED = [health for health in HealthState if health is not HealthState.UNKNOW
 
 
 class ServiceSeries:
-    """One for each replica.
+    """Chooses the services that get series, and computes their samples.
 
     ``max_others`` bounds the services that are not down. Twice as many versions have
     series.
@@ -110,7 +110,7 @@ class ServiceSeries:
         return found | await self._of_versions(verdicts) if with_details else found
 
     async def _of_versions(self, verdicts: list[ServiceVerdict]) -> Samples:
-        """Only services with calls have these. Those with several versions go first."""
+        """Sample the versions of called services; services with several go first."""
         several, single, count = [], [], 0
         called = filter(
             self._versions.last_minute.has_calls, [v.name for v in verdicts]

@@ -31,7 +31,7 @@ class Survey:
     # The services that have a problem, or that list none of their instances. The
     # worst come first, and among equals those with callers, then the newest.
     unwell: list[ServiceVerdict]
-    # All that are in ``unwell`` or have an instance.
+    # Counts the services that are in ``unwell`` or have an instance.
     counts: Counter[HealthState]
     # Instances that are lost or unhealthy, unless their service may be empty or is
     # dismissed.
@@ -39,12 +39,12 @@ class Survey:
 
     @property
     def down(self) -> list[ServiceVerdict]:
-        """The first of ``unwell``."""
+        """The services that are down; they come first in ``unwell``."""
         return self.unwell[: self.counts[HealthState.DOWN]]
 
 
 async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> Survey:
-    """Judge each service. One that is plain costs about a microsecond or two."""
+    """Judge each service. A plainly healthy one costs a microsecond or two."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     setbacks, expectations = catalog.setbacks, catalog.expectations
     suspects: set[str] = {*_may_be_down(catalog), *versions.traffic.with_errors()}

@@ -43,7 +43,8 @@ from registry.service_states.standby import (
 from registry.traffic.meter import Calls
 from registry.wire.states import HealthState, ProblemCode
 
-# So many outages, crashes, or failures at one address, each soon after the last.
+# A service is crashing after this many outages, crashes, or failures at one address,
+# each soon after the last.
 CRASHES = 3
 # Calls fail if at least this share, and so many, of the last minute's have failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
@@ -56,7 +57,7 @@ class Problem(Struct, frozen=True, gc=False):
     """One thing that is wrong. ``cause`` is that of the instance at ``address``."""
 
     code: ProblemCode
-    # 0: not known.
+    # When the problem began; 0 if that is not known.
     since_ms: int = 0
     cause: str = ""
     address: str = ""
@@ -76,7 +77,7 @@ class Tally(Struct, frozen=True, gc=False):
     unhealthy: int = 0
     cut_off: int = 0
     starting: int = 0
-    # Also those in maintenance, ending, or cut off by an operator.
+    # Includes addresses that are in maintenance, ending, or cut off by an operator.
     drained: int = 0
     lost: int = 0
 
@@ -188,17 +189,27 @@ class _Judge:
         self._tally = self._count()
 
     def verdict(self) -> ServiceVerdict:
-        known = (self._tally, self._expectation, self._outage, self._calls)
+        outdated_ms = None
         if (failover := self._catalog.failover(self._name)) is not None:
-            there, count = failover.datacenter, len(failover.addresses)
+            there = failover.datacenter
             outdated_ms = outdated_since_ms(self._catalog, there, self._now_ms)
             health, problems = self._failed_over(failover, outdated_ms)
-            elsewhere = (there, count, outdated_ms is not None)
-            return ServiceVerdict(self._name, health, problems, *known, *elsewhere)
-        health, problems = self._health()
-        if health is HealthState.DOWN:  # So that a page for the missing leader stays.
-            problems += tuple(self._of_election())
-        return ServiceVerdict(self._name, health, problems, *known)
+        else:
+            health, problems = self._health()
+            if health is HealthState.DOWN:  # The alert for a missing leader must stay.
+                problems += tuple(self._of_election())
+        return ServiceVerdict(
+            name=self._name,
+            health=health,
+            problems=problems,
+            tally=self._tally,
+            expectation=self._expectation,
+            outage=self._outage,
+            calls=self._calls,
+            failed_over_to=failover.datacenter if failover else "",
+            stand_ins=len(failover.addresses) if failover else 0,
+            is_outdated=outdated_ms is not None,
+        )
 
     def _failed_over(
         self, failover: Failover, outdated_ms: int | None
@@ -211,8 +222,8 @@ class _Judge:
         if self._may_be_empty or not is_needed:
             calls = tuple(self._of_calls())
             return HealthState.DEGRADED if calls else HealthState.HEALTHY, calls
-        local = (outage.cause, outage.address) if outage else ("", "")
-        own = Problem(ProblemCode.FAILED_OVER, failover.since_ms, *local)
+        cause, address = (outage.cause, outage.address) if outage else ("", "")
+        own = Problem(ProblemCode.FAILED_OVER, failover.since_ms, cause, address)
         has_failed = outage is not None and outage.state is ServiceState.DOWN
         # No datacenter stands in for the leader of a service.
         leader = tuple(self._of_election(also_suspended=True)) if has_failed else ()
@@ -307,8 +318,13 @@ class _Judge:
         found = self._catalog.setbacks.crashes.get(self._name)
         if found is None or found.count < CRASHES:
             return None
-        known = (found.since_ms, found.cause, found.address, found.count)
-        return Problem(ProblemCode.CRASHING, *known)
+        return Problem(
+            ProblemCode.CRASHING,
+            found.since_ms,
+            found.cause,
+            found.address,
+            found.count,
+        )
 
     def _lists_since(self, at_ms: int) -> bool:
         """True if a listed instance has been there since that time."""
@@ -337,12 +353,22 @@ class _Judge:
                 yield _of_breakers(self._cut_off)
             return
         if losses is not None and losses.count:
-            known = (losses.at_ms, losses.cause, losses.address, losses.count)
-            yield Problem(ProblemCode.LOST, *known)
+            yield Problem(
+                ProblemCode.LOST,
+                losses.at_ms,
+                losses.cause,
+                losses.address,
+                losses.count,
+            )
         if self._unhealthy:
             first = min(self._unhealthy, key=lambda one: one.since_ms)
-            known = (first.since_ms, first.cause, _address(first), len(self._unhealthy))
-            yield Problem(ProblemCode.UNHEALTHY, *known)
+            yield Problem(
+                ProblemCode.UNHEALTHY,
+                first.since_ms,
+                first.cause,
+                _address(first),
+                len(self._unhealthy),
+            )
         if self._cut_off:
             yield _of_breakers(self._cut_off)
 
@@ -364,8 +390,9 @@ class _Judge:
             election = self._catalog.outages.elections.get(self._name)
         if election is not None and election.end is not None:
             cause = LEAD_ENDED + _LAST_LEADER[election.end]
-            known = (election.since_ms, cause, election.address)
-            yield Problem(ProblemCode.NO_LEADER, *known)
+            yield Problem(
+                ProblemCode.NO_LEADER, election.since_ms, cause, election.address
+            )
 
     def _of_number(self) -> Iterator[Problem]:
         if self._expectation and self._tally.listed < self._expectation.instances:
@@ -393,7 +420,7 @@ class _Judge:
         return any(takes_calls(self._catalog, one, self._now_ms) for one in names)
 
     def _unrouted(self, route: Route) -> Problem:
-        """It has begun with the policy, or when an instance last left the list."""
+        """Date the problem from the policy, or the last instance to leave the list."""
         record, lines = (
             self._catalog.policy(self._name),
             self._catalog.history(self._name),
@@ -409,10 +436,11 @@ def problem_of(outage: Outage) -> Problem:
 
 
 def _of_breakers(cut_off: list[Instance]) -> Problem:
-    first = cut_off[0]
-    assert first.breaker is not None
-    known = (first.breaker.since_ms, first.breaker.cause, _address(first), len(cut_off))
-    return Problem(ProblemCode.CUT_OFF, *known)
+    breaker, address = cut_off[0].breaker, _address(cut_off[0])
+    assert breaker is not None
+    return Problem(
+        ProblemCode.CUT_OFF, breaker.since_ms, breaker.cause, address, len(cut_off)
+    )
 
 
 def _unlike(every: Iterable[Instance], routes: list[Route]) -> Iterator[Registration]:

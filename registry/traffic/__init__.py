@@ -1,5 +1,7 @@
-"""The calls of each version and instance of a service, and which version does worse.
+"""The rate, errors and latency of the calls that clients report.
 
-reports -> counter -> NoteVersions (log) -+-> last_minute, last_hour ----> answers
-                                          +-> comparisons -> judging --^
+by caller:             reports -> meter ---> NoteTraffic (log) --> meter
+by version, instance:  reports -> counter -> NoteVersions (log) -> last_minute
+
+``canaries.verdicts`` and ``service_states.charts`` read NoteVersions, too.
 """

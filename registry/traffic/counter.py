@@ -42,13 +42,13 @@ from registry.traffic.splits import canary_of
 RELEASE_ROUND_S = 2.0
 # Every replica applies a command in one step, so commands are small.
 COMMAND_BYTES = 16 * 1024
-# What a replica writes in a round. Between two rounds, it writes one command at a time.
+# The most that a replica writes in a round. Between rounds it writes single commands.
 VERSIONS_BYTES, INSTANCES_BYTES = 192 * 1024, 96 * 1024
 # How much older a service counts with a running release, and with several versions.
 RELEASE_LEAD_S, SEVERAL_LEAD_S = 120.0, 60.0
 # Counts that have waited for longer are dropped.
 MAX_WAIT_S = 300.0
-# What one service has in a round.
+# The most versions and instances of one service that a round writes.
 MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
 # The instances that have counts waiting. Running releases may have as many again.
 MAX_PENDING = 50_000
@@ -72,7 +72,7 @@ class _Pending(msgspec.Struct, Generic[K], gc=False):
     # The step of the service's release at the first of these calls.
     step_ms: int = 0
     has_several_versions: bool = False
-    # A round has had no room for them.
+    # True if these counts did not fit into an earlier round.
     is_late: bool = False
 
     def calls(self) -> int:
@@ -103,7 +103,7 @@ class _Batch:
 
 
 class CallCounter:
-    """Runs on every replica."""
+    """Collects the calls that are reported to this replica."""
 
     evictable_up_to = Worth.FAILING
 
@@ -179,7 +179,7 @@ class CallCounter:
     def add_success(self, key: Key, version: str, latency_ms: float) -> None:
         """Count one successful call before the next write; ``latency_ms`` 0: unknown.
 
-        Many in a row cost a fraction, as the processor's caches are then warm.
+        Adding many calls together is cheaper, as the processor's caches are then warm.
         """
         if len(self._successes) < MAX_SUCCESSES:
             self._successes.append((key, version, latency_ms))
@@ -203,7 +203,7 @@ class CallCounter:
         return counts
 
     def _new_instance(self, key: Key, version: str, calls: int) -> VersionCounts:
-        """Return the counts of an instance. Without room, they are not kept."""
+        """Return the counts of an instance. Beyond MAX_PENDING they are dropped."""
         name, counts = key[0], VersionCounts(version)
         if self._instance_count >= MAX_PENDING * (1 + self._is_released(name)):
             self._dropped_of_instances += calls

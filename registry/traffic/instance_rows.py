@@ -25,7 +25,7 @@ class Addresses(msgspec.Struct, gc=False, array_like=True):
 
 
 class InstanceRows(Addresses, gc=False, array_like=True):
-    """The same with their calls. The lists have the same length."""
+    """Instances of one version with their calls. The lists have the same length."""
 
     calls: list[int]
     errors: list[int]

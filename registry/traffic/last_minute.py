@@ -87,7 +87,7 @@ def _memory_of(rounds: list[bytes]) -> int:
 
 
 class LastMinute(Listener):
-    """Runs on every replica. The budget of each replica's round bounds its size."""
+    """The recent rounds. The budget of each replica's round bounds its size."""
 
     # If evicted, a running service would seem to have had no calls.
     evictable_up_to = Worth.DOWN
@@ -136,8 +136,10 @@ class LastMinute(Listener):
         for at_ms, encoded in self._versions.since(service, self._since_ms()):
             item = _versions_in(encoded)
             for one in item.versions:
-                known = (item.span_ms, one.calls, one.errors, one.latencies)
-                found[one.version].append(Counted(at_ms, CallCounts(_NO_KEY, *known)))
+                counts = CallCounts(
+                    _NO_KEY, item.span_ms, one.calls, one.errors, one.latencies
+                )
+                found[one.version].append(Counted(at_ms, counts))
         return dict(found)
 
     async def of_instances(self, service: str, limit: int) -> Instances:
@@ -145,7 +147,7 @@ class LastMinute(Listener):
         if not limit:
             return Instances([], await self._count_instances(service))
         lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
-        # All by version; the errors also by address.
+        # The key of each table is the version. ``errors`` is then by address.
         parts: dict[str, list[InstanceRows]] = defaultdict(list)
         rounds: dict[str, list[Counted]] = defaultdict(list)
         errors: dict[str, dict[str, int]] = defaultdict(dict)

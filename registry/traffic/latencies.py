@@ -51,7 +51,7 @@ def in_whole_calls(latencies: Latencies) -> Latencies:
 
 
 def percentile_ms(latencies: Latencies, share: float) -> float | None:
-    """Return the latency that this share of the calls kept; None without any."""
+    """Return a percentile, such as p95 for 0.95; None if the histogram is empty."""
     buckets, wanted = sorted(latencies), share * sum(latencies.values())
     below = accumulate(latencies[bucket] for bucket in buckets)
     reached = (b for b, calls in zip(buckets, below, strict=True) if calls >= wanted)

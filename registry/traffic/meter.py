@@ -34,9 +34,9 @@ from registry.wire.traffic import Traffic
 WINDOW_MS = 60_000
 # The counts of all replicas have arrived after this time.
 COMPLETE_MS = int(ROUND_S * 1000) + 1_000
-# What the rests of a round may take of that last second.
+# The total time of a round's pauses. It must fit into the extra second above.
 RESTS_S = 0.5
-# The commands of one replica in a round, and those of all replicas that are kept.
+# The most commands that a replica writes in a round, and the most that it remembers.
 MAX_COMMANDS, MAX_KEPT = 4, 250
 # A service, and the counts of one caller in one round, take about so much memory.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
@@ -57,7 +57,7 @@ class Counted(NamedTuple):
 
 
 class TrafficMeter(Listener):
-    """Runs on every replica."""
+    """Counts the calls of each caller, and sums up the counts of all replicas."""
 
     # Alerts need the calls of failing services.
     evictable_up_to = Worth.RUNNING
@@ -69,13 +69,13 @@ class TrafficMeter(Listener):
         self._lane = context.pacer.lane("callers")
         self._pending: dict[tuple[str, Client], CallCounts] = {}
         self._since_s = self._clock.now_s()
-        # What did not fit into the last round, oldest first.
+        # The counts that did not fit into the last round, oldest first.
         self._unsent: dict[DependencyKey, CallCounts] = {}
         # The time of each command, and the lists in ``_heard`` to which it has added.
         self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
         self._kept_counts = 0
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
-        # The errors in ``_heard``, by service; only of those that have any.
+        # The errors in ``_heard``, by service. No entry is 0.
         self._errors: dict[str, int] = {}
         context.listen(self)
 
@@ -202,7 +202,7 @@ class TrafficMeter(Listener):
     def failed(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Calls:
-        """Count the calls of a service, or of some callers; none if none has failed."""
+        """Count the calls of a service, or of some callers; 0 if no call has failed."""
         if service not in self._errors:
             return Calls()
         found = [one.counts for one in self._found(service, keys)]
@@ -244,8 +244,8 @@ def summed(found: list[Counted], now_ms: int) -> Traffic | None:
 
 def traffic_of(rate: float, error_ratio: float, latencies: Latencies) -> Traffic:
     """Return these figures rounded, with the percentiles of the latencies."""
-    percentiles = (percentile_ms(latencies, share) for share in (0.5, 0.95, 0.99))
-    return Traffic(short(rate), short(error_ratio), *percentiles)
+    p50, p95, p99 = (percentile_ms(latencies, share) for share in (0.5, 0.95, 0.99))
+    return Traffic(short(rate), short(error_ratio), p50_ms=p50, p95_ms=p95, p99_ms=p99)
 
 
 def _add_to(total: CallCounts, counts: CallCounts) -> None:

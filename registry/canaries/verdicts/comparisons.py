@@ -30,7 +30,7 @@ from registry.traffic.splits import canary_of, split_of
 from registry.wire.traffic import VersionVerdict
 
 MINUTE_MS = 60_000
-# The calls that count: while a release runs, and at other times.
+# How many minutes of calls count: while a release runs, and at other times.
 RELEASE_MINUTES, USUAL_MINUTES = 60, 10
 # A stratum ends once two versions have so many calls in it, or after a minute.
 STRATUM_CALLS = 100
@@ -42,12 +42,12 @@ NEW_FOR_MS = 3_600_000
 CALLED_WITHIN_MS = 70_000
 # The counts of a call have reached the log after this time.
 REPORTED_WITHIN_MS = 30_000
-# The services that are compared. The places between the two are for running releases.
+# The most services that are compared. Only running releases exceed the first bound.
 MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
 MAX_PERIODS, MAX_VERSIONS = 90, 32
 # Ten minutes of two versions take about so much memory.
 COMPARISON_BYTES = 25_000
-# The services of which the version with the last calls is remembered.
+# The most services whose last called version is remembered, to notice a second one.
 MAX_SINGLE = 50_000
 # Judging a service takes about a millisecond, and each list of states asks about all.
 # So the states keep an answer for this time per compared service beyond the first ones.
@@ -164,7 +164,7 @@ class Comparison:
 
 
 class Comparisons(Listener):
-    """Runs on every replica."""
+    """The comparisons of all services, with a cache of their verdicts."""
 
     # If evicted, a running service would seem to have had no calls.
     evictable_up_to = Worth.DOWN
@@ -181,7 +181,7 @@ class Comparisons(Listener):
         self._minute = 0
 
     def restored(self) -> None:
-        """Calls that were skipped make no verdict false, so the others are kept."""
+        """Keep the counts: a gap in them cannot make a verdict wrong."""
         self._judged.clear()
 
     def policy_changed(self, name: str) -> None:
@@ -216,7 +216,7 @@ class Comparisons(Listener):
         return has_several and len(self._services) < MAX_SERVICES
 
     def _present(self, name: str) -> Comparison | None:
-        """A version may have been mended since the last attempt, which so ends."""
+        """Drop the calls of an earlier attempt, as the version may have been fixed."""
         comparison, release = self._services.get(name), self._catalog.release(name)
         if comparison and comparison.began_ms != (release.began_ms if release else 0):
             del self._services[name]

@@ -17,7 +17,7 @@ stays valid however often it is looked at (Ramdas, Grünwald, Vovk and Shafer,
    1 / PROOF (Ville's inequality). One begins in each period, so that a long good past
    does not hide a new fault.
 
-"Good" is no lack of proof: a confidence interval must rule out a large difference.
+"Good" needs its own proof: a confidence interval must rule out a large difference.
 Slow calls are judged like failures. Latencies are samples with weights, so they count
 by their effective number (Kish).
 """
@@ -140,7 +140,7 @@ def judge(
     warm = _since_each([one for period, one in slow if version not in period.cold])
     if (proof := _longest(warm, PROOF, SLOW_MARGIN)) and is_new():
         return Judgement(VersionVerdict.WORSE, _of_slowness(proof, limit_ms), total)
-    # Enough calls after the warm-up speak for themselves.
+    # Ignore the warm-up once there are enough calls after it.
     is_warm = warm[-1].calls >= MIN_CALLS_GOOD
     telling = warm if is_warm else [_together(one for _, one in slow)]
     doubt = "it may still fail more often than the others"

@@ -33,13 +33,13 @@ from registry.wire.times import time_of
 from registry.wire.traffic import TrafficHistory, VersionSeries
 
 LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
-# The versions of one service, and of all. A canary is kept beyond both.
+# The most versions kept for one service, and in total. A canary is always kept.
 MAX_VERSIONS, MAX_KEPT = 16, 50_000
 # A version with calls takes about so much memory.
 VERSION_BYTES = 1_800
 # The commands that wait to be added. Only a replay of the log brings more.
 MAX_WAITING = 200
-# The rate of a minute that is not over is that of at least this time.
+# The rate of the current minute is averaged over at least this time.
 MIN_WINDOW_MS = 10_000
 
 
@@ -66,7 +66,7 @@ class _Present(Struct, gc=False):
 
 
 class LastHour(Listener):
-    """Runs on every replica."""
+    """Collects the figures for the charts of all services."""
 
     evictable_up_to = Worth.FAILING
 
@@ -287,8 +287,10 @@ class LastHour(Listener):
             if label and is_recent and self._knows(name, first_ms // MINUTE_MS):
                 marks.append(version_mark(label, first_ms))
         marks.sort(key=lambda mark: mark.at)
-        known = (time_of(since_ms), MINUTE_MS // 1000, time_of(self._known_ms))
-        return TrafficHistory(name, *known, series, marks)
+        since, known_since = time_of(since_ms), time_of(self._known_ms)
+        return TrafficHistory(
+            name, since, MINUTE_MS // 1000, known_since, series, marks
+        )
 
     def _knows(self, name: str, minute: int) -> bool:
         if name in self._services:

@@ -19,7 +19,7 @@ from registry.wire.states import HealthState, ProblemCode
 from registry.wire.times import time_of
 from registry.wire.traffic import ChartMark
 
-# The outages of one service that are kept, and the services that have any.
+# The most outages kept for one service, and the most services with kept outages.
 MAX_OUTAGES, MAX_SERVICES = 30, 20_000
 
 _OUTAGE_TEXTS = {
@@ -66,7 +66,7 @@ def _did(change: PolicyChange, before: PolicyChange | None) -> str:
 class _Outage(Struct, gc=False):
     since_ms: int
     code: ProblemCode
-    # 0: it goes on.
+    # When the outage ended; 0 while it lasts.
     until_ms: int = 0
 
 
@@ -86,7 +86,7 @@ class PastOutages(Listener):
         self.down: set[str] = set()
 
     def restored(self) -> None:
-        """``judge`` finds what differs."""
+        """Keep the outages; the next call of ``judge`` corrects them."""
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
         if down := self._catalog.outages.down:
@@ -170,7 +170,7 @@ class PastOutages(Listener):
 
 
 def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
-    """Spares a verdict, which may visit each instance."""
+    """A cheap test before the verdict, which may visit each instance."""
     setbacks = catalog.setbacks
     records = (
         catalog.outages.down,
