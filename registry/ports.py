@@ -12,8 +12,6 @@ from cluster.status import ClusterView as ClusterView
 from cluster.status import Condition as Condition
 from cluster.status import MemberView as MemberView
 from cluster.status import Trouble
-from cluster.status import TroubleCode as TroubleCode
-from cluster.status import WaitingCode as WaitingCode
 from registry.model import NamedCheck
 
 

@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterator
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import finding
 from registry.diagnosis.vitals import Vitals
-from registry.ports import ClusterView, MemberView, WaitingCode
+from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_leader_silent
-from registry.wire.cluster import ClusterFinding
+from registry.wire.cluster import ClusterFinding, WaitingCode
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 

@@ -1,5 +1,6 @@
 """The answers about replicas, members, upgrades and access."""
 
+from enum import StrEnum
 from typing import Annotated, Literal
 
 from msgspec import UNSET, Struct, UnsetType
@@ -16,6 +17,26 @@ SnapshotReaders = Literal["backup", "discover", "anyone"]
 # How replicas authenticate each other. On loopback, a connection may have neither.
 Credential = Literal["certificate", "key"]
 SecuredBy = Literal["certificate", "key", ""]
+
+
+# Commands must not import `cluster`, so these two repeat values of `cluster.status`.
+class WaitingCode(StrEnum):
+    """The values of ``waiting_code`` that findings depend on."""
+
+    FOUNDING = "founding"
+    LEADER = "leader"
+    MORE_MEMBERS = "more_members"
+    LEADER_WITH_LOG = "leader_with_log"
+
+
+class TroubleCode(StrEnum):
+    """The values of ``trouble_codes`` that findings depend on."""
+
+    HELLO_REFUSED = "hello_refused"
+    NOT_AUTHENTICATED = "not_authenticated"
+    THEIR_CERTIFICATE = "their_certificate_refused"
+    OUR_CERTIFICATE = "our_certificate_refused"
+    CERTIFICATE_EXPIRED = "certificate_expired"
 
 
 class SnapshotSaved(Struct):

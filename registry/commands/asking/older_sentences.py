@@ -6,8 +6,7 @@ findings depend on are derived.
 
 import re
 
-from registry.ports import TroubleCode, WaitingCode
-from registry.wire.cluster import Cluster, Member
+from registry.wire.cluster import Cluster, Member, TroubleCode, WaitingCode
 
 # The first phrase with which ``waiting_for`` begins counts.
 _WAITING = {

@@ -18,8 +18,7 @@ from registry.commands.diagnose.doctor.reachability import (
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.names.addresses import host_port
-from registry.ports import WaitingCode
-from registry.wire.cluster import LEADER_SILENT
+from registry.wire.cluster import LEADER_SILENT, WaitingCode
 from registry.wire.findings import Finding
 from registry.wording.enumerations import in_words, listed
 

@@ -20,8 +20,7 @@ from registry.commands.diagnose.doctor.security import is_certificate_refused
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.advice import ADVICE, finding
 from registry.names.addresses import is_loopback, split_host_port
-from registry.ports import TroubleCode, WaitingCode
-from registry.wire.cluster import Cluster, Member
+from registry.wire.cluster import Cluster, Member, TroubleCode, WaitingCode
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 

@@ -8,8 +8,7 @@ from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import Unavailable
 from registry.diagnosis.advice import finding
 from registry.diagnosis.replica_rules import other_tokens
-from registry.ports import TroubleCode
-from registry.wire.cluster import Member, SnapshotAccess
+from registry.wire.cluster import Member, SnapshotAccess, TroubleCode
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.status import Trouble
+from cluster.status import Trouble, TroubleCode, WaitingCode
 from cluster.transport.reasons import HandshakeFailed, Reason
 from cluster.transport.verdicts import (
     EXPIRED,
@@ -11,6 +11,7 @@ from cluster.transport.verdicts import (
     explained,
     refused_certificate,
 )
+from registry.wire import cluster as wire
 from tests.support.fakes.cluster_documents import members, status
 
 
@@ -75,3 +76,8 @@ def test_sentences_that_come_with_codes_are_not_searched() -> None:
     told = status("a", waiting_for="a leader", waiting_code="newer", **members(b=b))
 
     assert (told.waiting_code, told.members[1].trouble_codes) == ("newer", ["newer"])
+
+
+def test_commands_spell_the_codes_as_the_cluster_does() -> None:
+    assert all(code == WaitingCode[code.name] for code in wire.WaitingCode)
+    assert all(code == TroubleCode[code.name] for code in wire.TroubleCode)
