@@ -32,7 +32,7 @@ NEXT_ATTEMPT_S = 0.2
 # The name that OpenSSL gives to the answer of a peer without certificates.
 NO_CERTIFICATE = "ALERT_HANDSHAKE_FAILURE"
 
-# Another way to secure the connection would fail for the same reason.
+# After these failures, no other way to secure the connection is tried.
 _FINAL = (
     Reason.OTHER_VERSION,
     Reason.OWN_ID,
@@ -46,14 +46,14 @@ _ANOTHER_NODE = (Reason.OWN_ID, Reason.OTHER_NODE)
 
 @dataclass(slots=True, eq=False)
 class _Attempt:
-    """An address, or one of those that a name has."""
+    """An attempt to connect to one address, which a name may have resolved to."""
 
     address: Address
     resolved: Resolved | None = None
     task: asyncio.Task[bool] | None = None
     # Set once a connection is accepted there.
     link: OutgoingLink | None = None
-    # False also if another attempt had dialled the same address.
+    # This stays False if another attempt had already dialled the same address.
     has_failed: bool = False
 
     def end(self) -> None:
@@ -102,12 +102,12 @@ class Race:
         self._changed = asyncio.Event()
         # Why the attempts failed: whether there was an answer, and the trouble.
         self._problems: list[tuple[bool, Trouble]] = []
-        # Why it is secured by the key although we have a certificate.
+        # Why the connection uses the key although we have a certificate.
         self.setback = ""
 
     @property
     def problem(self) -> Trouble:
-        """Why the peer was not reached: an answer says more than the lack of one."""
+        """Why the peer was not reached. A refusal is preferred to "no answer"."""
         if not self._problems:
             return Trouble("it is not in our peer list, and has not sent its address")
         return max(self._problems, key=lambda one: one[0])[1]
@@ -299,7 +299,7 @@ class Race:
         attempt.has_failed = True
         self._book.failed(self._peer, attempt.address, is_other=is_other)
         if is_other and attempt.address not in self._book.of(self._peer):
-            return  # an address that is given up; another one has a better reason
+            return  # The address was dropped, so its failure is not worth reporting.
         text = f"{render(attempt.address)}: {trouble.text}"
         self._problems.append((answered, trouble._replace(text=text)))
 

@@ -327,7 +327,7 @@ class TcpLinks:
         self._replacement.ask(tuple(self._outgoing))
 
     def _judged(self, name: str, accepted: list[str], refused: dict[str, str]) -> None:
-        """Peers were asked about a changed certificate or key."""
+        """Note which peers accept or refuse a changed certificate or key."""
         by_reason: dict[str, list[str]] = {}
         for peer, why in sorted(refused.items()):
             by_reason.setdefault(why, []).append(peer)

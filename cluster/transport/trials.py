@@ -101,7 +101,7 @@ class Trials:
                     self._credentials.read_again()
                 await self.round()
             except Exception as error:
-                # Links do not depend on trials.
+                # The links do not depend on trials, so this error is only reported.
                 self._report("could not try new connections", {"reason": repr(error)})
             is_settled = not self.problems and not self._credentials.offered
             due_at_s = loop.time() + (limits.try_every_s if is_settled else retry_s)
