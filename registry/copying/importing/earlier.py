@@ -32,6 +32,8 @@ from registry.copying.importing.losses import GONE
 from registry.names.labels import PLAIN_NAMES
 from registry.names.remote_names import is_remote
 from registry.parsing.spelling import Names
+from registry.wire.explanations import Why
+from registry.wire.reading import decode
 
 # Two heartbeat intervals of the clients in the earlier registry's documentation.
 FRESH_S = 60.0
@@ -57,14 +59,6 @@ ONE_FOR_EACH_ADDRESS = (
     "its own API shows one instance for each address. Copy those of Consul's or"
     " Eureka's clients with --from consul or --from eureka"
 )
-
-
-class _Counts(msgspec.Struct):
-    instances: int
-
-
-class _Why(msgspec.Struct):
-    counts: _Counts
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +163,7 @@ class Earlier(SourceAdapter[Details]):
         async def count(name: str) -> None:
             answer = await self._asker.read(f"/why?q={quote(name, safe='')}")
             with _as_refusal(answer):
-                counts = msgspec.json.decode(answer.body, type=_Why).counts
+                counts = decode(answer.body, Why).counts
             unlisted.append(max(0, counts.instances - self._addresses[name]))
 
         await for_each(self._addresses, count, at_once=CONCURRENT_QUESTIONS)

@@ -1,9 +1,8 @@
 """Why this registry lacks a copy that it has accepted, and what the user can do."""
 
-import msgspec
-
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.rules import rules_of
+from registry.wire.cluster import Upgrade
 
 GONE = "gone"
 
@@ -12,16 +11,10 @@ HIDDEN = f"this registry lists only one id at an address: {_UPGRADE}"
 _TOO_MANY = "this registry keeps only the newest ids at an address"
 
 
-class Upgrade(msgspec.Struct):
-    """The answer to ``GET /upgrade``."""
-
-    written: int = 0
-
-    @property
-    def separates(self) -> bool:
-        """True if the registry can hold all instances at one address."""
-        rules = rules_of(self.written)
-        return rules.separate_instances and rules.address_sharing
+def can_separate(upgrade: Upgrade) -> bool:
+    """True if the registry can hold all instances at one address."""
+    rules = rules_of(upgrade.written)
+    return rules.separate_instances and rules.address_sharing
 
 
 def is_loss(cause: str, *, is_shared: bool) -> bool:

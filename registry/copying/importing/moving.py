@@ -46,35 +46,14 @@ from registry.copying.importing.mirror import (
 )
 from registry.copying.importing.transitions import EARLIER_TRANSITIONS, Trigger
 from registry.names.addresses import canonical_host, host_port
+from registry.wire.cluster import Upgrade
+from registry.wire.explanations import Gone, Living, Why
+from registry.wire.reading import decode
 from registry.wording import redaction
 
 PROBE_S = 2.0
 ADDRESS_DENIED = "address_denied"
 WITHOUT_NAMED_CHECKS = "without its named checks: its service must register again"
-
-
-class _Lease(msgspec.Struct):
-    ttl_seconds: float = 0.0
-    renewed_index: int = 0
-
-
-class _State(msgspec.Struct):
-    """The answer to ``GET /instances/{id}``."""
-
-    service_name: str
-    status: str
-    cause: str = ""
-    lease: _Lease = msgspec.field(default_factory=_Lease)
-
-
-class _Found(msgspec.Struct):
-    service_name: str
-
-
-class _Why(msgspec.Struct):
-    """The answer to ``GET /why``."""
-
-    instances: list[_Found] = []
 
 
 class EarlierMirror(Mirror[Details]):
@@ -174,7 +153,7 @@ class EarlierMirror(Mirror[Details]):
             self._apply(tracked, Trigger.WRITTEN, note)
         elif state.service_name != record.name:
             raise Refused(f"the id belongs to {state.service_name} here")
-        elif state.status != losses.GONE:
+        elif isinstance(state, Living):
             index = state.lease.renewed_index
             self._apply(tracked, Trigger.FOUND_HERE)
         elif (
@@ -192,7 +171,9 @@ class EarlierMirror(Mirror[Details]):
             await self._explain_end(tracked, state.cause)
         tracked.written, tracked.heartbeat = record if index else None, index
 
-    async def _may_return(self, record: Registrant[Details], state: _State) -> bool:
+    async def _may_return(
+        self, record: Registrant[Details], state: Living | Gone
+    ) -> bool:
         """True if another service has ended a copy, and both can stay now."""
         return (
             state.service_name == record.name
@@ -206,13 +187,13 @@ class EarlierMirror(Mirror[Details]):
         if record.place in self._shared or not isinstance(record.port, int):
             return ""
         address = quote(host_port(canonical_host(record.host), record.port), safe="")
-        found = (await self._read(f"/why?q={address}", _Why)).instances
+        found = (await self._read(f"/why?q={address}", Why)).instances
         return next(
             (e.service_name for e in found if e.service_name != record.name), ""
         )
 
     async def _separates(self) -> bool:
-        return (await self._read("/upgrade", losses.Upgrade)).separates
+        return losses.can_separate(await self._read("/upgrade", Upgrade))
 
     async def _renew(self, tracked: Tracked[Details]) -> None:
         """Stop for good once the service has proved its life here, or has ended."""
@@ -223,8 +204,7 @@ class EarlierMirror(Mirror[Details]):
         if state is not None and kind_of(state.cause) is CauseKind.REPLACED:
             await self._explain_end(tracked, state.cause)
         elif (
-            state is not None
-            and state.status != losses.GONE
+            isinstance(state, Living)
             and state.lease.ttl_seconds
             and state.lease.renewed_index <= (tracked.heartbeat or 0)
         ):
@@ -285,18 +265,16 @@ class EarlierMirror(Mirror[Details]):
             await self._send("DELETE", "deregister", tracked.record)
         self._apply(tracked, Trigger.ENDED_AT_SOURCE)
 
-    async def _state(self, record: Registrant[Details]) -> _State | None:
+    async def _state(self, record: Registrant[Details]) -> Living | Gone | None:
         try:
-            return await self._read(_path("instances", record), _State)
+            body = (await self._asker.read(_path("instances", record))).body
         except UnknownServiceId:
             return None
+        state = _decoded(body, Living)
+        return _decoded(body, Gone) if state.status == losses.GONE else state
 
     async def _read(self, path: str, shape: type[T]) -> T:
-        answer = await self._asker.read(path)
-        try:
-            return msgspec.json.decode(answer.body, type=shape)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise Refused(f"no service registry is there: {error}") from None
+        return _decoded((await self._asker.read(path)).body, shape)
 
     async def _send(self, method: str, route: str, record: Registrant[Details]) -> int:
         """Return the log index of the write."""
@@ -355,6 +333,13 @@ class EarlierMirror(Mirror[Details]):
         except (*FAILURES, ValueError):
             return False
         return answer.status == 200
+
+
+def _decoded(body: bytes, shape: type[T]) -> T:
+    try:
+        return decode(body, shape)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise Refused(f"no service registry is there: {error}") from None
 
 
 def _path(route: str, record: Registrant[Details]) -> str:

@@ -33,8 +33,12 @@ from registry.copying.importing.adapter import (
     Registrant,
     T,
 )
-from registry.copying.importing.losses import GONE, Upgrade
+from registry.copying.importing.losses import GONE, can_separate
 from registry.copying.importing.source import ConsulToken, Login, Source
+from registry.wire.cluster import Cluster, Upgrade
+from registry.wire.explanations import Gone
+from registry.wire.instances import Service
+from registry.wire.reading import decode
 from registry.wording.visible import visible
 
 CONNECT_S = 3.0
@@ -43,24 +47,10 @@ PAUSE_S = 0.5
 MAX_SHOWN_CHARS = 300
 OK = range(200, 300)
 DENIED = (401, 403)
+_OUR_API = "a service registry"
 # Consul answers 500 both when it refuses a write and when it has no leader.
 _SERVER_ERROR = 500
 _CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
-
-
-class _Cluster(msgspec.Struct):
-    cluster_id: str
-
-
-class _Tagged(msgspec.Struct):
-    instances: list[dict[str, object]]
-
-
-class _State(msgspec.Struct):
-    """The answer to ``GET /instances/{id}``."""
-
-    status: str = ""
-    cause: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,13 +82,11 @@ class Reply:
         is_problem = "problem+json" in self.headers.get("Content-Type", "")
         return is_problem and b'"code"' in self.body
 
-    def cluster_id(self) -> str:
-        """Read the answer to `GET /cluster`. Raises Refused."""
-        return self.decoded(_Cluster, "a service registry").cluster_id
-
-    def decoded(self, shape: type[T], api: str) -> T:
+    def decoded(self, shape: type[T], api: str = _OUR_API) -> T:
         """Return the body. Raises Refused if it has another shape."""
         try:
+            if api == _OUR_API:
+                return decode(self.body, shape)
             return msgspec.json.decode(self.body, type=shape, strict=False)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise Refused(
@@ -223,7 +211,7 @@ class Side:
             reply = await ask(also=DENIED)
             if reply.is_our_refusal and (bearer := self._bearer()):
                 reply = await ask(headers=bearer)
-            return reply.cluster_id()
+            return reply.decoded(Cluster).cluster_id
         return None
 
     async def linked(self) -> list[str]:
@@ -232,7 +220,7 @@ class Side:
         reply = await self.ask("GET", path, headers=bearer, also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
             return []
-        return reply.decoded(list[str], "a service registry")[1:]
+        return reply.decoded(list[str])[1:]
 
     async def sets_leader_by_hand(self, name: str) -> bool:
         """False if a registry like ours shows the tag ``leader`` only by election."""
@@ -240,8 +228,8 @@ class Side:
         reply = await self.ask("GET", path, headers=self._bearer(), also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
             return False
-        tagged = reply.decoded(_Tagged, "a service registry").instances
-        return any(not one.get("elected") for one in tagged)
+        tagged = reply.decoded(Service).instances
+        return any(not one.elected for one in tagged)
 
     def _bearer(self) -> dict[str, str]:
         """Our own API takes a token only in this header."""
@@ -305,7 +293,7 @@ class ApiAdapter(MarkingAdapter[D]):
         if not self.separates:
             reply = await self.here.ask("GET", "/upgrade", also=(NOT_FOUND,))
             if reply.status != NOT_FOUND:
-                self.separates = reply.decoded(Upgrade, "a service registry").separates
+                self.separates = can_separate(reply.decoded(Upgrade))
         listing = await self._list_here()
         await self._drop_stand_ins(listing, self.here)
         return listing
@@ -315,7 +303,7 @@ class ApiAdapter(MarkingAdapter[D]):
             path = f"/instances/{quote(our_id, safe='')}"
             reply = await self.here.ask("GET", path, also=(NOT_FOUND, *DENIED))
             if reply.status in OK:
-                state = reply.decoded(_State, "a service registry")
+                state = reply.decoded(Gone)
                 return state.cause if state.status == GONE else ""
         return ""
 

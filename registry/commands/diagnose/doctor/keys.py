@@ -5,8 +5,6 @@ import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-import msgspec
-
 from registry.client import file_options
 from registry.client.asking.addresses import path_of
 from registry.client.authorities import CA_SETTING
@@ -19,6 +17,7 @@ from registry.diagnosis.advice import ADVICE, finding
 from registry.keys.state.limits import MIB
 from registry.wire.cluster import KeyUsage
 from registry.wire.findings import Finding
+from registry.wire.keys import KeySession, Sessions
 from registry.wording.enumerations import listed
 from registry.wording.phrases import ago
 
@@ -31,21 +30,8 @@ NEARLY_FULL, FULL = 0.8, 0.99
 MAX_SHOWN = 5
 
 
-class _Session(msgspec.Struct):
-    """One session of ``GET /sessions``."""
-
-    id: str
-    name: str
-    node: str
-    owner: str
-    deletes_keys: bool
-    created: str
-    keys: list[str]
-    key_count: int
-
-
 def open_keys(state: ClusterState) -> Iterator[Finding]:
-    """Replicas without tokens, once there are keys."""
+    """Report the replicas without tokens, once there are keys."""
     usage = _usage(state)
     without = [status.node_id for status in state.statuses if status.tokens is False]
     if without and usage is not None and usage.keys:
@@ -57,7 +43,7 @@ def open_keys(state: ClusterState) -> Iterator[Finding]:
 
 
 def full_store(state: ClusterState) -> Iterator[Finding]:
-    """Limits of the store that are near."""
+    """Report the limits that the store has nearly reached."""
     if (usage := _usage(state)) is None:
         return
     for used, limit, unit, words in (
@@ -75,17 +61,16 @@ def full_store(state: ClusterState) -> Iterator[Finding]:
 
 
 def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Name the oldest ones if the token may see them. ``named``: the user's URLs."""
+    """Report the oldest sessions that cannot expire. ``named`` are the user's URLs."""
     usage, urls = _usage(state), current_urls(state, named)
     if usage is None or not usage.endless_sessions:
         return
-    sessions: list[_Session] = []
+    sessions: list[KeySession] = []
     # If the replicas are in trouble, other findings say so. The count is still known.
-    with suppress(CommandFailed, msgspec.ValidationError):
+    with suppress(CommandFailed):
         if urls:
             path = path_of("sessions", endless="true", limit=MAX_SHOWN)
-            answer = ask(urls, "GET", path, has="sessions")
-            sessions = msgspec.convert(answer.field("sessions"), list[_Session])
+            sessions = ask(urls, "GET", path, has="sessions").read(Sessions).sessions
     has_tokens = any(status.tokens is True for status in state.statuses)
     for session in sessions:
         yield _of_session(session, urls[0], has_tokens=has_tokens)
@@ -96,7 +81,7 @@ def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Find
         yield Finding(ENDLESS, f"{text}, for lack of a TTL or a check", advice)
 
 
-def _of_session(session: _Session, url: str, *, has_tokens: bool) -> Finding:
+def _of_session(session: KeySession, url: str, *, has_tokens: bool) -> Finding:
     held = [repr(key) for key in session.keys]
     if more := session.key_count - len(held):
         held.append(f"and {more:,} more" if held else "only keys that you may not read")
