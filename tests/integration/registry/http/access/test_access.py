@@ -1,12 +1,13 @@
 """Permissions over HTTP: tokens, the rules of all paths, the fast path."""
 
 import asyncio
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from aiohttp import ClientSession, UnixConnector, web
 from aiohttp.test_utils import make_mocked_request
+from msgspec.structs import asdict
 
 from registry.http.access.rules import OPEN
 from registry.http.guard import caller_of
