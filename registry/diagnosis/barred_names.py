@@ -14,7 +14,7 @@ _UNNAMED = "another service"
 
 
 def barred_warnings(registration: Registration | None) -> list[str]:
-    """Return a sentence for each bar. Others may read it, so it names no senior."""
+    """Describe each bar without naming the older service, which may be hidden."""
     if registration is None or not registration.bars:
         return []
     advice = f"see `registry why {registration.name}`"

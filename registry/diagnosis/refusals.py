@@ -18,7 +18,7 @@ from registry.wording.redaction import redact
 
 KEPT = 1_000
 MAX_TEXT_CHARS = 300
-# More than is kept, as half a secret may not be recognized.
+# Secrets are hidden before a text is cut, as half a secret may not be recognized.
 MAX_REDACTED_CHARS = 2_000
 
 _Entry = TypeVar("_Entry", bound=msgspec.Struct)
@@ -58,7 +58,7 @@ class Refusals:
 
     def __init__(self) -> None:
         self._kept: deque[Refusal] = deque(maxlen=KEPT)
-        # Each with the time when it was last seen, which puts it at the end.
+        # The time when each warning was last seen; the newest is at the end.
         self._warned: dict[Warned, int] = {}
         self.troubles = ClientTroubles()
 

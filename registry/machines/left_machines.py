@@ -31,7 +31,7 @@ def is_vacant(catalog: Catalog, record: Registration) -> bool:
 
 
 class LeftMachines:
-    """It writes only if there is such a record."""
+    """Removes the records of machines without instances."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context

@@ -72,7 +72,7 @@ class MachineList:
                     self._lost[name].append(r)
 
     def _is_host(self, machine: Machine) -> bool:
-        """False also for an address of a machine with a record: that one is listed."""
+        """True if instances use this name, and no machine has it as an address."""
         name = machine.name
         is_used = name in self._lost or any(
             name in _listed_under(each.registration) for each in machine.instances

@@ -29,7 +29,7 @@ from registry.names.prefix_patterns import matches
 # How many machines a request reaches by one address.
 MAX_AT_AN_ADDRESS = 100
 _MAX_LOOKED_AT = 1_000
-# Ends the id of a record that holds a maintenance.
+# The suffix of the id of a record that holds a maintenance.
 MAINTENANCE = "/maintenance"
 # An annotation of a record that reaches fewer services than its writer may register:
 # the writer's services, with spaces between them. The key is stored in the log.

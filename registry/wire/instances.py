@@ -6,7 +6,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import BreakerState, CheckState, MetadataValue, Status
-from registry.wire.reading import Essential
+from registry.wire.reading import Essential, if_missing
 from registry.wire.references import reference
 from registry.wire.times import Time
 
@@ -14,7 +14,7 @@ from registry.wire.times import Time
 class Written(Struct):
     """The new state of a registration."""
 
-    service_id: Essential[str]
+    service_id: str
     status: Literal["registered", "ok", "deregistered", "draining", "undrained"]
 
 
@@ -66,7 +66,7 @@ class Shown(Struct, kw_only=True):
     tags: list[str] | UnsetType = UNSET
     elected: bool | UnsetType = UNSET
     zone: str | UnsetType = UNSET
-    weight: int
+    weight: Annotated[int, if_missing(1)]
     version: str | UnsetType = UNSET
     health_endpoint: str | UnsetType = UNSET
     check: Annotated[Any, Meta(extra_json_schema=reference("Check"))] = UNSET

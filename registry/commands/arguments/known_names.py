@@ -22,6 +22,9 @@ from registry.commands.arguments import login_files
 from registry.commands.asking.replicas import authorization_for, parse_urls, request
 from registry.commands.look.outages import NO_OUTAGES
 from registry.locks.state.limits import elected_service
+from registry.wire.instances import Services, Targets
+from registry.wire.locks import LockList
+from registry.wire.machines import Machines
 from registry.wire.outages import MAX_OUTAGES, OutageList
 from registry.wire.reading import read
 from registry.wire.states import Expectations, HealthList
@@ -41,37 +44,6 @@ T = TypeVar("T")
 
 # msgspec crashes if several threads use a new type at the same time.
 _reading = threading.Lock()
-
-
-class _Service(msgspec.Struct):
-    service_name: str
-    instances: int
-
-
-class _Services(msgspec.Struct):
-    services: list[_Service]
-    next: str = ""
-
-
-class _Machine(msgspec.Struct):
-    name: str
-
-
-class _Machines(msgspec.Struct):
-    machines: list[_Machine]
-
-
-class _Lock(msgspec.Struct):
-    name: str
-
-
-class _Locks(msgspec.Struct):
-    locks: list[_Lock]
-
-
-class _Target(msgspec.Struct):
-    targets: list[str]
-    labels: dict[str, str]
 
 
 class _NamedMember(msgspec.Struct):
@@ -191,7 +163,7 @@ def machine_names(
 ) -> list[str]:
     """Suggest machines."""
     path = path_of("machines", after=_just_before(incomplete.lower()))
-    machines = _ask(context, path, _Machines).machines
+    machines = _ask(context, path, Machines).machines
     return _some((one.name for one in machines), incomplete)
 
 
@@ -201,7 +173,7 @@ def lock_names(
     """Suggest locks and elections that are held or delayed."""
     # The route takes only a name as ``after``. A shorter prefix sorts before them all.
     path = path_of("locks", after=incomplete[:-1] or None)
-    return _some((one.name for one in _ask(context, path, _Locks).locks), incomplete)
+    return _some((one.name for one in _ask(context, path, LockList).locks), incomplete)
 
 
 def plain_lock_names(
@@ -228,14 +200,14 @@ def _just_before(name: str) -> str:
 def _instances(context: click.Context, incomplete: str, *, status: str) -> list[str]:
     services = [context.params.get("service")]
     if not services[0]:
-        page = _ask(context, f"/services?limit={MAX_SERVICES}", _Services)
+        page = _ask(context, f"/services?limit={MAX_SERVICES}", Services)
         if page.next or sum(one.instances for one in page.services) > MAX_INSTANCES:
             return []
         services = [one.service_name for one in page.services]
     if not services:
         return []
     query = urlencode([("status", status), *(("service", name) for name in services)])
-    targets = _ask(context, f"/sd/prometheus?{query}", list[_Target])
+    targets = _ask(context, f"/sd/prometheus?{query}", list[Targets])
     ids = (one.labels["__meta_registry_service_id"] for one in targets)
     addresses = (address for one in targets for address in one.targets)
     return _some((*ids, *addresses), incomplete)
@@ -244,7 +216,7 @@ def _instances(context: click.Context, incomplete: str, *, status: str) -> list[
 def _names_after(
     context: click.Context, after: str, incomplete: str, *, limit: int
 ) -> list[str]:
-    page = _ask(context, path_of("services", limit=limit, after=after), _Services)
+    page = _ask(context, path_of("services", limit=limit, after=after), Services)
     names = (one.service_name for one in page.services)
     return [name for name in names if name.startswith(incomplete)]
 

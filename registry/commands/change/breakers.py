@@ -18,6 +18,7 @@ from registry.commands.printing.output import (
     print_result,
     say,
 )
+from registry.wire.routing import Breaker
 
 COLUMNS = (
     "service", "service_id", "address", "state", "since", "until", "ejections", "limit",
@@ -87,7 +88,7 @@ def _add_order(action: str, summary: str, options: str = "") -> None:
         path = path_of("breakers", service, instance, action)
         urls = parse_urls(_inherited("url", url))
         answer = ask(urls, "POST", path, body, has="state")
-        which = f"{plain(answer.field('service'))} {address_of(answer.fields())}"
+        which = f"{plain(answer.field('service'))} {address_of(answer.read(Breaker))}"
         state = f"{plain(answer.field('state'))} ({plain(answer.field('cause'))})"
         print_result(_inherited("output", output), answer.body, f"{which} is {state}")
 

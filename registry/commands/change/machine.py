@@ -8,19 +8,26 @@ from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import machine_names
 from registry.commands.arguments.login_files import to_copy
 from registry.commands.arguments.options import reason_option
-from registry.commands.asking.answer import JsonAnswer, objects_in
+from registry.commands.asking.answer import read_as
 from registry.commands.asking.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.change.registrations import say_warnings
 from registry.commands.diagnose.why import check_words, machine_line, probe_lines
 from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import (
+    address_of,
     is_terminal,
     note,
     plain,
     print_json,
-    print_objects,
     print_result,
+    print_table,
     say,
+)
+from registry.wire.machines import (
+    ListedMachine,
+    Machine,
+    MachineWithInstances,
+    MachineWritten,
 )
 
 COLUMNS = ("name", "addresses", "status", "instances", "taken off", "cause")
@@ -54,25 +61,27 @@ def list_(url: str, output: str, *, with_record: bool) -> None:
     Example:
       registry machine list
     """
-    listed = ask_pages(
-        parse_urls(url), "machines", hosts=None if with_record else "true"
-    )
+    sent = ask_pages(parse_urls(url), "machines", hosts=None if with_record else "true")
     if output == "json":
-        print_json({"machines": listed})
-    elif not listed:
+        print_json({"machines": sent})
+    elif not (listed := read_as(sent, list[ListedMachine])):
         say("no machine has a record" + ("" if with_record else " or an instance"))
-    elif is_terminal() and "usage" in listed[0]:
-        print_objects(
-            WIDE_COLUMNS, map(_for_people, listed), instances="instance_count"
-        )
+    elif is_terminal() and listed[0].usage:
+        print_table(WIDE_COLUMNS, map(_wide_row, listed))
     else:
-        print_objects(COLUMNS, listed, instances="instance_count")
+        print_table(COLUMNS, map(_row, listed))
 
 
-def _for_people(one: dict[str, object]) -> dict[str, object]:
-    """Without a record, nothing says that the machine itself is healthy."""
-    usage = next(iter(objects_in([one.get("usage")])), {})
-    return {**usage, **one} | ({} if usage.get("has_record") else {"status": None})
+def _row(m: ListedMachine) -> tuple[object, ...]:
+    return m.name, m.addresses, m.status, m.instance_count, m.taken_off, m.cause
+
+
+def _wide_row(m: ListedMachine) -> tuple[object, ...]:
+    use = m.usage
+    counts = (use.listed, use.unhealthy, use.cut_off, use.lost) if use else (None,) * 4
+    # Without a record, nothing says that the machine itself is healthy.
+    status = m.status if use and use.has_record else None
+    return m.name, m.addresses, status, m.instance_count, *counts, m.cause
 
 
 @machine.command()
@@ -88,28 +97,30 @@ def show(name: str, url: str, output: str) -> None:
       registry machine show web-1
     """
     answer = ask(parse_urls(url), "GET", _path(name), has="instances")
-    print_result(output, answer.body, *_lines(answer))
-    if output != "json" and (instances := answer.items("instances")):
-        print_objects(INSTANCE_COLUMNS, instances, service="service_name")
-        if len(instances) != (count := answer.field("instance_count")):
-            note(f"these are {len(instances)} of {plain(count)} instances")
+    found = answer.read(MachineWithInstances)
+    print_result(output, answer.body, *_lines(found))
+    if output != "json" and found.instances:
+        rows = [
+            (one.service_name, one.service_id, address_of(one), one.status, one.cause)
+            for one in found.instances
+        ]
+        print_table(INSTANCE_COLUMNS, rows)
+        if len(rows) != found.instance_count:
+            note(f"these are {len(rows)} of {found.instance_count} instances")
 
 
-def _lines(answer: JsonAnswer) -> Iterator[str]:
-    yield machine_line(answer.fields())
-    for field in ("addresses", "metadata", "services"):
-        if value := answer.field(field):
-            yield f"{field}: {plain(value)}"
-    for one in objects_in(answer.field("maintenance")):
-        whose = f"for {plain(one.get('services'))} since {plain(one.get('since'))}"
-        yield f"maintenance {whose}: {plain(one.get('reason'))}"
-    for check in objects_in(answer.field("checks")):
-        words = (
-            check_words(check) if is_terminal() else f"is {plain(check.get('state'))}"
-        )
-        state = f"{words} since {plain(check.get('since'))}"
-        yield f"check {plain(check.get('id'))} {state}: {plain(check.get('output'))}"
-        if "interval_seconds" in check:
+def _lines(m: Machine) -> Iterator[str]:
+    yield machine_line(m)
+    details = {"addresses": m.addresses, "metadata": m.metadata, "services": m.services}
+    yield from (f"{name}: {plain(value)}" for name, value in details.items() if value)
+    for one in m.maintenance:
+        whose = f"for {plain(one.services)} since {plain(one.since)}"
+        yield f"maintenance {whose}: {plain(one.reason)}"
+    for check in m.checks:
+        words = check_words(check) if is_terminal() else f"is {plain(check.state)}"
+        state = f"{words} since {plain(check.since)}"
+        yield f"check {plain(check.id)} {state}: {plain(check.output)}"
+        if check.interval_seconds:
             yield from probe_lines(check)
 
 
@@ -136,17 +147,19 @@ def maintenance(
         raise WrongSetting("--reason is for the beginning of a maintenance")
     if end:
         answer = ask(urls, "DELETE", path, has="ended")
-        is_over = answer.field("ended") or answer.repeated
+        written = answer.read(MachineWritten)
+        is_over = written.ended or answer.repeated
         text = "the maintenance is over" if is_over else "it was not in maintenance"
     else:
         body = {"reason": reason} if reason else {}
         answer = ask(urls, "PUT", path, body, has="instances")
-        count = answer.field("instances")
-        back = to_copy("machine", "maintenance", answer.name("name"), "--end")
+        written = answer.read(MachineWritten)
+        count = written.instances
+        back = to_copy("machine", "maintenance", written.name, "--end")
         instances = f"{plain(count)} instance{'s' * (count != 1)}"
         text = f"in maintenance with {instances}; {back} ends it"
     say_warnings(answer)
-    print_result(output, answer.body, f"{answer.name('name')}: {text}")
+    print_result(output, answer.body, f"{written.name}: {text}")
 
 
 @machine.command()
@@ -163,7 +176,7 @@ def remove(name: str, url: str, output: str) -> None:
     """
     answer = ask(parse_urls(url), "DELETE", _path(name), has="removed")
     say_warnings(answer)
-    print_result(output, answer.body, f"{answer.name('name')} removed")
+    print_result(output, answer.body, f"{answer.read(MachineWritten).name} removed")
 
 
 def _path(name: str, *more: str) -> str:

@@ -21,6 +21,7 @@ from registry.commands.failures import WrongSetting
 from registry.commands.look.service_state import Left, left_of, left_on_host
 from registry.commands.printing.output import print_result, say
 from registry.names.addresses import split_host_port
+from registry.wire.instances import HostWritten, Written
 
 HOST_HELP = "Act on every instance on this host, instead of on one SERVICE_ID."
 
@@ -61,7 +62,7 @@ def register(service_id: str, url: str, output: str, **given: object) -> None:
     fields["service_id"] = service_id or str(uuid4())
     body = {name: v for name, v in fields.items() if v not in (None, "", (), {})}
     answer = ask(parse_urls(url), "POST", "/register", body, has="service_id")
-    made = answer.name("service_id")
+    made = answer.read(Written).service_id
     say_warnings(answer)
     print_result(output, answer.body, made)
 
@@ -179,7 +180,9 @@ def _order(
         if every:
             raise WrongSetting("--host already means every instance on the host")
         answer = ask(urls, "POST", path_of("hosts", host, verb), body, has=f"{verb}ed")
-        left, count = left_on_host(host, answer), answer.field(f"{verb}ed")
+        written = answer.read(HostWritten)
+        count = written.drained if verb == "drain" else written.undrained
+        left = left_on_host(host, written)
         left = left.with_callers(urls) if verb == "drain" else left
         say_warnings(answer)
         text = f"{host}: {count} instance{'s' * (count != 1)} {verb}ed"

@@ -12,20 +12,21 @@ from dataclasses import dataclass
 from http import HTTPStatus
 
 import click
+from msgspec.structs import replace
 
 from registry.client.asking.addresses import path_of
-from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.answer import JsonAnswer, read_as
 from registry.commands.asking.replicas import ask, ask_pages
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import address_of, plain
 from registry.errors import NotDrained
 from registry.model import Status
 from registry.names.addresses import host_port, split_host_port
+from registry.wire.explanations import MAX_NAMES, Found, Why
+from registry.wire.instances import Explained, Written
 
 SEE_IDS = "`registry why NAME` shows the ids"
 MAX_LISTED = 20
-# An answer of `GET /why` names no more services than this.
-MAX_SERVICES = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,7 @@ def act(
     if answer is not None:
         if answer.status != HTTPStatus.NOT_FOUND:
             # The answer has the full id, if a short one was sent.
-            return [(Target(str(answer.field("service_id") or wanted)), answer)]
+            return [(Target(answer.read(Written).service_id or wanted), answer)]
         if not is_address(wanted):
             see = (
                 "if a client of Consul or Eureka has sent it, `registry why"
@@ -129,12 +130,11 @@ def is_address(text: str) -> bool:
 def registrations_at(urls: list[str], address: str) -> list[Target]:
     """Return every registration at an address. Raises CommandFailed."""
     found = []
-    for one in _look_up(urls, address)[1]:
-        ids = one.get("service_ids") or [one.get("service_id")]
-        count = one.get("registrations")
-        if not isinstance(ids, list) or (isinstance(count, int) and count > len(ids)):
+    for one in _look_up(urls, address).instances:
+        ids = one.service_ids or [one.service_id]
+        if one.registrations > len(ids):
             raise CommandFailed(
-                f"{plain(one.get('service_name'))} has {plain(count)} registrations at"
+                f"{plain(one.service_name)} has {one.registrations} registrations at"
                 f" {address}, and this replica is too old to list them: give an id"
             )
         found += [_target(one, service_id) for service_id in ids]
@@ -147,19 +147,19 @@ def instances_at(urls: list[str], address: str) -> list[Target]:
     If no instance is left, use the instances that were there lately: drains remain.
     Raises CommandFailed.
     """
-    answer, instances = _look_up(urls, address)
+    answer = _look_up(urls, address)
     present: dict[str, Target] = {}
-    for one in sorted(instances, key=lambda one: one.get("status") != Status.DRAINING):
-        target = _target(one, one.get("service_id"))
+    for one in sorted(answer.instances, key=lambda one: one.status != Status.DRAINING):
+        target = _target(one, one.service_id)
         present.setdefault(target.service, target)
     if present:
         return list(present.values())
-    missing = set(answer.texts("names"))
+    missing = set(answer.names)
     former = []
-    for line in answer.items("gone"):
+    for line in answer.gone:
         if not missing:
             break
-        target = look_up_id(urls, str(line.get("service_id")))
+        target = look_up_id(urls, line.service_id)
         if target.service in missing:
             missing.remove(target.service)
             former.append(target)
@@ -181,50 +181,42 @@ def look_up_id(urls: list[str], service_id: str, timeout_s: float = 8.0) -> Targ
     """Return a registration, also after its end. Raises CommandFailed."""
     path = path_of("instances", service_id, consistent="true")
     answer = ask(urls, "GET", path, has="service_name", timeout_s=timeout_s)
-    return _target(answer.fields(), service_id)
+    # An ended registration also has the fields that a target needs.
+    return _target(answer.read(Explained), service_id)
 
 
-def _look_up(
-    urls: list[str], address: str
-) -> tuple[JsonAnswer, list[dict[str, object]]]:
-    """Return what `why` says of an address, and all instances there."""
+def _look_up(urls: list[str], address: str) -> Why:
+    """Return what `why` says of an address, but with all instances there."""
     path = path_of("why", q=address, consistent="true")
     answer = ask(urls, "GET", path, absent=HTTPStatus.FORBIDDEN, has="matched")
     if answer.status == HTTPStatus.FORBIDDEN:
         text = f"nothing is registered at {address} that you may look up"
         raise CommandFailed(f"{text}: {answer.problem()}", answer.document())
-    matched = answer.name("matched")
-    twins = (f for f in answer.items("findings") if f.get("code") == "remote_twin")
-    if not answer.texts("names") and (twin := next(twins, None)):
-        text = f"nothing of ours is at {address}, but {plain(twin.get('text'))}"
+    why = answer.read(Why)
+    twins = (f for f in why.findings if f.code == "remote_twin")
+    if not why.names and (twin := next(twins, None)):
+        text = f"nothing of ours is at {address}, but {plain(twin.text)}"
         raise CommandFailed(f"{text}. Only its own datacenter can change it")
-    if matched in ("service", "registration"):
-        kind = "name of a service" if matched == "service" else "id of a registration"
+    kinds = {"service": "name of a service", "registration": "id of a registration"}
+    if kind := kinds.get(why.matched):
         raise CommandFailed(
             f"{address} is also the {kind}, so give the id of each one that you mean"
         )
-    listed = answer.items("instances")
-    counts = answer.field("counts")
-    total = counts.get("instances") if isinstance(counts, dict) else None
-    if not isinstance(total, int) or total <= len(listed):
-        return answer, listed
-    names = answer.texts("names")
-    if not 0 < len(names) < MAX_SERVICES:
+    if (total := why.counts.instances) <= len(why.instances):
+        return why
+    if not 0 < len(why.names) < MAX_NAMES:
         raise CommandFailed(
             f"{total} services use {address}: give the id of each one that you mean"
         )
-    place = answer.name("query")
-    return answer, [
-        one | {"registrations": 1}  # This list has each registration by itself.
-        for name in names
-        for one in ask_pages(urls, "services", name, "registrations", address=place)
-    ]
+    why.instances = []
+    for name in why.names:
+        sent = ask_pages(urls, "services", name, "registrations", address=why.query)
+        # This list has each registration by itself.
+        why.instances += (
+            replace(r, registrations=1) for r in read_as(sent, list[Found])
+        )
+    return why
 
 
-def _target(fields: dict[str, object], service_id: object) -> Target:
-    return Target(
-        str(service_id),
-        str(fields.get("service_name") or ""),
-        address_of(fields),
-        str(fields.get("status") or ""),
-    )
+def _target(one: Explained, service_id: str) -> Target:
+    return Target(service_id, one.service_name, address_of(one), one.status)

@@ -5,10 +5,10 @@ line of an instance, so a pipe has a line for each, and the state goes to stderr
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import click
-import msgspec
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from registry.catalog.causes.cause_wording import cause_after_status, cause_text
@@ -16,11 +16,15 @@ from registry.catalog.instances.named_checks import NOT_PROBED, NOT_REPORTED
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import anything_known
 from registry.commands.asking.all_replicas import ask_each, member_places
-from registry.commands.asking.answer import objects_in
 from registry.commands.asking.replicas import parse_urls, target_options
-from registry.commands.diagnose.doctor.clients import findings_in
 from registry.commands.diagnose.why_groups import grouped, warnings_once
-from registry.commands.failures import Silence, WrongSetting, all_silent, silence_of
+from registry.commands.failures import (
+    Silence,
+    Unavailable,
+    WrongSetting,
+    all_silent,
+    silence_of,
+)
 from registry.commands.look.outages import say_problem, some_of
 from registry.commands.look.states import (
     colour_of,
@@ -37,22 +41,26 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.diagnosis.advice import ADVICE
-from registry.diagnosis.client_troubles import CLUSTER_REPLACED, CODES
+from registry.diagnosis.client_troubles import CLUSTER_REPLACED, CODES, findings_about
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
-from registry.names.remote_names import datacenter_of
+from registry.wire.explanations import (
+    MAX_GONE,
+    MAX_QUERY_CHARS,
+    Found,
+    Probe,
+    Transition,
+    Why,
+)
 from registry.wire.findings import Finding
-from registry.wire.reading import read
+from registry.wire.instances import NamedCheck
+from registry.wire.machines import MachineCheck, MachineSummary
 from registry.wire.states import HealthState, ServiceHealth
 from registry.wording.phrases import age
 
 MAX_LINES = 60
-MAX_QUERY_CHARS = 512
-# A replica has a finding for so many ended registrations.
-MAX_GONE = 10
 # How many of the services on a host are described.
 MAX_DESCRIBED = 5
 
-_PLAN = ("interval_seconds", "timeout_seconds", "failures", "successes")
 _CHECKS_MATTER = ("unhealthy", "starting")
 _AFTER_TIME = re.compile(r"(.*?Z: )(.*)")
 
@@ -79,55 +87,47 @@ def why(query: str, url: str, output: str) -> None:
         raise WrongSetting(f"QUERY must have 1 to {MAX_QUERY_CHARS} characters")
     members, token = member_places(parse_urls(url))
     found, silent = ask_each(members, path_of("why", q=query, stale=1), token)
-    if not found:
-        raise all_silent(silent)
-    answers = {node_id: answer.fields() for node_id, answer in found.items()}
-    if output == "json":
-        print_json({"query": query, "answers": answers, "silent": silent})
+    if found and output == "json":
+        sent = {node_id: answer.fields() for node_id, answer in found.items()}
+        print_json({"query": query, "answers": sent, "silent": silent})
         return
+    answers = {}
+    for node_id, answer in found.items():
+        try:
+            answers[node_id] = answer.read(Why)
+        except Unavailable as error:
+            silent[node_id] = error.message
+    if not answers:
+        raise all_silent(silent)
     # States have ages in their texts, so those of several replicas cannot be merged.
-    newest = max(answers.values(), key=_index)
+    newest = max(answers.values(), key=lambda a: (a.replica.index, bool(a.states)))
     states = _states_in(newest)
     if is_terminal():
         _say_states(states, newest)
     else:
         _note_states(states)
     lines = merged_lines(answers, silent, states if is_terminal() else ())
-    lines += (f"- {link_line(one)}" for one in objects_in(newest.get("links")))
+    for link in newest.links or ():
+        lines.append(f"- {link_line(link.datacenter, link.state, link.age_seconds)}")
     say(*(line for text in lines for line in text.split("\n")))
 
 
 # -- the states
 
 
-def _index(answer: dict[str, object]) -> tuple[int, bool]:
-    replica = answer.get("replica")
-    index = replica.get("index") if isinstance(replica, dict) else None
-    return index if isinstance(index, int) else 0, "states" in answer
-
-
-def _states_in(answer: dict[str, object]) -> list[ServiceHealth]:
+def _states_in(answer: Why) -> list[ServiceHealth]:
     """Return the states that are worth saying, the worst first."""
-    try:
-        states = read(answer.get("states", []), list[ServiceHealth])
-    except msgspec.ValidationError:
-        return []
+    states, down = answer.states or [], HealthState.DOWN
     if len(states) > 1:
         states = [one for one in states if one.problems or one.has_ended_drained]
     return sorted(
-        states,
-        key=lambda s: (
-            s.health != HealthState.DOWN,
-            not s.problems,
-            not s.caller_count,
-        ),
+        states, key=lambda s: (s.health != down, not s.problems, not s.caller_count)
     )
 
 
-def _say_states(states: Sequence[ServiceHealth], answer: dict[str, object]) -> None:
-    registrations = objects_in(answer.get("instances"))
-    registrations += objects_in(answer.get("gone"))[:MAX_GONE]
-    told = {(address_of(one), str(one.get("cause"))) for one in registrations}
+def _say_states(states: Sequence[ServiceHealth], answer: Why) -> None:
+    told = {(address_of(one), one.cause or "") for one in answer.instances}
+    told |= {(address_of(one), one.cause) for one in answer.gone[:MAX_GONE]}
     first = descriptions(states, MAX_DESCRIBED)
     for one in first:
         lines = one.lines(told=told, with_advice=len(states) == 1)
@@ -148,9 +148,7 @@ def _note_states(states: Sequence[ServiceHealth]) -> None:
 
 
 def merged_lines(
-    answers: dict[str, dict[str, object]],
-    silent: dict[str, str],
-    said: Sequence[ServiceHealth] = (),
+    answers: dict[str, Why], silent: dict[str, str], said: Sequence[ServiceHealth] = ()
 ) -> list[str]:
     """Merge the answers: common lines once, the others with the replicas' names.
 
@@ -170,10 +168,11 @@ def merged_lines(
     if len(sources) > len(lines):
         lines.append(f"and {len(sources) - len(lines)} more lines: --output json")
     if is_terminal():
-        found = (f for one in answers.values() for f in _findings(one.get("findings")))
+        found = (f for one in answers.values() for f in _printable(one.findings))
         warned = warnings_once(one for one in found if one.code == "warned")
         lines += (f"- {text}" for text in warned)
-    troubles = findings_in(answers.values())
+    counted = (t for one in answers.values() for t in one.client_troubles or ())
+    troubles = findings_about(counted)
     lines += (f"- {plain(one.text)}\n    try: {one.advice}" for one in troubles)
     for node_id, reason in silent.items():
         verb = (
@@ -183,14 +182,11 @@ def merged_lines(
     return lines
 
 
-def answer_lines(
-    answer: dict[str, object], said: Sequence[ServiceHealth] = ()
-) -> list[str]:
+def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
     """Render the answer of one replica, without what the ``said`` states contain."""
-    instances = objects_in(answer.get("instances"))
-    machines = objects_in(answer.get("machines"))
-    outages = _findings(answer.get("outages"))
-    # Each of them begins with the name of its service.
+    instances, machines = answer.instances, answer.machines
+    outages = _printable(answer.outages or ())
+    # The text of an outage begins with the name of its service.
     names = {one.service_name for one in said}
     lines = [
         _with_advice(_reworded(one, ()) if is_terminal() else one)
@@ -204,9 +200,8 @@ def answer_lines(
         known.add("none_healthy")
     if outages:
         known.add("none_left")
-    findings = [f for f in _findings(answer.get("findings")) if f.code not in known]
-    services = answer.get("names")
-    with_service = isinstance(services, list) and len(services) > 1
+    findings = [f for f in _printable(answer.findings) if f.code not in known]
+    with_service = len(answer.names) > 1
     healthy = list(_healthy(instances, findings, with_service=with_service))
     represented: set[str] = set()
     about = [*(Finding("machine", machine_line(m)) for m in machines), *healthy]
@@ -215,78 +210,67 @@ def answer_lines(
     else:
         findings = about + findings
     lines += (*counts, *(f"- {_with_advice(one)}" for one in findings))
-    is_asked_for = answer.get("matched") == "registration"
+    is_asked_for = answer.matched == "registration"
     for one in instances:
         where = _where(one, with_service=with_service)
         lines += _older_registrations(one, where)
         if where not in represented:
             lines += _checks(one, where, is_asked_for=is_asked_for)
     for machine in machines:
-        for check in objects_in(machine.get("checks")):
-            if "body" in check:
-                name = f"{plain(check.get('id'))} of {plain(machine.get('name'))}"
+        for check in machine.checks:
+            if check.body is not UNSET:
+                name = f"{plain(check.id)} of {plain(machine.name)}"
                 lines.append("\n".join((f"- check {name}:", *probe_lines(check))))
     return lines
 
 
-def _findings(value: object) -> list[Finding]:
-    return [
-        Finding(str(f.get("code")), plain(f.get("text")), str(f.get("advice") or ""))
-        for f in objects_in(value)
-    ]
+def _printable(findings: Iterable[Finding]) -> list[Finding]:
+    return [replace(one, text=plain(one.text)) for one in findings]
 
 
-def _count_lines(
-    answer: dict[str, object], *, is_said: bool, has_outages: bool
-) -> Iterator[str]:
-    counts, matched = answer.get("counts"), answer.get("matched")
-    if matched in ("nothing", "link") or not isinstance(counts, dict):
+def _count_lines(answer: Why, *, is_said: bool, has_outages: bool) -> Iterator[str]:
+    counts, matched = answer.counts, answer.matched
+    if matched in ("nothing", "link"):
         return
-    instances, total = objects_in(answer.get("instances")), counts.get("instances")
-    names = matched != "service" and answer.get("names")
-    if names and isinstance(names, list) and is_terminal():
-        names = some_of(names, len(names))
-    what = plain(answer.get("query")) + (f" ({plain(names)})" if names else "")
-    out = sum(status_word(one) == "cut off" for one in instances)
+    instances, total = answer.instances, counts.instances
+    what = plain(answer.query)
+    if matched != "service" and (names := answer.names):
+        what += f" ({plain(some_of(names, len(names)) if is_terminal() else names)})"
+    out = sum(status_word(i.status, i.cause, i.breaker) == "cut off" for i in instances)
     cut = f", {out} of them cut off by their breakers" if out else ""
     is_known = (is_said and matched == "service") or (
         not total and (is_said or has_outages)
     )
     if not (is_known and is_terminal()):
-        yield f"{what}: {plain(counts.get('healthy'))} of {plain(total)} healthy{cut}"
+        yield f"{what}: {counts.healthy} of {total} healthy{cut}"
     if instances and len(instances) != total:
         yield (
             f"only {len(instances)} are shown, those with problems first; ask for"
             " an id to see another"
         )
-    if len(objects_in(answer.get("gone"))) > MAX_GONE and is_terminal():
+    if len(answer.gone) > MAX_GONE and is_terminal():
         yield f"of the instances that are gone, only the last {MAX_GONE} are shown"
 
 
 def _healthy(
-    instances: Sequence[dict[str, object]],
-    findings: Sequence[Finding],
-    *,
-    with_service: bool,
+    instances: Sequence[Found], findings: Sequence[Finding], *, with_service: bool
 ) -> Iterator[Finding]:
     """Yield a line for each healthy instance, unless a finding replaces it."""
     warned = [one.text for one in findings if one.code == "healthy"]
     for one in instances:
-        own = f"{address_of(one)} ({_ids(one.get('service_id'), one.get('client_id'))})"
-        is_told = is_terminal() and one.get("breaker") in CUT_OFF
+        own = f"{address_of(one)} ({_ids(one.service_id, one.client_id)})"
+        is_told = is_terminal() and one.breaker in CUT_OFF
         is_told = is_told or any(own in text for text in warned)
-        if one.get("status") == "healthy" and not is_told:
+        if one.status == "healthy" and not is_told:
             where = _where(one, with_service=with_service)
             yield Finding("healthy", _healthy_line(one, where))
 
 
 def _for_people(
-    answer: dict[str, object],
-    findings: Sequence[Finding],
-    said: Sequence[ServiceHealth],
+    answer: Why, findings: Sequence[Finding], said: Sequence[ServiceHealth]
 ) -> tuple[list[Finding], set[str]]:
     """Say each fact once. Also return the places that a group stands for."""
-    is_service = answer.get("matched") == "service"
+    is_service = answer.matched == "service"
     problems = {p.code for state in said for p in state.problems} if is_service else ()
     held = {one.advice for one in findings if one.code == "draining"}
     kept = []
@@ -297,13 +281,13 @@ def _for_people(
             "unrouted": "unrouted" in problems,
             "failed_over": "failed_over" in problems,
             "warned": True,  # ``merged_lines`` says those of all replicas.
-            "machine": answer.get("matched") != "host",
+            "machine": answer.matched != "host",
             "machine_draining": one.advice in held,
         }
         if not is_repeated.get(one.code):
             kept.append(_reworded(one, said))
-    registrations = objects_in(answer.get("instances")) + objects_in(answer.get("gone"))
-    if answer.get("matched") == "registration":
+    registrations: list[Found | Transition] = [*answer.instances, *answer.gone]
+    if answer.matched == "registration":
         registrations = []  # The user wants to see each of them.
     kept, represented = grouped(kept, registrations)
     advised: set[str] = set()
@@ -319,9 +303,7 @@ def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
         return finding
     what, cause, advice = found[1], cause_text(found[2]), finding.advice
     if finding.code in ("draining", "unhealthy"):
-        word = status_word(
-            {"status": finding.code, "cause": found[2].split("; it ")[0]}
-        )
+        word = status_word(finding.code, found[2].split("; it ")[0])
         what = what.replace(f" is {finding.code} since", f" is {word} since")
         cause = cause_after_status(found[2])
     if (
@@ -334,81 +316,77 @@ def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
 
 
 def _with_advice(finding: Finding) -> str:
-    """One string, so that merging keeps the advice with its finding."""
+    """Return one string, so that merging keeps the advice with its finding."""
     suffix = f"\n    try: {plain(finding.advice)}" if finding.advice else ""
     return finding.text + suffix
 
 
-def machine_line(machine: dict[str, object]) -> str:
+def machine_line(machine: MachineSummary) -> str:
     """Say how a machine is, and how many instances it takes off the list."""
-    status = machine.get("status")
+    status = machine.status
     state = "in maintenance" if status == "draining" else plain(status)
-    text = f"machine {plain(machine.get('name'))} is {state}"
+    text = f"machine {plain(machine.name)} is {state}"
     if status == "healthy":
         return text
-    off, count = plain(machine.get("taken_off")), plain(machine.get("instance_count"))
+    off, count = machine.taken_off, machine.instance_count
     return f"{text}, and takes {off} of its {count} instances off the list"
 
 
-def link_line(link: dict[str, object]) -> str:
+def link_line(datacenter: str, state: str, age_s: float) -> str:
     """Say the state and the delay of a link, as `/why` or `/syncs` shows it."""
-    there = link.get("datacenter") or datacenter_of(str(link.get("name")))
-    age_s = link.get("age_seconds")
-    ago = age(age_s * 1000) if isinstance(age_s, int | float) else None
-    state = f"the link to {plain(there)} is {plain(link.get('state'))}"
-    return f"{state}: its list was last confirmed {plain(ago)}"
+    text = f"the link to {plain(datacenter)} is {plain(state)}"
+    return f"{text}: its list was last confirmed {age(age_s * 1000)}"
 
 
-def check_words(check: dict[str, object]) -> str:
-    """Say how a named check is, as in "has failed"; one without a result has not."""
-    if check.get("state") != CheckState.FAILING:
-        return f"is {plain(check.get('state'))}"
-    is_new = check.get("output") in (NOT_REPORTED, NOT_PROBED)
+def check_words(check: NamedCheck) -> str:
+    """Say how a named check is. A check that has no result yet has not "failed"."""
+    if check.state != CheckState.FAILING:
+        return f"is {plain(check.state)}"
+    is_new = check.output in (NOT_REPORTED, NOT_PROBED)
     return "is waiting for its first result" if is_new else "has failed"
 
 
-def probe_lines(probe: dict[str, object]) -> Iterator[str]:
+def probe_lines(probe: Probe | MachineCheck) -> Iterator[str]:
     """Say how a check is probed, and how its last failed answer began; indented."""
-    every, timeout, failures, successes = (
-        f"{value:g}" if isinstance(value, float) else plain(value)
-        for value in map(probe.get, _PLAN)
+    every, timeout = (
+        f"{seconds:g}" if seconds is not UNSET else "-"
+        for seconds in (probe.interval_seconds, probe.timeout_seconds)
     )
     yield (
-        f"    {plain(probe.get('kind'))} every {every} s, time-out {timeout} s;"
-        f" failures to fail: {failures}, passes to recover: {successes}"
+        f"    {plain(probe.kind)} every {every} s, time-out {timeout} s; failures to"
+        f" fail: {plain(probe.failures)}, passes to recover: {plain(probe.successes)}"
     )
-    if "body" in probe:
-        yield f"    it answered: {plain(probe['body'])}"
+    if probe.body is not UNSET:
+        yield f"    it answered: {plain(probe.body)}"
 
 
-def _where(one: dict[str, object], *, with_service: bool) -> str:
-    service = f"{plain(one.get('service_name'))} at " if with_service else ""
+def _where(one: Found, *, with_service: bool) -> str:
+    service = f"{plain(one.service_name)} at " if with_service else ""
     return service + address_of(one)
 
 
-def _older_registrations(one: dict[str, object], where: str) -> Iterator[str]:
-    who = f"{where} ({plain(one.get('service_id'))})"
-    ids, client_ids = one.get("service_ids"), one.get("client_ids")
-    if isinstance(ids, list):
-        known = client_ids if isinstance(client_ids, dict) else {}
-        older = (_ids(i, known.get(i)) for i in ids if i != one.get("service_id"))
+def _older_registrations(one: Found, where: str) -> Iterator[str]:
+    who = f"{where} ({plain(one.service_id)})"
+    if ids := one.service_ids:
+        known = one.client_ids or {}
+        older = (_ids(i, known.get(i)) for i in ids if i != one.service_id)
         yield f"- {who} also stands for older registrations: {'; '.join(older)}"
 
 
-def _checks(one: dict[str, object], where: str, *, is_asked_for: bool) -> Iterator[str]:
+def _checks(one: Found, where: str, *, is_asked_for: bool) -> Iterator[str]:
     """Yield the checks of an instance, where they matter."""
-    who = f"{where} ({plain(one.get('service_id'))})"
-    checks_matter = is_asked_for or one.get("status") in _CHECKS_MATTER
-    for probe in objects_in(one.get("probes")):
-        if checks_matter or "body" in probe:
-            name = f" {plain(probe['check_id'])}" if probe.get("check_id") else ""
+    who = f"{where} ({plain(one.service_id)})"
+    checks_matter = is_asked_for or one.status in _CHECKS_MATTER
+    for probe in one.probes or ():
+        if checks_matter or probe.body is not UNSET:
+            name = f" {plain(probe.check_id)}" if probe.check_id else ""
             yield "\n".join((f"- check{name} of {who}:", *probe_lines(probe)))
     if is_terminal() and not is_asked_for:
         return  # A reported check that does not pass has a finding.
-    for check in objects_in(one.get("checks")):
-        if checks_matter and check.get("kind") == REPORTED_KIND:
+    for check in one.checks or ():
+        if checks_matter and check.kind == REPORTED_KIND:
             state = f"TTL check, sent by the service; it {check_words(check)}"
-            yield f"- check {plain(check.get('id'))} of {who}:\n    {state}"
+            yield f"- check {plain(check.id)} of {who}:\n    {state}"
 
 
 def _ids(service_id: object, client_id: object) -> str:
@@ -416,15 +394,15 @@ def _ids(service_id: object, client_id: object) -> str:
     return plain(service_id) + theirs
 
 
-def _healthy_line(one: dict[str, object], where: str) -> str:
-    since = f" since {plain(one['since'])}" if one.get("since") else ""
-    breaker = f", breaker {plain(one['breaker'])}" if one.get("breaker") else ""
-    ids = _ids(one.get("service_id"), one.get("client_id"))
-    details = f"{plain(one.get('cause'))} ({ids}{breaker})"
-    if there := one.get("datacenter"):
+def _healthy_line(one: Found, where: str) -> str:
+    since = f" since {plain(one.since)}" if one.since else ""
+    breaker = f", breaker {plain(one.breaker)}" if one.breaker else ""
+    ids = _ids(one.service_id, one.client_id)
+    details = f"{plain(one.cause)} ({ids}{breaker})"
+    if there := one.datacenter:
         details += f"; it comes from the datacenter {plain(there)}"
-    elif origin := one.get("origin"):
-        details += f"; it comes from {plain(origin)}, by the sync {plain(one['sync'])}"
-    if one.get("elected") is True:
+    elif origin := one.origin:
+        details += f"; it comes from {plain(origin)}, by the sync {plain(one.sync)}"
+    if one.elected:
         details += "; it is the elected leader"
     return f"{where} is healthy{since}: {details}"

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from registry.commands.printing.output import address_of
+from registry.wire.explanations import Found, Transition
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 
@@ -32,7 +33,7 @@ class _Member(NamedTuple):
     where: str = ""
     # The sentence without its subject, and without the ids and the origin.
     what: str = ""
-    # The address and the ids, wherever a text has them.
+    # Matches the address and the ids of the instance; None for other findings.
     own: re.Pattern[str] | None = None
 
     @property
@@ -43,20 +44,20 @@ class _Member(NamedTuple):
 
 
 class Grouped(NamedTuple):
-    """The findings that are left, and the places that others stand for."""
+    """The merged findings, and the places of instances that have no line any more."""
 
     findings: list[Finding]
     represented: set[str]
 
 
 def grouped(
-    findings: Iterable[Finding], registrations: Iterable[Mapping[str, object]]
+    findings: Iterable[Finding], registrations: Iterable[Found | Transition]
 ) -> Grouped:
     """Merge equal findings about the present and ended ``registrations``."""
     ids: dict[str, list[str]] = {}
     for one in registrations:
-        own = filter(None, (one.get("service_id"), one.get("client_id")))
-        ids.setdefault(address_of(one), []).extend(map(str, own))
+        own = (one.service_id, one.client_id if isinstance(one, Found) else "")
+        ids.setdefault(address_of(one), []).extend(i for i in own if i)
     groups: dict[object, list[_Member]] = {}
     for finding in findings:
         member = _member(finding, ids)

@@ -10,7 +10,6 @@ from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.look.outages import callers_of, outage_lines, say_problem
 from registry.commands.printing.output import (
-    address_of,
     is_terminal,
     note,
     plain,
@@ -20,6 +19,7 @@ from registry.commands.printing.output import (
     say,
     wide_option,
 )
+from registry.names.addresses import host_port
 from registry.names.labels import PLAIN_NAMES
 
 PICK_COLUMNS = (
@@ -108,7 +108,7 @@ def _print(
         print_objects(columns, instances, weight="effective_weight", why_not="reason")
         return
     rows = [
-        {"address": address_of(one)}
+        {"address": host_port(plain(one.get("host")), plain(one.get("port")))}
         | {name: one.get(name) for name in columns[2:] if name != "why not"}
         | {"weight": one.get("effective_weight"), "service_id": one.get("service_id")}
         | {"why not": REASONS.get(str(one.get("reason")), one.get("reason"))}

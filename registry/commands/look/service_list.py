@@ -4,13 +4,14 @@ A terminal gets their states. A pipe keeps the columns that were released, and t
 problems go to stderr; so does a terminal if the replicas know no states.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
 from msgspec.structs import asdict
 
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
+from registry.commands.asking.answer import read_as
 from registry.commands.asking.replicas import ask_pages
 from registry.commands.failures import CommandFailed
 from registry.commands.look.outages import (
@@ -35,13 +36,15 @@ from registry.commands.printing.output import (
     is_terminal,
     note,
     print_json,
-    print_objects,
     print_rows,
+    print_table,
     say,
 )
 from registry.model import CUT_OFF
 from registry.names.remote_names import is_remote
+from registry.wire.instances import ServiceCounts
 from registry.wire.outages import MAX_OUTAGES, OutageList
+from registry.wire.routing import Breaker
 from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHealth
 
 SERVICE_COLUMNS = ("service", "instances", "healthy")
@@ -52,17 +55,15 @@ LONG_TABLE = 20
 # More healthy services would push the problems out of sight, so they are only counted.
 MAX_HEALTHY_ROWS = 100
 
-_Object = Mapping[str, object]
-
 
 @dataclass(slots=True)
 class _Problems:
     """What is known about the problems of the wanted services."""
 
     outages: OutageList
-    # None: the replica has not told them.
+    # None if the replica has not sent the states.
     states: HealthList | None = None
-    # Why it has not told the outages.
+    # Why the replica has not sent the outages; empty if it has.
     unknown: str = ""
 
 
@@ -73,7 +74,7 @@ def list_services(
     """Show the wanted services. Raises CommandFailed."""
     limit = MAX_OUTAGES if is_filtered or troubled else MAX_DESCRIBED
     try:
-        listed = [s for s in ask_pages(urls, "services") if is_wanted(_name(s))]
+        listed, sent = _ask_services(urls, is_wanted)
     except CommandFailed as error:
         # A token for some services may not list all, but it may ask for its problems.
         if error.problem.get("code") == "not_permitted" and output != "json":
@@ -89,14 +90,15 @@ def list_services(
     found = _problems(urls, is_wanted)
     if output == "json":
         fields = {"outages": None if found.unknown else as_json(found.outages)}
-        print_json({"services": shown, **fields, "states": as_json(found.states)})
+        services = [sent[one.service_name] for one in shown]
+        print_json({"services": services, **fields, "states": as_json(found.states)})
         return
     if found.unknown:
         note(f"registry: {found.unknown}")
     if found.states and is_terminal():
         unwell = {one.service_name for one in found.states.services}
-        unwell.update(map(_name, shown))
-        shown = [one for one in listed if _name(one) in unwell]
+        unwell.update(one.service_name for one in shown)
+        shown = [one for one in listed if one.service_name in unwell]
         _show_states(
             shown,
             found.states,
@@ -120,17 +122,13 @@ def list_remote(
     *, troubled: bool,
 ) -> None:  # fmt: skip
     """Show the services of linked datacenters. They have no state here."""
-    shown = [
-        one
-        for one in ask_pages(urls, "services", datacenter=datacenter)
-        if is_remote(_name(one)) and is_wanted(_name(one))
-        if not troubled or one.get("healthy") != one.get("instances")
-    ]
+    listed, sent = _ask_services(urls, is_wanted, datacenter=datacenter)
+    remote = (one for one in listed if is_remote(one.service_name))
+    shown = [one for one in remote if not troubled or one.healthy != one.instances]
     if output == "json":
-        print_json({"services": shown})
+        print_json({"services": [sent[one.service_name] for one in shown]})
         return
-    if shown or not is_terminal():
-        print_objects(SERVICE_COLUMNS, shown, service="service_name")
+    _print_counts(shown)
     if not shown:
         note("no link has such a service; `registry sync list` shows the links")
 
@@ -145,19 +143,21 @@ def _what_is_told(found: _Problems, states: HealthList, *, is_filtered: bool) ->
     return f"{services} have no problem"
 
 
-def _name(service: _Object) -> str:
-    return str(service.get("service_name"))
+def _ask_services(
+    urls: list[str], is_wanted: Callable[[str], bool], **query: str
+) -> tuple[list[ServiceCounts], dict[str, object]]:
+    """Return the wanted services, and by name the JSON that the replica has sent."""
+    sent = ask_pages(urls, "services", **query)
+    found = read_as(sent, list[ServiceCounts])
+    wanted = [one for one in found if is_wanted(one.service_name)]
+    return wanted, {one.service_name: raw for one, raw in zip(found, sent, strict=True)}
 
 
-def _troubled(urls: list[str], listed: Sequence[_Object]) -> list[_Object]:
+def _troubled(urls: list[str], listed: Sequence[ServiceCounts]) -> list[ServiceCounts]:
     """Return the services that have an instance that gets no calls."""
-    breakers = ask_pages(urls, "breakers")
-    cut_off = {str(b.get("service")) for b in breakers if b.get("state") in CUT_OFF}
-    return [
-        one
-        for one in listed
-        if one.get("healthy") != one.get("instances") or _name(one) in cut_off
-    ]
+    breakers = read_as(ask_pages(urls, "breakers"), list[Breaker])
+    cut_off = {one.service for one in breakers if one.state in CUT_OFF}
+    return [s for s in listed if s.healthy != s.instances or s.service_name in cut_off]
 
 
 def _problems(urls: list[str], is_wanted: Callable[[str], bool]) -> _Problems:
@@ -174,7 +174,7 @@ def _problems(urls: list[str], is_wanted: Callable[[str], bool]) -> _Problems:
 
 
 def _show_states(
-    listed: Sequence[_Object] | None, states: HealthList, outages: OutageList,
+    listed: Sequence[ServiceCounts] | None, states: HealthList, outages: OutageList,
     limit: int, *, every: bool = False, wide: bool,
 ) -> None:  # fmt: skip
     """Describe the first problems, and give each other service a row.
@@ -190,8 +190,8 @@ def _show_states(
         say_problem(one.lines(), colour_of(one.state), err=False)
     _say_unknown_names(outages, limit)
     described = {one.state.service_name for one in first}
-    counted = {_name(one): one for one in listed or ()}
-    empty = {} if listed is None else {"instances": 0, "healthy": 0}
+    counted = {one.service_name: one for one in listed or ()}
+    empty = None if listed is None else ServiceCounts("", instances=0, healthy=0)
     rows = [
         _row(one.service_name, one.health, counted.pop(one.service_name, empty), one)
         for one in states.services
@@ -214,14 +214,15 @@ def _show_states(
 
 
 def _row(
-    name: str, health: str | None, counts: _Object, state: ServiceHealth | None
-) -> _Object:
-    there = counts.get("failed_over_to")
+    name: str, health: str | None, counts: ServiceCounts | None,
+    state: ServiceHealth | None,
+) -> dict[str, object]:  # fmt: skip
+    there = counts and counts.failed_over_to
     return {
         "service": name,
         "state": health,
-        "instances": counts.get("instances"),
-        "healthy": counts.get("healthy"),
+        "instances": counts and counts.instances,
+        "healthy": counts and counts.healthy,
         "details": details_of(state) if state else there and f"failed over to {there}",
     }
 
@@ -238,16 +239,21 @@ def _sum_up(states: HealthList, healthy: int, *, is_short: bool) -> None:
 # -- for a pipe, and for older replicas
 
 
-def _show_counts(listed: Sequence[_Object], found: _Problems, limit: int) -> None:
+def _show_counts(listed: Sequence[ServiceCounts], found: _Problems, limit: int) -> None:
     outages = found.outages
     _say_outages(found, limit)
     if is_terminal():
         described = set(outages.names[:limit])
-        listed = [one for one in listed if _name(one) not in described]
+        listed = [one for one in listed if one.service_name not in described]
         if listed and (outages.down_count or outages.unknown_count):
             say("")
+    _print_counts(listed)
+
+
+def _print_counts(listed: Sequence[ServiceCounts]) -> None:
     if listed or not is_terminal():
-        print_objects(SERVICE_COLUMNS, listed, service="service_name")
+        rows = ((one.service_name, one.instances, one.healthy) for one in listed)
+        print_table(SERVICE_COLUMNS, rows)
 
 
 def _say_outages(found: _Problems, limit: int) -> None:

@@ -8,14 +8,17 @@ succeeded, so the user is only told that the state is unknown.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from msgspec import UNSET
+
 from registry.client.asking.addresses import path_of
-from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask
 from registry.commands.change.targets import Target, look_up_id
 from registry.commands.failures import CommandFailed
 from registry.commands.look.outages import READ_TIMEOUT_S, caller_names, callers_of
 from registry.commands.printing.output import plain, say
 from registry.model import CUT_OFF, BreakerState
+from registry.wire.explanations import Found, Why
+from registry.wire.instances import HostWritten
 from registry.wire.outages import ServiceCallers
 from registry.wording.enumerations import in_words
 
@@ -34,7 +37,7 @@ class ServiceState:
     # How many of those an operator has cut off. The others are listed in a panic.
     forced_open: int = 0
     # The instance whose status changed last, if none is healthy.
-    latest: dict[str, object] | None = None
+    latest: Found | None = None
     # The datacenter whose instances it lists; ``healthy`` counts them.
     failed_over_to: str = ""
 
@@ -47,19 +50,17 @@ class ServiceState:
 def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceState:
     """Ask for a service. Raises CommandFailed if the answer cannot be had."""
     path = path_of("why", q=name, consistent="true" if consistent else None)
-    answer = ask(urls, "GET", path, has="matched", timeout_s=READ_TIMEOUT_S)
-    counts = answer.field("counts")
-    if answer.name("matched") != "service" or not isinstance(counts, dict):
+    answer = ask(urls, "GET", path, has="matched", timeout_s=READ_TIMEOUT_S).read(Why)
+    if answer.matched != "service":
         return ServiceState(name)
     # The answer lists at most 50 instances, but those with problems come first.
-    listed = answer.items("instances")
-    breakers = [i.get("breaker") for i in listed if i.get("status") == "healthy"]
-    healthy = int(counts.get("healthy", 0))
-    latest = max(listed, key=lambda i: str(i.get("since") or ""), default=None)
-    there = (str(s.get("failed_over_to") or "") for s in answer.items("states"))
+    listed, healthy = answer.instances, answer.counts.healthy
+    breakers = [i.breaker for i in listed if i.status == "healthy"]
+    latest = max(listed, key=lambda i: i.since or "", default=None)
+    there = (state.failed_over_to for state in answer.states or ())
     return ServiceState(
         name,
-        int(counts.get("instances", 0)),
+        answer.counts.instances,
         healthy,
         cut_off=sum(state in CUT_OFF for state in breakers),
         forced_open=breakers.count(BreakerState.FORCED_OPEN),
@@ -83,7 +84,7 @@ class Left:
     unknown: str = ""
     # The services that can still be called.
     kept: tuple[str, ...] = ()
-    # By service; only services with known callers.
+    # The callers of each service that has known ones.
     callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
     # The datacenter of each service in ``kept`` that is failed over.
     failed_over: Mapping[str, str] = field(default_factory=dict)
@@ -156,10 +157,10 @@ def left_of(urls: list[str], targets: Iterable[Target]) -> Left:
     return Left(tuple(lost), kept=tuple(sorted(kept)), failed_over=failed_over)
 
 
-def left_on_host(host: str, answer: JsonAnswer) -> Left:
+def left_on_host(host: str, answer: HostWritten) -> Left:
     """Read what the answer for a host says of its services."""
-    names, count = answer.field("none_healthy"), answer.field("none_healthy_count")
-    if not isinstance(names, list) or not isinstance(count, int):
+    names, count = answer.none_healthy, answer.none_healthy_count
+    if names is UNSET or count is UNSET:
         text = f"it is unknown if the services on {host} have healthy instances now"
         return Left(unknown=f"{text}: the replica did not say")
-    return Left(tuple(Target("", str(name)) for name in names), count)
+    return Left(tuple(Target("", name) for name in names), count)

@@ -4,9 +4,9 @@ Scripts read the columns of a pipe by position. So a pipe keeps the columns that
 released, and outages go to stderr; only a terminal gets the tables made for people.
 """
 
-from collections.abc import Mapping
 from fnmatch import fnmatchcase
 from functools import partial
+from itertools import compress
 
 import click
 
@@ -31,13 +31,15 @@ from registry.commands.printing.output import (
     note,
     plain,
     print_json,
-    print_objects,
     print_rows,
+    print_table,
     say,
     wide_option,
 )
 from registry.model import CUT_OFF, Status
 from registry.names.labels import LABEL_NAMES, PLAIN_NAMES
+from registry.wire.explanations import History, Transition, Why
+from registry.wire.instances import Instance, Registrations, Service
 from registry.wire.outages import ServiceCallers
 from registry.wire.states import HealthState
 from registry.wording.phrases import ago, state_text
@@ -49,8 +51,6 @@ INSTANCE_COLUMNS = (
 OPTIONAL_COLUMNS = (*LABEL_NAMES, "tags", "heartbeat", "weight", "service_id")
 HISTORY_COLUMNS = ("at", "service_id", "address", "from", "to", "cause")
 NOTHING_REGISTERED = "nothing is registered under this name"
-
-_Object = Mapping[str, object]
 
 
 @click.command()
@@ -116,18 +116,19 @@ def services(
     every = every or troubled
     path = path_of("services", name, status="all" if every else None)
     answer = ask(urls, "GET", path, has="instances")
-    found = answer.items("instances")
-    instances = [
-        one
+    found = answer.read(Service).instances
+    wanted = [
+        _matches(pattern, *_texts(one)) and not (troubled and _gets_calls(one))
         for one in found
-        if _matches(pattern, *_texts(one)) and not (troubled and _gets_calls(one))
     ]
+    instances = list(compress(found, wanted))
     state = state_of(urls, name)
     health = state.health if state else None
     is_up = health != HealthState.DOWN and any(map(_gets_calls, found))
     known = no_callers() if is_up else callers_of(urls, name)
     if output == "json":
-        fields = answer.fields() | {"instances": instances}
+        sent = compress(answer.items("instances"), wanted)
+        fields = answer.fields() | {"instances": list(sent)}
         if health:
             fields["health"] = health
         if known.outage:
@@ -143,10 +144,10 @@ def services(
         rows = [_instance_row(one, wide=wide) for one in instances]
         print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
     elif instances:
-        print_objects(INSTANCE_COLUMNS, instances)
+        print_table(INSTANCE_COLUMNS, map(_piped_instance, instances))
     elif found:
         say(f"no instance {'matches' if pattern else 'is troubled'}", err=True)
-    if any(one.get("separate") for one in instances):
+    if any(one.separate for one in instances):
         _explain_shared(urls, name)
     if is_told:  # Its first line has counted the instances.
         if state and (state.problems or state.others):
@@ -167,41 +168,41 @@ def _matches(pattern: str, *texts: object) -> bool:
 # -- one service
 
 
-def _gets_calls(instance: _Object) -> bool:
-    is_healthy = instance.get("status") == Status.HEALTHY
-    return is_healthy and instance.get("breaker") not in CUT_OFF
+def _gets_calls(one: Instance) -> bool:
+    return one.status == Status.HEALTHY and one.breaker not in CUT_OFF
 
 
-def _texts(instance: _Object) -> list[object]:
+def _texts(one: Instance) -> list[object]:
     """Return what --filter looks at."""
-    texts = [address_of(instance), *map(instance.get, ("service_id", *LABEL_NAMES))]
-    if isinstance(tags := instance.get("tags"), list):
-        texts += tags
-    if isinstance(metadata := instance.get("metadata"), dict):
-        texts += (f"{key}={value}" for key, value in metadata.items())
-    return texts
+    metadata = (f"{key}={value}" for key, value in (one.metadata or {}).items())
+    labels = (getattr(one, name) for name in LABEL_NAMES)
+    return [address_of(one), one.service_id, *labels, *(one.tags or ()), *metadata]
 
 
-def _instance_row(one: _Object, *, wide: bool) -> _Object:
-    status, heartbeat = one.get("status"), one.get("last_heartbeat")
-    is_healthy = status == Status.HEALTHY
+def _piped_instance(one: Instance) -> tuple[object, ...]:
+    first = (one.service_id, address_of(one), one.status, one.zone, one.weight)
+    labels = (getattr(one, name) for name in PLAIN_NAMES)
+    return (*first, *labels, one.tags, one.last_heartbeat)
+
+
+def _instance_row(one: Instance, *, wide: bool) -> dict[str, object]:
     return {
         "address": address_of(one),
-        "status": status_word(one),
-        "datacenter": one.get("datacenter"),
-        **{name: one.get(name) for name in (*LABEL_NAMES, "weight", "tags")},
-        "heartbeat": heartbeat if wide else ago(heartbeat),
-        "service_id": one.get("service_id"),
-        "cause": None if is_healthy else cause_text(one.get("cause")),
+        "status": status_word(one.status, one.cause, one.breaker),
+        "datacenter": one.datacenter,
+        **{name: getattr(one, name) for name in (*LABEL_NAMES, "weight", "tags")},
+        "heartbeat": one.last_heartbeat if wide else ago(one.last_heartbeat),
+        "service_id": one.service_id,
+        "cause": None if one.status == Status.HEALTHY else cause_text(one.cause),
     }
 
 
 def _explain_shared(urls: list[str], name: str) -> None:
     """Say if the table, which has each address once, leaves out registrations."""
     path = path_of("services", name, "registrations", shared="true", limit=1)
-    if total := ask(urls, "GET", path).field("total"):
+    if total := ask(urls, "GET", path).read(Registrations).total:
         note(
-            f"{plain(total)} registrations share addresses, and each address is shown"
+            f"{total} registrations share addresses, and each address is shown"
             f" once. `registry why {plain(name)}` shows them."
         )
 
@@ -214,7 +215,7 @@ def _explain_missing(
     Such instances are unhealthy, drained, or cut off by their breakers.
     """
     path = path_of("services", name, status="all")
-    found = [] if every else ask(urls, "GET", path).items("instances")
+    found = [] if every else ask(urls, "GET", path).read(Service).instances
     if len(found) > listed:
         (note if listed else say)(
             f"{name}: {listed} of {len(found)} get calls. --all shows the others, and"
@@ -236,7 +237,7 @@ def is_known(urls: list[str], service: str) -> bool:
     """True if the service has instances, or if we may not ask for them."""
     path = path_of("services", service, status="all")
     try:
-        return bool(ask(urls, "GET", path, has="instances").items("instances"))
+        return bool(ask(urls, "GET", path, has="instances").read(Service).instances)
     except CommandFailed:
         return True
 
@@ -244,10 +245,10 @@ def is_known(urls: list[str], service: str) -> bool:
 def similar_names(urls: list[str], name: str) -> str:
     """Return known names like this one; empty if there are none that we may know of."""
     try:
-        answer = ask(urls, "GET", path_of("why", q=name, stale=1))
+        answer = ask(urls, "GET", path_of("why", q=name, stale=1)).read(Why)
     except CommandFailed:
         return ""
-    return ", ".join(map(plain, answer.texts("nearest")))
+    return ", ".join(map(plain, answer.nearest))
 
 
 # -- its history
@@ -268,23 +269,28 @@ def history(name: str, url: str, output: str, *, wide: bool) -> None:
     answer = ask(parse_urls(url), "GET", path, has="history")
     if output == "json":
         print_json(answer.body)
-    elif not (changes := answer.items("history")):
+    elif not (changes := answer.read(History).history):
         say(f"{name!r} has no history; see `registry why`")
     elif is_terminal():
         rows = [_change_row(one, wide=wide) for one in changes]
         print_rows(rows, optional=("was", "service_id"), wide=wide)
     else:
-        print_objects(HISTORY_COLUMNS, changes)
+        print_table(HISTORY_COLUMNS, map(_piped_change, changes))
 
 
-def _change_row(change: _Object, *, wide: bool) -> _Object:
+def _piped_change(one: Transition) -> tuple[object, ...]:
+    address = one.host and address_of(one)
+    return one.at, one.service_id, address, one.before, one.after, one.cause
+
+
+def _change_row(change: Transition, *, wide: bool) -> dict[str, object]:
     # A change of the policy has no address, and its cause says all.
-    has_address = bool(change.get("host"))
+    has_address = bool(change.host)
     return {
         "address": address_of(change) if has_address else "(service)",
-        "was": state_text(change.get("from")) if has_address else None,
-        "became": state_text(change.get("to") or "gone") if has_address else None,
-        "when": change.get("at") if wide else ago(change.get("at")),
-        "service_id": change.get("service_id"),
-        "cause": cause_text(change.get("cause")),
+        "was": state_text(change.before) if has_address else None,
+        "became": state_text(change.after or "gone") if has_address else None,
+        "when": change.at if wide else ago(change.at),
+        "service_id": change.service_id,
+        "cause": cause_text(change.cause),
     }

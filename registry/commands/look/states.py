@@ -6,7 +6,7 @@ what `outages` knows.
 
 import re
 from collections import Counter
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
@@ -278,12 +278,12 @@ def say_state(state: ServiceHealth, *, with_callers: bool = True) -> None:
     say_problem(lines, colour_of(state), err=not is_terminal())
 
 
-def status_word(instance: Mapping[str, object]) -> str:
+def status_word(status: str, cause: object, breaker: object = None) -> str:
     """Return the status of an instance in the words of a state's summary."""
-    status, kind = instance.get("status"), kind_of(str(instance.get("cause") or ""))
+    kind = kind_of(str(cause or ""))
     if status == Status.DRAINING or kind is CauseKind.ENDING_AT_SOURCE:
         return "drained"
-    if status == Status.HEALTHY and instance.get("breaker") in CUT_OFF:
+    if status == Status.HEALTHY and breaker in CUT_OFF:
         return "cut off"
     return "starting" if kind is CauseKind.STARTING_AT_SOURCE else plain(status)
 

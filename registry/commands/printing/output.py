@@ -13,7 +13,7 @@ import os
 import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TextIO
+from typing import Protocol, TextIO
 
 import click
 
@@ -176,7 +176,8 @@ def print_objects(
     names = [column.replace(" ", "_") for column in columns]
     rows = []
     for one in objects:
-        values = {**one, "address": address_of(one) if one.get("host") else None}
+        address = host_port(plain(one.get("host")), plain(one.get("port")))
+        values = {**one, "address": address if one.get("host") else None}
         rows.append([values.get(fields.get(name, name)) for name in names])
     print_table(columns, rows)
 
@@ -186,19 +187,25 @@ def texts_of(row: Sequence[object]) -> list[str]:
     return [plain(value) for value in row]
 
 
-def address_of(instance: Mapping[str, object]) -> str:
+class _Addressed(Protocol):
+    host: str
+    port: int
+
+
+def address_of(one: _Addressed) -> str:
     """Render the ``host:port`` of an instance, a change or a breaker."""
-    return host_port(plain(instance.get("host")), plain(instance.get("port")))
+    return host_port(plain(one.host), one.port)
 
 
 def plain(value: object) -> str:
     """Render a value as one line."""
-    if value is None or value == "":
+    # This covers UNSET without importing msgspec, which some commands do not need.
+    if not value and not isinstance(value, int | float):
         return "-"
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, list):
-        return ",".join(plain(item) for item in value) or "-"
+        return ",".join(plain(item) for item in value)
     if isinstance(value, dict):
-        return ",".join(f"{plain(k)}={plain(v)}" for k, v in value.items()) or "-"
+        return ",".join(f"{plain(k)}={plain(v)}" for k, v in value.items())
     return visible(str(value))

@@ -54,7 +54,7 @@ class Matcher:
         self._known_ids = known_ids
 
     async def match(self, query: str, sees: Sees, *, is_exact: bool) -> Match:
-        """Return what a query names at the moment of the return.
+        """Return what a query names in the catalog as it is when the search ends.
 
         Only the ids of clients and similar names are older, as they take a search.
         """

@@ -13,7 +13,7 @@ from msgspec.structs import asdict
 
 from registry.catalog.causes.cause_wording import cause_after_status
 from registry.commands.asking.all_replicas import ClusterState
-from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.answer import read_as
 from registry.commands.asking.replicas import ask, ask_pages
 from registry.commands.diagnose.why import machine_line
 from registry.commands.failures import CommandFailed
@@ -23,7 +23,11 @@ from registry.commands.look.states import status_word
 from registry.commands.printing.output import address_of, plain
 from registry.diagnosis.advice import ADVICE
 from registry.model import CUT_OFF, Status
+from registry.wire.explanations import Found
 from registry.wire.findings import Finding
+from registry.wire.instances import ServiceCounts
+from registry.wire.machines import Machines
+from registry.wire.routing import Breakers
 from registry.wording.enumerations import listed
 
 # How many services are looked at one by one, and how many of those are described.
@@ -35,8 +39,8 @@ MAX_NAMED = 10
 MAX_LISTED = 100
 MAX_BREAKERS = 1_000
 OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
-# Statuses that are probably not intended come first.
-URGENCY: tuple[object, ...] = (Status.UNHEALTHY, Status.STARTING, Status.DRAINING)
+# Statuses that are probably not intended are the most urgent.
+URGENCY = {Status.UNHEALTHY: 3, Status.STARTING: 2, Status.DRAINING: 1}
 
 
 class ServiceNote(Finding, frozen=True, gc=False):
@@ -49,7 +53,7 @@ class ServiceNote(Finding, frozen=True, gc=False):
 class Services:
     """The services at one moment."""
 
-    # None: unknown.
+    # The number of services; None if it is unknown.
     count: int | None = None
     none_healthy: tuple[str, ...] = ()
     notes: tuple[ServiceNote, ...] = ()
@@ -94,12 +98,13 @@ def services_of(
     if not urls:
         return _unknown(OLD_LISTS)
     try:
-        found = ask_pages(urls, "services")
+        found = read_as(ask_pages(urls, "services"), list[ServiceCounts])
         path = f"/breakers?limit={MAX_BREAKERS}"
-        breakers = ask(urls, "GET", path, has="breakers", timeout_s=READ_TIMEOUT_S)
+        answer = ask(urls, "GET", path, has="breakers", timeout_s=READ_TIMEOUT_S)
+        breakers = answer.read(Breakers)
     except CommandFailed as error:
         return _unknown(error.message.partition("\n")[0])
-    healthy = {str(one.get("service_name")): one.get("healthy") for one in found}
+    healthy = {one.service_name: one.healthy for one in found}
     needed = {name: count for name, count in healthy.items() if name not in excused}
     none_healthy = tuple(name for name, count in needed.items() if count == 0)
     others = {name: count for name, count in needed.items() if name not in reported}
@@ -109,7 +114,7 @@ def services_of(
             urls, [n for n in none_healthy if n in others], total, for_people=for_people
         ),
         *_all_cut_off(urls, others, breakers),
-        *_barred([str(one.get("service_name")) for one in found if one.get("barred")]),
+        *_barred([one.service_name for one in found if one.barred]),
         *_machines(urls),
     )
     return Services(len(healthy), none_healthy, notes)
@@ -125,19 +130,20 @@ def _without_healthy(
 ) -> Iterator[ServiceNote]:
     if not names:
         return
-    states = [one for one in _examined(urls, names) if one.latest]
-    states.sort(key=_since, reverse=True)
-    states.sort(key=_urgency)
-    described = states[:MAX_DESCRIBED]
-    lines = [_describe(state, for_people=for_people) for state in described]
-    known = {state.name for state in described}
-    others = [plain(name) for name in names if name not in known]
+    found = [(one, one.latest) for one in _examined(urls, names) if one.latest]
+    found.sort(key=lambda pair: _urgency(pair[1]), reverse=True)
+    described = {
+        state.name: _describe(state, latest, for_people=for_people)
+        for state, latest in found[:MAX_DESCRIBED]
+    }
+    lines = list(described.values())
+    others = [plain(name) for name in names if name not in described]
     if others:
         also = "also " if lines else ""
         lines.append(f"{also}{listed(others, MAX_NAMED)}")
     have = "has" if len(names) == 1 else "have"
     text = f"{len(names)} of {total} services {have} no healthy instance"
-    first = described[0].name if described else names[0]
+    first = next(iter(described), names[0])
     advice = ADVICE["none_healthy"].format(service=first)
     yield ServiceNote("none_healthy", text, advice, tuple(lines))
 
@@ -154,26 +160,20 @@ def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
 
 
 def _all_cut_off(
-    urls: list[str], healthy: dict[str, object], breakers: JsonAnswer
+    urls: list[str], healthy: dict[str, int], breakers: Breakers
 ) -> Iterator[ServiceNote]:
     """Services whose healthy instances are all cut off by their breakers."""
-    cut_off = Counter(
-        str(one.get("service"))
-        for one in breakers.items("breakers")
-        if one.get("state") in CUT_OFF
-    )
+    cut_off = Counter(one.service for one in breakers.breakers if one.state in CUT_OFF)
     # Breakers of unhealthy instances count here, too, so look closer.
-    suspects = []
-    for name, cut in cut_off.items():
-        count = healthy.get(name)
-        if isinstance(count, int) and 0 < count <= cut:
-            suspects.append(name)
+    suspects = [
+        name for name, cut in cut_off.items() if 0 < healthy.get(name, 0) <= cut
+    ]
     found = [s.name for s in _examined(urls, suspects) if 0 < s.healthy <= s.cut_off]
     if found:
         text = "breakers cut off all healthy instances of"
         names = listed([plain(name) for name in found], MAX_NAMED)
         yield ServiceNote("panic", f"{text} {names}", ADVICE["panic"])
-    if len(suspects) > MAX_EXAMINED or breakers.field("next"):
+    if len(suspects) > MAX_EXAMINED or breakers.next:
         text = "so many breakers are open that not all of their services were checked"
         yield ServiceNote("services_unknown", text, "`registry breakers`")
 
@@ -183,8 +183,9 @@ def _machines(urls: list[str]) -> Iterator[ServiceNote]:
     with suppress(CommandFailed):
         path = "/machines?troubled=true"
         answer = ask(urls, "GET", path, has="machines", timeout_s=READ_TIMEOUT_S)
-        if found := [one for one in answer.items("machines") if one.get("taken_off")]:
-            count = f"{len(found)}{' or more' if answer.field('next') else ''}"
+        page = answer.read(Machines)
+        if found := [one for one in page.machines if one.taken_off]:
+            count = f"{len(found)}{' or more' if page.next else ''}"
             text = f"machines that take instances off the list: {count}"
             lines = tuple(map(machine_line, found[:MAX_DESCRIBED]))
             yield ServiceNote(
@@ -202,21 +203,15 @@ def _examined(urls: list[str], names: Sequence[str]) -> Iterator[ServiceState]:
             yield service_state(urls, name, consistent=False)
 
 
-def _since(state: ServiceState) -> str:
-    return str((state.latest or {}).get("since") or "")
+def _urgency(instance: Found) -> tuple[int, str]:
+    return URGENCY.get(instance.status, 0), instance.since or ""
 
 
-def _urgency(state: ServiceState) -> int:
-    status = (state.latest or {}).get("status")
-    return URGENCY.index(status) if status in URGENCY else len(URGENCY)
-
-
-def _describe(state: ServiceState, *, for_people: bool) -> str:
-    latest = state.latest or {}
+def _describe(state: ServiceState, latest: Found, *, for_people: bool) -> str:
     others = f", the last of {state.instances}," if state.instances > 1 else ""
-    since = f" since {plain(latest['since'])}" if latest.get("since") else ""
-    status, cause = latest.get("status"), latest.get("cause")
+    since = f" since {plain(latest.since)}" if latest.since else ""
+    status, cause = str(latest.status), latest.cause
     if for_people:
-        status, cause = status_word(latest), cause_after_status(cause)
+        status, cause = status_word(status, cause), cause_after_status(cause)
     what = f"{address_of(latest)}{others} is {plain(status)}{since}"
     return f"{plain(state.name)}: {what}: {plain(cause)}"

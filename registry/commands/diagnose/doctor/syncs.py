@@ -4,15 +4,16 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from registry.commands.asking.all_replicas import ClusterState
-from registry.commands.asking.answer import objects_in
+from registry.commands.asking.answer import objects_in, read_as
 from registry.commands.asking.replicas import ask, ask_pages
 from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.diagnose.why import link_line
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.config.settings import ConsulConfig
 from registry.diagnosis.advice import finding
-from registry.names.remote_names import is_remote
+from registry.names.remote_names import datacenter_of, is_remote
 from registry.wire.findings import Finding
+from registry.wire.syncs import Sync
 
 UNKNOWN = "syncs_unknown"
 CODES = ("sync_gone", "sync_stale", "sync_problems", "default_datacenter", UNKNOWN)
@@ -35,8 +36,9 @@ def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
         # Older replicas have no syncs. The note on services names a missing right.
         return
     if links := [one for one in syncs if is_remote(str(one.get("name")))]:
-        for one in links:
-            yield Finding(LINK, f"{link_line(one)}; copies: {one.get('copies')}")
+        for link in read_as(links, list[Sync]):
+            line = link_line(datacenter_of(link.name), link.state, link.age_seconds)
+            yield Finding(LINK, f"{line}; copies: {link.copies}")
         yield from _default_name(urls)
     by_code: dict[str, list[Finding]] = {}
     for one in (each for sync in syncs for each in objects_in(sync.get("findings"))):

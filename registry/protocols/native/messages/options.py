@@ -49,6 +49,7 @@ from registry.protocols.native.messages.parameters import (
 )
 from registry.protocols.native.messages.route_options import METADATA, TAG
 from registry.routing.breakers.control import BreakerWanted
+from registry.wire.explanations import MAX_QUERY_CHARS
 from registry.wire.outages import MAX_OUTAGES
 from registry.wire.states import MAX_STATES
 from registry.wire.traffic import MAX_INSTANCES
@@ -66,7 +67,6 @@ MAX_WAIT_S = 600.0
 # Services that one stream of events can name.
 MAX_WATCHED = 100
 # The length of the question in ``GET /why``.
-MAX_QUERY_CHARS = 512
 MAX_CURSOR_CHARS = 1_024
 # Instances whose metadata tells what the unknown options of a read may mean.
 MAX_SAMPLED = 10

@@ -15,6 +15,7 @@ from tests.support.command_line import run, unused_url
 from tests.support.fakes.canned_server import canned_server
 from tests.support.fakes.web_server import HANG_UP, web_server
 from tests.support.processes.terminal import in_terminal
+from tests.support.why_answers import NOTHING_FOUND
 
 WEB = {
     "service_name": "web",
@@ -98,11 +99,12 @@ def test_unknown_service_differs_from_one_without_healthy_instances() -> None:
 
 
 def test_an_unknown_service_comes_with_similar_names() -> None:
+    why = NOTHING_FOUND | {"nearest": ["web", "web-2"]}
     nothing = (200, '{"instances": []}')
     answers = {
         "GET /services/Web": nothing,
         "GET /services/Web?status=all": nothing,
-        "GET /why?q=Web&stale=1": (200, '{"nearest": ["web", "web-2"]}'),
+        "GET /why?q=Web&stale=1": (200, json.dumps(why)),
     }
     with canned_server(answers) as server:
         result = run(server.url, "services", "Web")
@@ -171,7 +173,7 @@ def test_services_reads_all_pages() -> None:
     names = [f"s{i:04}" for i in range(1500)]
 
     def page(part: list[str], **following: str) -> tuple[int, str]:
-        services = [{"service_name": name} for name in part]
+        services = [{"service_name": name, "healthy": 0} for name in part]
         return 200, json.dumps({"services": services} | following)
 
     answers = {
@@ -290,7 +292,8 @@ def test_after_a_lost_answer_deregister_looks_if_it_was_done() -> None:
 
 def test_an_old_list_is_not_shown_as_fresh() -> None:
     def listing(name: str) -> tuple[int, str]:
-        return 200, json.dumps({"services": [{"service_name": name}], "down": []})
+        services = [{"service_name": name, "healthy": 0}]
+        return 200, json.dumps({"services": services, "down": []})
 
     old = {"X-Registry-Age-Ms": "61000"}
     with (
@@ -452,6 +455,7 @@ def test_a_terminal_leads_with_the_address_and_a_pipe_with_the_id() -> None:
     web = WEB["instances"][0] | {
         "service_id": "0b8f1b52-6c0d-4f6e-9d5c-0c5b0f1f2a11",
         "host": "order-service-backend-7.prod.eu-central-1.internal.example.net",
+        "weight": 1,
     }
     answers = {
         "GET /services/web?status=all": (200, json.dumps({"instances": [web]})),
@@ -467,7 +471,7 @@ def test_a_terminal_leads_with_the_address_and_a_pipe_with_the_id() -> None:
 
     assert shown.splitlines()[1:] == [
         f"{web['host']}:80  healthy",
-        "--wide adds: heartbeat, service_id",
+        "--wide adds: weight, heartbeat, service_id",
     ]
     assert wide.startswith("address")
     assert web["service_id"] in wide.split()

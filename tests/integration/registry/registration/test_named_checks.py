@@ -18,6 +18,7 @@ from registry.wire.instances import NamedCheck as ShownCheck
 from registry.wire.instances import Service
 from tests.support.api.harness import Harness, running
 from tests.support.api.named_checks import ALIVE, ID, _soon, register, report
+from tests.support.why_answers import why_answer
 
 PAGE = NamedCheck(
     id="page",
@@ -146,7 +147,8 @@ async def test_output_of_a_check_cannot_steer_the_terminal() -> None:
         await report(harness, CheckState.FAILING, "\x1b[2J[red]full\nforged")
         history = await _command(harness, "history", "shop")
         # The command `why` would also ask the members that the fake cluster names.
-        why = "".join(answer_lines((await harness.get("/why?q=shop")).json))
+        answer = why_answer(**(await harness.get("/why?q=shop")).json)
+        why = "".join(answer_lines(answer))
 
     for text in (history, why):
         assert "[2J[red]full forged" in text

@@ -6,10 +6,10 @@ import pytest
 
 from registry.commands.asking import replicas
 from registry.commands.failures import Silence, silence_of
-from tests.integration.registry.commands.why_answers import ANSWER, WHY, cluster
 from tests.support.command_line import run
 from tests.support.fakes.canned_server import canned_server
 from tests.support.fakes.web_server import web_server
+from tests.support.why_answers import ANSWER, WHY, cluster
 
 DENIED = 'it needs discover = ["*"] in the tokens file'
 REFUSAL = (403, json.dumps({"detail": DENIED, "code": "not_permitted"}))

@@ -15,6 +15,7 @@ from registry.commands.diagnose.why import answer_lines
 from registry.commands.root import root
 from registry.config.names import unknown_names
 from tests.support.api.harness import Harness, running
+from tests.support.why_answers import why_answer
 
 
 @pytest.fixture(autouse=True)
@@ -62,7 +63,7 @@ async def test_a_person_is_told_which_instance_leads() -> None:
 
         assert "leader:db" in (await typed(api, "locks db")).stderr
         assert "leader" not in (await typed(api, "locks other")).stderr
-        why = (await api.request("GET", "/why?q=db")).json
+        why = why_answer(**(await api.request("GET", "/why?q=db")).json)
         assert "it is the elected leader" in "".join(answer_lines(why))
         assert "was the leader" in (await typed(api, "drain db-7")).stderr
 

@@ -16,6 +16,7 @@ from registry.commands.arguments.known_names import (
 from registry.commands.diagnose.why import answer_lines
 from tests.support.command_line import run
 from tests.support.fakes.canned_server import CannedServer, canned_server
+from tests.support.why_answers import NOTHING_FOUND, why_answer
 
 AT = "2026-01-22T23:54:00Z"
 TRAFFIC = {"calls_per_second": 12.4, "error_ratio": 0.0002, "p95_ms": 8.25}
@@ -69,7 +70,7 @@ ANSWERS = {
     "POST /instances/c-1/drain": {"status": "draining"},
     "DELETE /deregister/c-1": {"service_id": "c-1"},
     "GET /instances/c-1?consistent=true": {"service_name": "checkout"},
-    "GET /why?q=checkout&consistent=true": {"matched": "service"},
+    "GET /why?q=checkout&consistent=true": NOTHING_FOUND | {"matched": "service"},
     "GET /breakers?service=checkout&limit=1000": {"breakers": []},
 }
 
@@ -154,7 +155,7 @@ def test_status_names_down_services(server: CannedServer) -> None:
 
 def test_why_begins_with_the_outage() -> None:
     down = {"code": "down", "text": "web is down"}
-    answer = {"matched": "service", "counts": {}, "outages": [down]}
+    answer = why_answer(matched="service", outages=[down])
 
     assert answer_lines(answer)[0] == "web is down"
 

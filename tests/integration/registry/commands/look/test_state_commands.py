@@ -13,6 +13,7 @@ from registry.commands.asking.replicas import authorization_for
 from registry.commands.diagnose.why import MAX_DESCRIBED, merged_lines
 from registry.commands.look import service_list
 from registry.commands.look.states import Headlines, descriptions
+from registry.wire.explanations import Why
 from registry.wire.reading import read
 from registry.wire.states import ServiceHealth
 from tests.integration.registry.commands.invoking import doctor, piped, shown
@@ -20,6 +21,7 @@ from tests.support import command_line
 from tests.support.api.outages import Bed, bed
 from tests.support.api.tokens import TOKENS
 from tests.support.fakes.canned_server import canned_server
+from tests.support.why_answers import why_answer
 
 CONTACT = {"owner": "team-pay", "runbook": "https://wiki.example/checkout"}
 
@@ -258,11 +260,11 @@ async def test_why_in_a_pipe_begins_with_the_state_on_stderr() -> None:
 
 
 def test_why_says_a_warning_of_many_requests_and_replicas_once() -> None:
-    def answer(*seconds: int) -> dict[str, object]:
+    def answer(*seconds: int) -> Why:
         text = "POST /register from 10.0.0.1 at 2026-07-01T10:00:0{}Z: odd ttl"
-        return {
-            "findings": [{"code": "warned", "text": text.format(s)} for s in seconds]
-        }
+        return why_answer(
+            findings=[{"code": "warned", "text": text.format(s)} for s in seconds]
+        )
 
     with mock.patch("registry.commands.diagnose.why.is_terminal", return_value=True):
         lines = merged_lines({"a": answer(1, 4), "b": answer(2), "c": answer()}, {})

@@ -10,6 +10,7 @@ import pytest
 from registry.wording.visible import visible
 from tests.support.command_line import run
 from tests.support.fakes.canned_server import canned_server
+from tests.support.why_answers import NOTHING_FOUND
 
 TEXT = "[red]x\x1b[31m\u202e\r\ny\u200b\x9b1m שלום 👩\u200d💻"
 SHOWN = r"[red]x\x1b[31m\u202e\r\ny\u200b\x9b1m שלום 👩‍💻"
@@ -19,7 +20,7 @@ CLUSTER = {
     "node_id": "a", "leader": TEXT, "role": "leader", "caught_up": True, "term": 1,
     "index": 1, "members": [{"node_id": TEXT, "http": "", "raft": TEXT}],
 }  # fmt: skip
-WHY = {"findings": [{"code": "x", "text": TEXT, "advice": TEXT}]}
+WHY = NOTHING_FOUND | {"findings": [{"code": "x", "text": TEXT, "advice": TEXT}]}
 UPGRADE = {"written": 1, "pending": True, "brings": [TEXT]}
 BREAKER = {"service": TEXT, "host": TEXT, "state": TEXT, "cause": TEXT}
 
@@ -30,7 +31,7 @@ BREAKER = {"service": TEXT, "host": TEXT, "state": TEXT, "cause": TEXT}
         (
             "services",
             "GET /services?limit=1000",
-            {"services": [{"service_name": TEXT}]},
+            {"services": [{"service_name": TEXT, "healthy": 0}]},
         ),
         ("services x --all", "GET /services/x?status=all", {"instances": [INSTANCE]}),
         ("history x", "GET /services/x/history", {"history": [{"cause": TEXT}]}),
@@ -72,7 +73,7 @@ def test_hidden_characters_of_a_refusal_are_shown() -> None:
 
 
 def test_a_terminal_that_cannot_show_a_letter_gets_an_escape() -> None:
-    body = {"services": [{"service_name": "日本"}]}
+    body = {"services": [{"service_name": "日本", "healthy": 0}]}
     answers = {"GET /services?limit=1000": (200, json.dumps(body))}
     with canned_server(answers) as server:
         done = subprocess.run(

@@ -15,7 +15,7 @@ from registry.diagnosis.client_troubles import (
     ClientTroubles,
     trouble_of,
 )
-from registry.wire.explanations import ClientTrouble
+from registry.wire.explanations import ClientTrouble, Why
 from tests.integration.registry.protocols.consul.writing.machines import (
     A,
     B,
@@ -25,6 +25,7 @@ from tests.integration.registry.protocols.consul.writing.machines import (
 )
 from tests.support.api.crowds import read, run, serving
 from tests.support.api.tokens import TOKENS, by, gate_of
+from tests.support.why_answers import why_answer
 
 pytestmark = needs_addresses
 SETTING = "SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true"
@@ -93,11 +94,13 @@ async def test_why_names_no_service_that_the_token_may_not_discover() -> None:
 
 
 def test_the_counts_of_all_replicas_are_judged_together() -> None:
-    def answer(client: str, owner: str) -> Any:
+    def answer(client: str, owner: str) -> Why:
         trouble = ClientTrouble(ENDED_BY_OTHER, client, "web", "web", owner, 1)
-        return {"client_troubles": [to_builtins(trouble)]}
+        return why_answer(client_troubles=[to_builtins(trouble)])
 
-    (line,) = merged_lines({"a": {}, "b": answer(B, A), "c": answer(C, B)}, {})
+    (line,) = merged_lines(
+        {"a": why_answer(), "b": answer(B, A), "c": answer(C, B)}, {}
+    )
 
     assert SETTING in line
 

@@ -1,14 +1,16 @@
 """How `registry why` merges the answers of the replicas."""
 
 from registry.commands.diagnose.why import answer_lines, merged_lines
+from registry.wire.explanations import Why
+from tests.support.why_answers import why_answer
 
 REFUSED = {"code": "refused", "text": "1 refused here: port", "advice": "fix it"}
 UNKNOWN = {"code": "unknown", "text": "nothing is known as x", "advice": ""}
 
 
-def answer(*findings: dict[str, str]) -> dict[str, object]:
+def answer(*findings: dict[str, str]) -> Why:
     """Return one replica's answer about an unknown name."""
-    return {"query": "x", "matched": "nothing", "findings": list(findings)}
+    return why_answer(query="x", findings=list(findings))
 
 
 def test_common_lines_are_shown_once() -> None:
@@ -33,13 +35,7 @@ def test_unknown_time_is_left_out() -> None:
     instance = {"host": "h", "port": 80, "status": "healthy", "cause": "registered"}
     known = {**instance, "since": "2026-01-22T23:54:00Z", "service_id": "i"}
     lines = merged_lines(
-        {
-            "a": {
-                "matched": "host",
-                "instances": [{**instance, "service_id": "j"}, known],
-            }
-        },
-        {},
+        {"a": why_answer(instances=[{**instance, "service_id": "j"}, known])}, {}
     )
 
     assert lines == [
@@ -65,7 +61,7 @@ def test_instances_that_breakers_cut_off_are_counted_and_marked() -> None:
         ],
     }
 
-    assert answer_lines(answer) == [
+    assert answer_lines(why_answer(**answer)) == [
         "web: 2 of 2 healthy, 1 of them cut off by their breakers",
         "- h:80 is healthy: registered (i, breaker open)",
         "- h:81 is healthy: registered (j)",

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -27,8 +28,8 @@ def test_markup_and_control_characters_are_shown_as_text() -> None:
 
 
 def test_addresses_are_shown_as_in_urls() -> None:
-    assert address_of({"host": "fd00::a", "port": 80}) == "[fd00::a]:80"
-    assert address_of({"host": "web\x1b", "port": 80}) == r"web\x1b:80"
+    assert address_of(SimpleNamespace(host="fd00::a", port=80)) == "[fd00::a]:80"
+    assert address_of(SimpleNamespace(host="web\x1b", port=80)) == r"web\x1b:80"
 
 
 def test_json_is_exact_and_shows_hidden_characters() -> None:

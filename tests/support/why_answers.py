@@ -2,6 +2,11 @@
 
 import json
 
+from registry.wire.explanations import Why
+from registry.wire.reading import read
+
+# The fields that a command needs in every answer.
+NOTHING_FOUND = {"matched": "nothing", "counts": {}, "instances": []}
 ANSWER = {
     "query": "web",
     "matched": "service",
@@ -19,3 +24,8 @@ def cluster(*urls: str) -> tuple[int, str]:
     """Answer as `GET /cluster` would, with members a, b, … at these addresses."""
     members = [{"node_id": n, "http": u} for n, u in zip("abc", urls, strict=False)]
     return 200, json.dumps({"node_id": "a", "members": members})
+
+
+def why_answer(**fields: object) -> Why:
+    """Read an answer that matches nothing, apart from these fields of its JSON."""
+    return read(NOTHING_FOUND | fields, Why)
