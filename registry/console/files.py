@@ -15,9 +15,15 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from registry.catalog.causes.cause_texts import BEFORE
-from registry.catalog.causes.cause_wording import REWORDINGS
+from registry.catalog.causes.cause_wording import IN_THE_PAST, REWORDINGS
+from registry.catalog.policies.policy import DEFAULT
+from registry.diagnosis.replica_rules import BEHIND_ENTRIES, HEARD_WITHIN_MS
 from registry.errors import NotFound
 from registry.http.answers import is_unchanged
+from registry.locks.state.limits import ELECTION_PREFIX, MAX_TTL_S
+from registry.names.labels import LABEL_NAMES
+from registry.routing.policies.document import full
+from registry.wire.states import MAX_NAMED_CALLERS
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
@@ -35,10 +41,20 @@ FILES = {
 # Folders whose files are at /page/NAME: the views, and the libraries that they use.
 FOLDERS = ("page", "libraries")
 _TYPES = {".js": "text/javascript", ".css": "text/css", ".txt": "text/plain"}
-# The wording of causes goes into this script. With a file of its own, the page would
-# not load through a load balancer while older replicas lack that file.
-_WORDS = "/page/words.js"
-_WORDING_PLACEHOLDER = b"{ /* wording of causes */ }"
+# Values that the scripts share with Python. Each script gets its own: a load balancer
+# may fetch another script from an older replica, which would lack the file or export.
+_SHARED_VALUES = {
+    "/page/cluster.js": {"SILENT_MS": HEARD_WITHIN_MS, "BEHIND": BEHIND_ENTRIES},
+    "/page/locks.js": {"ELECTION": ELECTION_PREFIX, "MAX_TTL_S": MAX_TTL_S},
+    "/page/policytext.js": full(DEFAULT),
+    "/page/problems.js": {"MAX_NAMED": MAX_NAMED_CALLERS, "IN_THE_PAST": IN_THE_PAST},
+    "/page/words.js": {
+        "labels": LABEL_NAMES,
+        "rewordings": REWORDINGS,
+        "before": BEFORE,
+    },
+}
+_VALUES_PLACEHOLDER = b"/* from files.py */ {}"
 # The page itself holds the name of the datacenter, so that the login can show it.
 _DATACENTER_PLACEHOLDER = b"{datacenter}"
 
@@ -59,9 +75,10 @@ class Console:
         page, kind = self._files["/"]
         name = html.escape(datacenter).encode()
         self._files["/"] = page.replace(_DATACENTER_PLACEHOLDER, name), kind
-        script, kind = self._files[_WORDS]
-        wording = orjson.dumps({"rewordings": REWORDINGS, "before": BEFORE})
-        self._files[_WORDS] = script.replace(_WORDING_PLACEHOLDER, wording), kind
+        for path, values in _SHARED_VALUES.items():
+            script, kind = self._files[path]
+            filled = script.replace(_VALUES_PLACEHOLDER, orjson.dumps(values))
+            self._files[path] = filled, kind
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handler of each operation."""

@@ -60,6 +60,11 @@ REWORDINGS: tuple[Rewording, ...] = (
     (r"failure_rate (\d+ %) >= (\d+ %) (of .*)", "$1 $3 failed; the limit is $2"),
     (r"slow (\d+ %) >= (\d+ %) (of .*)", "$1 $3 were slow; the limit is $2"),
 )
+# For the cause of a service's state, after REWORDINGS: its drain may be over by now.
+IN_THE_PAST: tuple[Rewording, ...] = (
+    (r"(machine \S+) is (?=in maintenance)", "it was drained while $1 was "),
+    (r"(?=drained\b|in maintenance\b)", "it was "),
+)
 
 
 def cause_text(cause: object) -> str:
@@ -70,6 +75,11 @@ def cause_text(cause: object) -> str:
 def cause_after_status(cause: object) -> str:
     """Like ``cause_text``, for a sentence that has said "drained" already."""
     return cause_text(cause).removeprefix(f"{texts.DRAINED}: ")
+
+
+def in_the_past(text: str) -> str:
+    """Put a ``cause_text`` into the past tense if it is about a drain."""
+    return _reworded_part(text, IN_THE_PAST)
 
 
 def without_codes(cause: str) -> str:

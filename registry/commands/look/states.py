@@ -4,7 +4,6 @@ Older replicas know no states, and a token may not be allowed to ask. Commands t
 what `outages` knows.
 """
 
-import re
 from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
@@ -15,6 +14,7 @@ from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_wording import (
     cause_after_status,
     cause_text,
+    in_the_past,
     without_codes,
 )
 from registry.client.asking.addresses import path_of
@@ -38,15 +38,6 @@ from registry.wording.phrases import ago
 # If so many services get equal problems within this time, only the first is described.
 MIN_ALIKE, ALIKE_WITHIN_S = 5, 60
 COLOURS = {"down": "red", "degraded": "yellow", "healthy": "green"}
-
-# The drain behind a service's cause may be over. `problems.js` has the same table.
-_IN_THE_PAST = (
-    (
-        re.compile(r"^(machine \S+) is (?=in maintenance)"),
-        r"it was drained while \1 was ",
-    ),
-    (re.compile(r"^(?=drained\b|in maintenance\b)"), "it was "),
-)
 
 
 # -- asking
@@ -295,10 +286,8 @@ def _likeness(state: ServiceHealth) -> object:
 
 def _cause(cause: str) -> str:
     text = cause_text(cause)
-    for pattern, words in _IN_THE_PAST:
-        if pattern.match(text):
-            return pattern.sub(words, text)
-    return text if is_terminal() else without_codes(cause)
+    past = in_the_past(text)
+    return past if past != text or is_terminal() else without_codes(cause)
 
 
 def _joined(*parts: str) -> str:

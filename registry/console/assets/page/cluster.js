@@ -4,8 +4,7 @@ import { ask } from "./api.js";
 import { useListener } from "./dom.js";
 
 const ASK_EACH_MS = 2_000;
-const SILENT_MS = 5_000; // replicas hear each other every second
-const BEHIND = 1_000; // entries
+const { SILENT_MS, BEHIND } = /* from files.py */ {};
 
 const listeners = new Set();
 

@@ -14,9 +14,7 @@ import { may } from "./session.js";
 import { Mark, Since } from "./words.js";
 
 const ASK_EACH_MS = 3_000;
-// As in registry/locks/state/limits.py.
-const ELECTION = "leader:";
-const MAX_TTL_S = 60;
+const { ELECTION, MAX_TTL_S } = /* from files.py */ {};
 const MAX_SEARCH = 200;
 
 const REASONS = {

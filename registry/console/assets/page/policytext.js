@@ -4,18 +4,7 @@
 import { plural } from "./words.js";
 
 // The defaults of registry/catalog/policies/policy.py. A document may leave out any field that has its default.
-export const DEFAULTS = {
-  balancing: { policy: "", zone: "prefer", spill_factor: 1.4, slow_start_ms: 0, slow_start_min_pct: 10, panic_pct: 0 },
-  breaker: {
-    mode: null, window: { type: "time", size: 30000, buckets: 10 }, min_calls: 20, failure_rate_pct: 50, slow_ms: 2000, slow_rate_pct: 90,
-    consecutive_errors: 5, consecutive_connect_errors: 3, open_ms: 5000, open_multiplier: 2, open_max_ms: 300000, jitter_pct: 10,
-    half_open_permits: 3, half_open_successes: 3, half_open_timeout_ms: 10000, max_ejection_pct: 50, min_healthy: 1,
-    half_open_on_check: true, error_statuses: ["5xx"], ignore_statuses: ["501"],
-  },
-  retry: { attempts: 2, budget_pct: 20, idempotent_only: true, on: ["connect_error", "reset", "503"] },
-  routes: [],
-  failover: [],
-};
+export const DEFAULTS = /* from files.py */ {};
 const ANSWERED = ["service_name", "default", "position", "updated_at", "warnings"]; // not part of the policy
 
 const isObject = (value) => value !== null && typeof value === "object" && !Array.isArray(value);

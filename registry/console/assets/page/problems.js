@@ -13,7 +13,8 @@ const MAX_DESCRIBED = 5; // services on a card
 const MAX_LINKS = 50; // further services on a card, and in a line
 const FIRST_UNKNOWN = 3;
 const MAX_CALLERS = 5;
-const MAX_NAMED = 10; // by the registry; if it names fewer callers, the others are hidden
+// If the registry names fewer than MAX_NAMED callers, the others are hidden from the token.
+const { MAX_NAMED, IN_THE_PAST } = /* from files.py */ {};
 
 const serviceLink = (name) => html`<a key=${name} href=${link(["services", name])}>${name}</a>`;
 const serviceLinks = (names) => names.flatMap((name, place) => (place ? [", ", serviceLink(name)] : serviceLink(name)));
@@ -30,11 +31,9 @@ export function calledBy({ callers, caller_count: count }, draw = callerText) {
 
 export const CalledBy = ({ of }) => calledBy(of, (one) => html`<${CallerName} caller=${one} hasLink />`);
 
-// The drain behind a service's cause may be over. commands/states.py has the same table.
+// The drain behind a service's cause may be over.
 const pastCause = (cause) =>
-  causeText(cause)
-    .replace(/^(machine \S+) is (?=in maintenance)/, "it was drained while $1 was ")
-    .replace(/^(?=drained\b|in maintenance\b)/, "it was ");
+  IN_THE_PAST.reduce((text, [pattern, words]) => text.replace(new RegExp(`^${pattern}`), words), causeText(cause));
 
 // "Its last instance was lost (10.0.0.7:80, crashed: exit code 3)."
 export function problemText({ text, address, cause }) {

@@ -4,8 +4,9 @@ import { html, useEffect, useState } from "./dom.js";
 
 export { address } from "../stream.js";
 
-// The labels of an instance, as in registry/names/labels.py.
-export const LABELS = ["zone", "version"];
+const { labels, rewordings, before: BEFORE } = /* from files.py */ {};
+
+export const LABELS = labels;
 export const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
 
 export const plural = (count, word, words = `${word}s`) => `${count.toLocaleString("en")} ${count === 1 ? word : words}`;
@@ -62,8 +63,6 @@ export function Since({ time }) {
   return html`<time datetime=${time} title=${exactTime(time)}>${ago(time)}</time>`;
 }
 
-// The replica fills in the table of registry/catalog/causes/cause_wording.py, and the text between an expiry and the cause before it.
-const { rewordings, before: BEFORE } = { /* wording of causes */ };
 const CAUSES = rewordings.map(([pattern, words]) => [new RegExp(`^${pattern}`), words]);
 
 function reworded(part) {

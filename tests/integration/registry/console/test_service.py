@@ -6,6 +6,7 @@ import pytest
 
 from bench.launchers.browser import browsing
 from registry.catalog.causes import cause_texts
+from registry.catalog.causes.cause_wording import cause_text, in_the_past
 from registry.model import CheckState
 from tests.support.api.harness import Harness, running
 from tests.support.api.named_checks import register, report
@@ -114,6 +115,16 @@ async def test_stored_causes_are_reworded_but_a_services_own_text_is_not() -> No
         ):
             worded = f"import('./page/words.js').then(m => m.causeText({stored!r}))"
             assert await page.tell(worded) != stored
+        for stored, past in {
+            "drained: new disk": "it was drained: new disk",
+            "drained: machine m: maintenance": (
+                "it was drained while machine m was in maintenance"
+            ),
+        }.items():
+            call = f"m => m.lastChangeText({{cause: {stored!r}}})"
+            shown = await page.tell(f"import('./page/problems.js').then({call})")
+            assert shown == f"Last change: {past}."
+            assert in_the_past(cause_text(stored)) == past
 
 
 async def test_a_name_without_instances_is_explained_until_one_registers() -> None:

@@ -5,7 +5,6 @@ After a new row, these tests name the places that do not follow the table by the
 
 import asyncio
 import json
-from importlib import resources
 
 import pytest
 
@@ -77,10 +76,3 @@ async def test_the_command_line_and_the_client_know_it(label):
     assert label in Claim.__struct_fields__
     assert label in Details.__annotations__
     assert label in RouteOptions.__annotations__
-
-
-def test_the_console_knows_it(label):
-    words = resources.files("registry.console") / "assets/page/words.js"
-    (line,) = (x for x in words.read_text().splitlines() if "const LABELS" in x)
-
-    assert f'"{label}"' in line

@@ -24,6 +24,7 @@ async def test_the_page_loads_its_own_files_and_nothing_else() -> None:
                 answer = await harness.get(path)
                 assert answer.status == 200, path
                 if path.endswith(".js"):
+                    assert b"from files.py" not in answer.body, path
                     names = IMPORTED.findall(answer.body)
                     wanted += [urljoin(path, name.decode()) for name in names]
 

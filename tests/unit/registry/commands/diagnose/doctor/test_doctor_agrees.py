@@ -119,12 +119,10 @@ def test_a_replica_is_silent_after_the_same_time(age_s: float | None) -> None:
     assert (connection_to(read(a, Cluster).members[1]) == "silent") is is_silent
 
 
-def test_the_console_and_the_alerts_wait_as_long() -> None:
-    page = (TOP / "registry/console/assets/page/cluster.js").read_text()
+def test_the_alerts_wait_as_long() -> None:
     alerts = (TOP / "deploy/prometheus/alerts.yaml").read_text()
     in_alerts = re.findall(r"contact_age_seconds\{.*?\}\)? [<>] (\d+)", alerts)
 
-    assert f"SILENT_MS = {rules.HEARD_WITHIN_MS:_};" in page
     assert {int(seconds) * 1000 for seconds in in_alerts} == {rules.HEARD_WITHIN_MS}
 
 
