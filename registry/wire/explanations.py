@@ -5,6 +5,7 @@ from typing import Literal
 from msgspec import UNSET, Struct, UnsetType, field
 
 from registry.catalog.causes.cause_kinds import CauseKind
+from registry.model import Status
 from registry.wire.findings import Finding
 from registry.wire.instances import (
     Drain,
@@ -113,6 +114,8 @@ class Probe(Struct):
 class Living(Explained, kw_only=True):
     """A present registration. `check` is null if it has only named `checks`."""
 
+    status: Essential[Status]
+    service_name: Essential[str]
     cause: str
     cause_kind: CauseKind
     probes: list[Probe] | UnsetType = UNSET

@@ -41,7 +41,7 @@ class Sync(Struct):
     source_error: str
     problems: list[str]
     problem_count: int
-    findings: list[Finding]
+    findings: Essential[list[Finding]]
     datacenter: str | UnsetType = UNSET
     failover: list[str] | UnsetType = UNSET
     order: int | UnsetType = UNSET

@@ -5,7 +5,6 @@ errors: after an error, `completion` suggests nothing.
 """
 
 import os
-import threading
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from http import HTTPStatus
@@ -13,20 +12,21 @@ from typing import TypeVar
 from urllib.parse import urlencode
 
 import click
-import msgspec
 from click.core import ParameterSource
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
 from registry.client.asking.plain_http import FAILURES
 from registry.commands.arguments import login_files
+from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import authorization_for, parse_urls, request
+from registry.commands.failures import Unavailable
 from registry.commands.look.outages import NO_OUTAGES
 from registry.locks.state.limits import elected_service
+from registry.wire.cluster import Cluster
 from registry.wire.instances import Services, Targets
 from registry.wire.locks import LockList
 from registry.wire.machines import Machines
 from registry.wire.outages import MAX_OUTAGES, OutageList
-from registry.wire.reading import read
 from registry.wire.states import Expectations, HealthList
 from registry.wire.traffic import ServiceTraffic
 
@@ -41,17 +41,6 @@ ANSWER_TIMEOUT_S = 1.0
 LAST = "\U0010ffff"
 
 T = TypeVar("T")
-
-# msgspec crashes if several threads use a new type at the same time.
-_reading = threading.Lock()
-
-
-class _NamedMember(msgspec.Struct):
-    node_id: str
-
-
-class _Cluster(msgspec.Struct):
-    members: list[_NamedMember]
 
 
 def service_names(
@@ -109,7 +98,7 @@ def _if_known(context: click.Context, path: str, wanted: type[T]) -> T | None:
     """Ignore a path that an older replica lacks, so that other suggestions remain."""
     try:
         return _ask(context, path, wanted)
-    except (*FAILURES, msgspec.MsgspecError):
+    except (*FAILURES, Unavailable):
         return None
 
 
@@ -188,7 +177,7 @@ def member_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[str]:
     """Suggest replicas."""
-    members = _ask(context, "/cluster", _Cluster).members
+    members = _ask(context, "/cluster", Cluster).members
     return _some((one.node_id for one in members), incomplete)
 
 
@@ -256,8 +245,7 @@ def _first_answer(urls: list[str], path: str, wanted: type[T]) -> T:
         )
         if status != HTTPStatus.OK:
             raise ConnectionError(f"answered {status}")
-        with _reading:
-            return read(msgspec.json.decode(content), wanted)
+        return JsonAnswer.of(status, content).read(wanted)
 
     pool = ThreadPoolExecutor(len(urls))
     questions = [pool.submit(ask_one, url) for url in urls]

@@ -6,6 +6,7 @@ from click.core import ParameterSource
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import instance_names, service_names
 from registry.commands.arguments.options import for_option, reason_option
+from registry.commands.asking.answer import read_as
 from registry.commands.asking.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.look.outages import callers_of, outage_lines
 from registry.commands.look.services import NOTHING_REGISTERED, is_known
@@ -14,8 +15,8 @@ from registry.commands.printing.output import (
     note,
     plain,
     print_json,
-    print_objects,
     print_result,
+    print_table,
     say,
 )
 from registry.wire.routing import Breaker
@@ -55,7 +56,7 @@ def breakers(service: str | None, state: str | None, url: str, output: str) -> N
     if output == "json":
         print_json({"breakers": listed})
     elif listed:
-        print_objects(COLUMNS, [one | {"limit": time_limit(one)} for one in listed])
+        print_table(COLUMNS, map(_row, read_as(listed, list[Breaker])))
     elif service and not is_known(urls, service):
         down = outage_lines(callers_of(urls, service))
         first, *details = down or [f"{service}: unknown; {NOTHING_REGISTERED}"]
@@ -66,10 +67,14 @@ def breakers(service: str | None, state: str | None, url: str, output: str) -> N
         say(f"{what} is {'in that state' if state else 'open'}")
 
 
-def time_limit(breaker: dict[str, object]) -> str | None:
+def _row(one: Breaker) -> tuple[object, ...]:
+    which = (one.service, one.service_id, address_of(one), one.state)
+    return *which, one.since, one.until, one.ejections, time_limit(one), one.cause
+
+
+def time_limit(breaker: Breaker) -> str | None:
     """Return for how long an operator has forced a breaker; None without a limit."""
-    limit_ms = breaker.get("limit_ms")
-    return f"{limit_ms / 1000:g} s" if isinstance(limit_ms, int) and limit_ms else None
+    return f"{breaker.limit_ms / 1000:g} s" if breaker.limit_ms else None
 
 
 def _add_order(action: str, summary: str, options: str = "") -> None:
@@ -88,9 +93,9 @@ def _add_order(action: str, summary: str, options: str = "") -> None:
         path = path_of("breakers", service, instance, action)
         urls = parse_urls(_inherited("url", url))
         answer = ask(urls, "POST", path, body, has="state")
-        which = f"{plain(answer.field('service'))} {address_of(answer.read(Breaker))}"
-        state = f"{plain(answer.field('state'))} ({plain(answer.field('cause'))})"
-        print_result(_inherited("output", output), answer.body, f"{which} is {state}")
+        now = answer.read(Breaker)
+        text = f"{now.service} {address_of(now)} is {now.state} ({plain(now.cause)})"
+        print_result(_inherited("output", output), answer.body, text)
 
     command = for_option("reset")(order) if forces else order
     example = f"registry breakers {action} shop 10.0.0.7:9000 {options}".strip()

@@ -352,8 +352,8 @@ def policy_of(answer: JsonAnswer) -> Document:
 
 def mistakes_of(answer: JsonAnswer) -> list[str]:
     """Return the mistakes for which a policy was refused."""
-    detail = str(answer.field("detail") or "refused")
-    return answer.texts("mistakes") or detail.split("; ")
+    refusal = answer.refusal
+    return refusal.mistakes or (refusal.detail or "refused").split("; ")
 
 
 def differing(document: Document) -> Document:

@@ -1,26 +1,28 @@
 """`registry route`: the instance that a call would go to, and why no other."""
 
+from collections.abc import Iterable, Sequence
+
 import click
 
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import service_names
 from registry.commands.arguments.options import key_and_value
-from registry.commands.asking.answer import objects_in
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.look.outages import callers_of, outage_lines, say_problem
 from registry.commands.printing.output import (
+    address_of,
     is_terminal,
     note,
     plain,
     print_json,
-    print_objects,
     print_rows,
+    print_table,
     say,
     wide_option,
 )
-from registry.names.addresses import host_port
 from registry.names.labels import PLAIN_NAMES
+from registry.wire.routing import Candidate, Picked
 
 PICK_COLUMNS = (
     "service_id", "address", "zone", *PLAIN_NAMES, "weight", "breaker", "policy",
@@ -80,41 +82,43 @@ def route(
     path = path_of("route", name, tag=tags, **query)
     urls = parse_urls(url)
     try:
-        picked = ask(urls, "GET", path, has="instance").fields()
+        answer = ask(urls, "GET", path, has="instance")
     except CommandFailed as error:
         if output != "json" and error.problem.get("code") == "unknown_service":
             say_problem(outage_lines(callers_of(urls, name)))
         raise
     if output == "json":
         if not explain:
-            picked.pop("candidates", None)
-        print_json(picked)
+            answer.fields().pop("candidates", None)
+        print_json(answer.body)
         return
-    chosen = [
-        i | {"policy": picked.get("policy")} for i in objects_in([picked["instance"]])
-    ]
-    _print(PICK_COLUMNS, chosen, wide=wide)
+    picked = answer.read(Picked)
+    one = picked.instance
+    labels = (getattr(one, label) for label in PLAIN_NAMES)
+    cells = (one.zone, *labels, one.effective_weight, one.breaker, picked.policy)
+    _print(PICK_COLUMNS, [(one.service_id, address_of(one), *cells)], wide=wide)
     note(*notes(picked))
     if explain:
         say("")
-        _print(CANDIDATE_COLUMNS, objects_in(picked.get("candidates")), wide=wide)
+        _print(CANDIDATE_COLUMNS, map(_row, picked.candidates or ()), wide=wide)
+
+
+def _row(one: Candidate) -> Sequence[object]:
+    return one.service_id, address_of(one), one.kept, one.effective_weight, one.reason
 
 
 def _print(
-    columns: tuple[str, ...], instances: list[dict[str, object]], *, wide: bool
+    columns: Sequence[str], rows: Iterable[Sequence[object]], *, wide: bool
 ) -> None:
     """A terminal leads with the address. A pipe keeps the order that scripts know."""
     if not is_terminal():
-        print_objects(columns, instances, weight="effective_weight", why_not="reason")
+        print_table(columns, rows)
         return
-    rows = [
-        {"address": host_port(plain(one.get("host")), plain(one.get("port")))}
-        | {name: one.get(name) for name in columns[2:] if name != "why not"}
-        | {"weight": one.get("effective_weight"), "service_id": one.get("service_id")}
-        | {"why not": REASONS.get(str(one.get("reason")), one.get("reason"))}
-        for one in instances
-    ]
-    print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
+    shown = [dict(zip(columns, row, strict=True)) for row in rows]
+    for cells in shown:
+        service_id, why = cells.pop("service_id"), cells.pop("why not", None)
+        cells.update({"service_id": service_id, "why not": REASONS.get(str(why), why)})
+    print_rows(shown, optional=OPTIONAL_COLUMNS, wide=wide)
 
 
 def parse_attributes(pairs: tuple[str, ...]) -> dict[str, str]:
@@ -128,19 +132,18 @@ def parse_attributes(pairs: tuple[str, ...]) -> dict[str, str]:
     return parsed
 
 
-def notes(picked: dict[str, object]) -> list[str]:
+def notes(picked: Picked) -> list[str]:
     """Explain what is unusual about a pick."""
     said = []
-    if picked.get("failover_from"):
-        other, own = plain(picked.get("service")), plain(picked["failover_from"])
+    if picked.failover_from:
+        other, own = plain(picked.service), plain(picked.failover_from)
         said.append(f"failover to {other}: {own} has no instance left to pick")
-    instance = picked.get("instance")
-    if isinstance(instance, dict) and (there := instance.get("datacenter")):
+    if there := picked.instance.datacenter:
         said.append(f"this instance is in the datacenter {plain(there)}")
-    if picked.get("panic") is True:
+    if picked.panic:
         said.append(
             "panic: too few instances are left, so those cut off are picked, too"
         )
-    if picked.get("trial") is True:
+    if picked.trial:
         said.append("a trial call: its breaker is half open")
     return said

@@ -165,23 +165,6 @@ def print_rows(
         tables.write_compact(columns, texts, optional)
 
 
-def print_objects(
-    columns: Sequence[str], objects: Iterable[Mapping[str, object]], **fields: str
-) -> None:
-    """Write a table with a row for each JSON object.
-
-    A column shows the field of its name, with ``_`` for a blank, unless ``fields``
-    names another field for it. The column ``address`` shows ``host`` and ``port``.
-    """
-    names = [column.replace(" ", "_") for column in columns]
-    rows = []
-    for one in objects:
-        address = host_port(plain(one.get("host")), plain(one.get("port")))
-        values = {**one, "address": address if one.get("host") else None}
-        rows.append([values.get(fields.get(name, name)) for name in names])
-    print_table(columns, rows)
-
-
 def texts_of(row: Sequence[object]) -> list[str]:
     """Render the values of a row."""
     return [plain(value) for value in row]

@@ -3,7 +3,7 @@
 import click
 
 from registry.client.asking.addresses import path_of
-from registry.commands.asking.answer import objects_in
+from registry.commands.asking.answer import read_as
 from registry.commands.asking.replicas import ask, ask_pages, parse_urls, target_options
 from registry.commands.connect.syncing.datacenter import checked_datacenter, datacenter
 from registry.commands.connect.syncing.docker import docker
@@ -15,12 +15,16 @@ from registry.commands.printing.output import (
     note,
     plain,
     print_json,
-    print_objects,
     print_result,
+    print_table,
     say,
 )
 from registry.errors import NotFound
 from registry.names.remote_names import linked_datacenter
+from registry.wire.syncs import Sync, SyncRemoved
+
+COLUMNS = ("name", "kind", "state", "copies", "holder", "reported at")
+WITH_LINKS = (*COLUMNS, "delay", "failover")
 
 
 @click.group()
@@ -44,44 +48,30 @@ def list_(url: str, output: str) -> None:
     Example:
       registry sync list
     """
-    syncs = ask_pages(parse_urls(url), "syncs")
+    listed = ask_pages(parse_urls(url), "syncs")
     if output == "json":
-        print_json({"syncs": syncs})
+        print_json({"syncs": listed})
         return
-    if not syncs:
+    if not (syncs := read_as(listed, list[Sync])):
         say("there is no sync; `registry sync --help` says how to start one")
         return
-    columns: tuple[str, ...] = (
-        "name",
-        "kind",
-        "state",
-        "copies",
-        "holder",
-        "reported at",
-    )
-    if any("datacenter" in one for one in syncs):
-        columns += ("delay", "failover")
-    print_objects(columns, [one | _of_link(one) for one in syncs])
+    columns = WITH_LINKS if any(one.datacenter for one in syncs) else COLUMNS
+    print_table(columns, (_row(one)[: len(columns)] for one in syncs))
     for one in syncs:
-        for finding in objects_in(one.get("findings")):
-            if finding.get("code") != "sync_problems":
-                note(f"- {plain(finding.get('text'))}")
-                note(f"    try: {plain(finding.get('advice'))}")
-        name, problems = plain(one.get("name")), one.get("problems")
-        if isinstance(problems, list) and problems:
-            note(*(f"- {name}: {plain(problem)}" for problem in problems))
-            if (count := one.get("problem_count")) != len(problems):
-                note(f"- {name} has {plain(count)} problems; its log names them all")
+        for finding in one.findings:
+            if finding.code != "sync_problems":
+                note(f"- {finding.text}", f"    try: {plain(finding.advice)}")
+        note(*(f"- {one.name}: {plain(problem)}" for problem in one.problems))
+        if one.problems and (count := one.problem_count) != len(one.problems):
+            note(f"- {one.name} has {count} problems; its log names them all")
 
 
-def _of_link(one: dict[str, object]) -> dict[str, object]:
-    """Return the cells that only a link has."""
-    if "datacenter" not in one:
-        return {}
-    patterns, failover = one.get("failover"), "off"
-    if isinstance(patterns, list) and patterns:
-        failover = f"{','.join(map(plain, patterns))} (order {plain(one.get('order'))})"
-    return {"delay": f"{plain(one.get('age_seconds'))}s", "failover": failover}
+def _row(one: Sync) -> tuple[object, ...]:
+    cells = (one.name, one.kind, one.state, one.copies, one.holder, one.reported_at)
+    if not one.datacenter:
+        return *cells, None, None
+    failover = f"{plain(one.failover)} (order {one.order})" if one.failover else "off"
+    return *cells, f"{one.age_seconds}s", failover
 
 
 @sync.command()
@@ -109,7 +99,7 @@ def remove(name: str, url: str, output: str, *, force: bool) -> None:
         checked_name(name, "NAME")
     path = path_of("syncs", name, force="true" if force else None)
     answer = ask(parse_urls(url), "DELETE", path, has="removed")
-    ended = plain(answer.field("removed"))
+    ended = answer.read(SyncRemoved).removed
     print_result(output, answer.body, f"{name} removed; copies ended: {ended}")
 
 
@@ -137,7 +127,7 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
         to = checked_namespace(to, "--to")
     path = path_of("syncs", checked_name(name, "NAME"), "names", service, to=to)
     answer = ask(parse_urls(url), "DELETE", path, absent=NotFound.status, has="owner")
-    if answer.field("code") == NotFound.code:
+    if answer.refusal.code == NotFound.code:
         # An older replica would suggest the path that removes the whole sync.
         raise CommandFailed("this command needs replicas of version 0.4.0 or newer")
     if answer.status == NotFound.status:

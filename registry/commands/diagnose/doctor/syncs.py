@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from registry.commands.asking.all_replicas import ClusterState
-from registry.commands.asking.answer import objects_in, read_as
+from registry.commands.asking.answer import read_as
 from registry.commands.asking.replicas import ask, ask_pages
 from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.diagnose.why import link_line
@@ -12,6 +12,7 @@ from registry.commands.failures import CommandFailed, Unavailable
 from registry.config.settings import ConsulConfig
 from registry.diagnosis.advice import finding
 from registry.names.remote_names import datacenter_of, is_remote
+from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
 from registry.wire.syncs import Sync
 
@@ -27,7 +28,7 @@ def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
     """Ask a replica whose list is up to date; ``named`` are the user's addresses."""
     urls = current_urls(state, named)
     try:
-        syncs = ask_pages(urls, "syncs") if urls else []
+        syncs = read_as(ask_pages(urls, "syncs"), list[Sync]) if urls else []
     except Unavailable as error:
         reason = error.message.partition("\n")[0]
         yield Finding(UNKNOWN, f"it is unknown how the syncs are: {reason}")
@@ -35,15 +36,14 @@ def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
     except CommandFailed:
         # Older replicas have no syncs. The note on services names a missing right.
         return
-    if links := [one for one in syncs if is_remote(str(one.get("name")))]:
-        for link in read_as(links, list[Sync]):
+    if links := [one for one in syncs if is_remote(one.name)]:
+        for link in links:
             line = link_line(datacenter_of(link.name), link.state, link.age_seconds)
             yield Finding(LINK, f"{line}; copies: {link.copies}")
         yield from _default_name(urls)
     by_code: dict[str, list[Finding]] = {}
-    for one in (each for sync in syncs for each in objects_in(sync.get("findings"))):
-        code, text, advice = (str(one.get(name)) for name in Finding.__struct_fields__)
-        by_code.setdefault(code, []).append(Finding(code, text, advice))
+    for one in (each for sync in syncs for each in sync.findings):
+        by_code.setdefault(one.code, []).append(one)
     for code, found in by_code.items():
         yield from found[:MAX_SHOWN]
         if (more := len(found) - MAX_SHOWN) > 0:
@@ -53,6 +53,9 @@ def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
 def _default_name(urls: list[str]) -> Iterator[Finding]:
     default = ConsulConfig().datacenter
     with suppress(CommandFailed):
-        if ask(urls, "GET", "/cluster", has="node_id").field("datacenter") == default:
+        if (
+            ask(urls, "GET", "/cluster", has="node_id").read(Cluster).datacenter
+            == default
+        ):
             text = f"this datacenter has links, but still the default name {default}"
             yield finding("default_datacenter", f"{text}, which others may have, too")

@@ -2,6 +2,8 @@
 
 from registry.commands.change.breakers import STATES, time_limit
 from registry.model import BreakerState
+from registry.wire.reading import read
+from registry.wire.routing import Breaker
 
 OPEN = {
     "service": "web", "service_id": "id-1", "host": "h", "port": 80, "state": "open",
@@ -11,8 +13,8 @@ OPEN = {
 
 
 def test_a_time_limit_is_shown_in_seconds() -> None:
-    assert time_limit(OPEN) is None
-    assert time_limit(OPEN | {"limit_ms": 1_500}) == "1.5 s"
+    assert time_limit(read(OPEN, Breaker)) is None
+    assert time_limit(read(OPEN | {"limit_ms": 1_500}, Breaker)) == "1.5 s"
 
 
 def test_every_state_can_be_asked_for() -> None:

@@ -4,6 +4,8 @@ import pytest
 
 from registry.commands.failures import WrongSetting
 from registry.commands.look.route import notes, parse_attributes
+from registry.wire.reading import read
+from registry.wire.routing import Picked
 
 
 def test_attributes_become_options_of_the_request() -> None:
@@ -20,10 +22,11 @@ def test_incomplete_and_repeated_attributes_are_refused(
 
 
 def test_failover_panic_and_trial_calls_are_explained() -> None:
-    assert notes({"service": "web", "panic": False}) == []
-    said = notes(
-        {"service": "dr", "failover_from": "web\x1b", "panic": True, "trial": True}
-    )
+    usual = {"service": "web", "panic": False, "instance": {}}
+    odd = {"service": "dr", "failover_from": "web\x1b", "panic": True, "trial": True}
+
+    assert notes(read(usual, Picked)) == []
+    said = notes(read(usual | odd, Picked))
 
     assert said[0] == "failover to dr: web\\x1b has no instance left to pick"
     assert [line.partition(":")[0] for line in said[1:]] == ["panic", "a trial call"]

@@ -14,7 +14,6 @@ from registry.commands.printing.output import (
     address_of,
     json_text,
     plain,
-    print_objects,
     print_result,
 )
 from registry.commands.printing.tables import styled
@@ -55,18 +54,6 @@ def test_metadata_is_given_as_key_and_value() -> None:
     assert parse_metadata(("a=1=2", "b=")) == {"a": "1=2", "b": ""}
     with pytest.raises(WrongSetting, match="KEY=VALUE"):
         parse_metadata(("a",))
-
-
-def test_objects_fill_the_columns_of_their_fields(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    columns = ("service", "address", "last heartbeat")
-    shop = {"name": "shop", "host": "::1", "port": 80, "last_heartbeat": "now"}
-
-    print_objects(columns, [shop, {}], service="name")
-
-    _, *rows = (line.split() for line in capsys.readouterr().out.splitlines())
-    assert rows == [["shop", "[::1]:80", "now"], ["-", "-", "-"]]
 
 
 def test_a_result_is_for_programs_or_for_people(
