@@ -27,7 +27,6 @@ from registry.catalog.commands import (
     SyncReport,
     Unrenewed,
 )
-from registry.catalog.instances.machines import matches
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
@@ -41,6 +40,7 @@ from registry.errors import (
     UnknownSync,
 )
 from registry.model import ServiceId, ServiceName, Status
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import (
     UNNAMED,
     datacenter_of,
