@@ -80,7 +80,7 @@ class _Ends(Listener):
         """Note those that are gone."""
         now_s = time.monotonic()
         for key in keys:
-            if self._catalog.slot(key) is None:
+            if self._catalog.instances.slot(key) is None:
                 self.ended_s[key] = now_s
 
 

@@ -109,7 +109,7 @@ async def _read(count: int, folder: Path) -> float:
     async with member("a", ALONE, folder / "a", machine) as replica:
         await until(lambda: replica.status().caught_up)
         took_s = time.monotonic() - began_s
-        if machine.catalog.instances < count:
+        if machine.catalog.instances.count < count:
             raise RuntimeError("not all registrations came back")
     return took_s
 

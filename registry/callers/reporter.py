@@ -27,6 +27,7 @@ from registry.callers.protocols import stamp, without_stamps
 from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
 from registry.catalog.commands import Dependency, DependencyKey, NoteCallers, NoteLooks
 from registry.catalog.limits import MAX_DEPENDENCIES
+from registry.catalog.outages.caller_handlers import missed_outage
 from registry.catalog.outages.callers import EVERYTHING, OTHERS, all_ways
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage
@@ -169,11 +170,11 @@ class CallerReporter:
         async for part in self._spreader.steps(taken):
             for ((service, asked, said, token), address), index in part:
                 way, _, protocol = asked.partition("/")
-                if outage := self._catalog.missed_outage(service, index):
+                if outage := missed_outage(self._catalog, service, index):
                     empty.add(service)
                 if outage and way == WATCH:
                     began_by = self._watch_indexes[0]
-                    outage = self._catalog.missed_outage(service, began_by)
+                    outage = missed_outage(self._catalog, service, began_by)
                 # Any caller keeps the outage of a lost service from expiring.
                 if outage and (
                     outage.reason is Reason.ENDED or not way.startswith(FOUND)
@@ -374,7 +375,7 @@ class CallerReporter:
     async def _due_misses(self) -> list[tuple[ServiceName, int]]:
         due = []
         async for name, index in self._lane.paced(list(self._missed.items())):
-            outage = self._catalog.missed_outage(name, index)
+            outage = missed_outage(self._catalog, name, index)
             if outage is None:
                 del self._missed[name]
             elif not outage.was_missed:

@@ -53,7 +53,7 @@ class Suggestions:
     def _candidates(self, name: str) -> Iterable[str]:
         """Our own ``shop`` is no correction of ``shop@west``, nor the reverse."""
         if is_remote(name):
-            return self._catalog.remote_names()
+            return self._catalog.instances.remote_names.all()
         return chain(self._catalog.names(), list(self._catalog.outages.down))
 
     async def _search(self, key: _Key, sees: Sees) -> None:

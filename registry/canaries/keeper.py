@@ -22,7 +22,7 @@ NEEDLESS_S = 600.0
 def planner_of(context: ReplicaContext, name: str, strategy: str) -> Planner:
     """Return the planner for a service as it is now. Raises CanaryRefused."""
     catalog = context.catalog
-    policy, release = catalog.policy_in_force(name), catalog.release(name)
+    policy, release = catalog.policies.in_force(name), catalog.policies.release(name)
     return Planner(name, catalog.own_service(name), policy, release, strategy)
 
 
@@ -48,13 +48,13 @@ class SplitKeeper:
 
     async def look(self) -> None:
         """Write the changes that are due."""
-        releases = self._catalog.policy_history.releases
+        releases = self._catalog.policies.history.releases
         for name in self._seen.keys() - releases.keys():
             del self._seen[name]
             self._needless_since_s.pop(name, None)
         async for name in self._lane.paced(list(releases)):
-            record = self._catalog.policy(name)
-            if record is None or self._catalog.release(name) is None:
+            record = self._catalog.policies.get(name)
+            if record is None or self._catalog.policies.release(name) is None:
                 continue
             state = (self._catalog.service_index(name), record.position)
             if state == self._seen.get(name) and not self._is_due(name):
@@ -76,7 +76,7 @@ class SplitKeeper:
         return now_s - self._needless_since_s.get(name, now_s) >= NEEDLESS_S
 
     def _plan(self, name: ServiceName) -> Plan | None:
-        if self._catalog.failover(name) is not None:
+        if self._catalog.failovers.get(name) is not None:
             # The other datacenter may still run a version that is retired here.
             self._needless_since_s.pop(name, None)
             return None

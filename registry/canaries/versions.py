@@ -71,7 +71,7 @@ class Versions:
     def versions(self, name: str) -> list[VersionTraffic]:
         """Return the versions that have an instance or calls, and the canary."""
         catalog, now_ms = self._catalog, self._clock.wall_ms()
-        view, policy = catalog.own_service(name), catalog.policy_in_force(name)
+        view, policy = catalog.own_service(name), catalog.policies.in_force(name)
         every = Counter(i.registration.version for i in view.instances) if view else {}
         listed = Counter(i.registration.version for i in view.listed) if view else {}
         shares = shares_of(view, policy, self._strategy)
@@ -86,7 +86,7 @@ class Versions:
         }
         rounds = self.last_minute.of_versions(name)
         judged = self.comparisons.of(name)
-        release = catalog.release(name)
+        release = catalog.policies.release(name)
         canary = canary_of(policy, release)
         # The calls before a release do not count for it.
         is_released = release is not None and release.phase is ReleasePhase.RUNNING
@@ -123,7 +123,7 @@ class Versions:
         if len(versions) <= limit:
             return versions
         canary = canary_of(
-            self._catalog.policy_in_force(name), self._catalog.release(name)
+            self._catalog.policies.in_force(name), self._catalog.policies.release(name)
         )
 
         def rank(one: VersionTraffic) -> tuple[bool, bool, float, int]:
@@ -135,8 +135,8 @@ class Versions:
 
     def _canary(self, name: str) -> Canary | None:
         policy, release = (
-            self._catalog.policy_in_force(name),
-            self._catalog.release(name),
+            self._catalog.policies.in_force(name),
+            self._catalog.policies.release(name),
         )
         version, split = canary_of(policy, release), split_of(policy)
         if version is None or split is None:

@@ -12,11 +12,16 @@ Every leader makes the same event id from them.
 """
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from typing import ClassVar
 
 import msgspec
 
-from registry.model import ServiceName, Transition
+from registry.catalog.commands import SHIPPED_EVENTS, Shipped
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.records import When
+from registry.catalog.store import Section, Store
+from registry.model import Registration, ServiceName, Transition
 from registry.names.remote_names import is_remote
 
 NEVER_SHIPPED = -1
@@ -47,7 +52,7 @@ POLICY = "policy"
 FAILOVER = "failover"
 
 
-class EventLog:
+class EventLog(Store):
     """The event log.
 
     Invariant: ``entries`` is empty while ``shipped`` is NEVER_SHIPPED. Later it holds
@@ -88,6 +93,17 @@ class EventLog:
                 self.entries.popleft()
                 self.lost += 1
 
+    def note(
+        self, what: str, registration: Registration, when: When, cause: str = ""
+    ) -> None:
+        """Add an event about a service's registration."""
+        if registration.is_machine:
+            return
+        service_id, host = registration.service_id, registration.host
+        position, at_ms, port = when.position, when.at_ms, registration.port
+        transition = Transition(position, at_ms, service_id, host, port, "", "", cause)
+        self.add(what, registration.name, transition)
+
     def add_registered(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
         """Add the events of new instances, given as their lines in the history."""
         if not self.needs_registrations:
@@ -110,21 +126,29 @@ class EventLog:
                 self.entries.popleft()
                 self.lost += 1
 
-    def ship(self, upto: int) -> bool:
-        """Remove all events up to a position; return False if they were gone before."""
-        if upto <= self.shipped:
-            return False
+    def ship(self, _position: int, command: Shipped) -> Outcome:
+        """Remove the events that the leader has stored in its shipped log."""
+        if (upto := command.upto) <= self.shipped:
+            return Outcome(Code.UNCHANGED)
         entries = self.entries
         while entries and entries[0].transition.position <= upto:
             entries.popleft()
         self.shipped = upto
         self.lost = 0
-        return True
+        return Outcome(Code.OK)
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
+    HANDLERS: ClassVar = {Shipped: ship}
+
+    def sections(self) -> Iterator[Section]:
+        kept = self.entries
+        yield Section(
+            "notices", CatalogEvent, SHIPPED_EVENTS, lambda: kept, kept.append
+        )
+
+    def discard(self, count: int) -> bool:
         for _ in range(min(count, len(self.entries))):
             self.entries.pop()
+        return not self.entries
 
     def __len__(self) -> int:
         return len(self.entries)

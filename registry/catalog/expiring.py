@@ -7,8 +7,10 @@ than each term, and every replica ends the same records at the same entry.
 from collections import OrderedDict
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
+from registry.catalog.commands import SERVICE_STATES
+from registry.catalog.store import Section
 from registry.model import ServiceName
 
 
@@ -84,10 +86,13 @@ class ExpiringMap(Generic[Record]):
             del self.entries[taken[-1][0]]
         return taken
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for _ in range(min(count, len(self.entries))):
-            self.drop(next(reversed(self.entries)))
+    def section(self, tag: str, item: Any) -> Section:
+        """Return the section of a snapshot that holds this map."""
+        return Section(tag, item, SERVICE_STATES, lambda: [*self.items()], self.put)
+
+    def popitem(self) -> None:
+        """Remove one entry, for ``free``."""
+        self.drop(next(reversed(self.entries)))
 
     def __len__(self) -> int:
         return len(self.entries)

@@ -41,7 +41,6 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetPolicy,
     SetStatus,
-    Shipped,
     Undrain,
 )
 from registry.catalog.indexes import former_canonical_host
@@ -53,12 +52,14 @@ from registry.catalog.limits import (
     MAX_LOOKED_AT_TO_CLEAR,
     MAX_OUTPUT_LENGTH,
 )
+from registry.catalog.outages import following
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policies.policy import DEFAULT, max_ejected
+from registry.catalog.policies.policy import max_ejected
 from registry.catalog.policies.policy_history import NEVER_SET, PolicyChange
 from registry.catalog.records import (
     Lease,
     PolicyRecord,
+    SeparateSlot,
     Service,
     Slot,
     When,
@@ -112,14 +113,14 @@ def register(
     service_id = command.service_id
     known = state.leases.get(service_id)
     # An expired registration keeps its id while a heartbeat can revive it.
-    gone = state.gone.get(service_id) if known is None else None
-    waiting = state.syncs.waiting.leases.get(service_id)
+    gone = state.tombstones.gone.get(service_id) if known is None else None
+    waiting = state.copies.waiting.get(service_id)
     claim, copy = known or gone, command.copy
     if copy is not None:
-        is_by_holder = sync_handlers.is_by_holder(state, copy.sync, command.fence)
+        is_by_holder = state.syncs.is_by_holder(copy.sync, command.fence)
         if not is_by_holder or not sync_handlers.fits_its_sync(command):
             return Outcome(Code.NOT_THE_HOLDER)
-        if obstacle := sync_handlers.obstacle(state, copy.sync, service_id, command):
+        if obstacle := sync_handlers.obstacle(state, command):
             return Outcome(obstacle)
     elif (
         MARK in service_id
@@ -128,7 +129,7 @@ def register(
     ):
         return Outcome(Code.SERVICE_ID_TAKEN)
     if command.expected == UNUSED_ID and state.rules.unused_ids:
-        if claim is not None or service_id in state.ended.entries:
+        if claim is not None or service_id in state.tombstones.ended.entries:
             return Outcome(Code.STALE_GENERATION)
     elif command.expected not in (-1, known.registration.generation if known else 0):
         return Outcome(Code.STALE_GENERATION)
@@ -150,32 +151,32 @@ def register(
         registration = replace(registration, bars=tuple(bars))
     registration = _placed(state, registration, when)
     lease = Lease(registration, position, command.at_ms, size_bytes)
-    if copy is not None and sync_handlers.must_wait(state, service_id, registration):
-        sync_handlers.advance(state, copy.sync, command.fence)
-        state.ended.forget(service_id)
-        state.keep_waiting(lease, position)
+    if copy is not None and state.copies.must_wait(service_id, registration):
+        state.syncs.advance(copy.sync, command.fence)
+        state.tombstones.ended.forget(service_id)
+        state.copies.keep_waiting(lease, position)
         if service_id in state.syncs.copies_of(copy.sync):
             state.end_copy(service_id, when, cause_texts.GAVE_WAY)
         return Outcome(Code.OK, position)
     status, cause = command.initial_status, cause_texts.REGISTERED
-    slot = state.slot(instance_key(registration))
+    slot = state.instances.slot(instance_key(registration))
     if slot is not None and _keeps(slot.status, status):
         status, cause = slot.status, slot.cause
     if copy is not None:
-        sync_handlers.advance(state, copy.sync, command.fence)
+        state.syncs.advance(copy.sync, command.fence)
         first = sync_handlers.first_status(state, command, slot)
         status, cause = first or (status, cause)
     # An id is in one of the three maps at most: leases, gone, ended.
     if gone is not None:
         _take_back(state, service_id)
     elif known is None:
-        state.ended.forget(service_id)
+        state.tombstones.ended.forget(service_id)
     if state.events.needs_registrations:
         what = event_log.REGISTERED if claim is None else event_log.REGISTERED_AGAIN
-        state.log_event(what, registration, when)
+        state.events.note(what, registration, when)
     state.place(lease, status, cause, when)
     if copy is not None:
-        state.drop_waiting(service_id, position)
+        state.copies.drop_waiting(service_id, position)
     if registration.exclusive and not _was_here(state, claim, registration):
         _clear_address(state, registration, when)
     return Outcome(Code.OK, position)
@@ -208,14 +209,19 @@ def _within_rights(
     state: State, new: Registration, rights: tuple[str, ...]
 ) -> Registration:
     """Keep a registration from taking what belongs to other tokens' services."""
-    ended = state.ended.get(new.service_id)
+    ended = state.tombstones.ended.get(new.service_id)
     if ended and not matches((new.name, *rights), ended.registration.name):
         free_id = ServiceId(f"{new.service_id[:100]}~{new.generation:x}")
-        waiting = state.syncs.waiting.leases
-        taken = (state.leases, waiting, state.gone.entries, state.ended.entries)
+        waiting = state.copies.waiting
+        taken = (
+            state.leases,
+            waiting,
+            state.tombstones.gone.entries,
+            state.tombstones.ended.entries,
+        )
         while any(free_id in ids for ids in taken):
             free_id = ServiceId(f"{new.service_id[:100]}~{_digest(free_id)}")
-        state.ended.rename(new.service_id, free_id, new.generation)
+        state.tombstones.ended.rename(new.service_id, free_id, new.generation)
     bars = state.claims.bars(new, rights)
     return replace(new, bars=bars) if bars else new
 
@@ -246,13 +252,17 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
         return registration
     merging.respell(state, key, when)
     # Merging may have evicted this id; remove its tombstone.
-    state.ended.forget(registration.service_id)
+    state.tombstones.ended.forget(registration.service_id)
     return replace(registration, host=target[1])
 
 
 def _stored(state: State, key: Key) -> Key:
     """Return the key of the instance or drain that a command means."""
-    if not state.rules.addresses_by_value or key in state.slots or key in state.drains:
+    if (
+        not state.rules.addresses_by_value
+        or key in state.slots
+        or key in state.drains.entries
+    ):
         return key
     return merging.canonical(key)
 
@@ -261,7 +271,7 @@ def _at(
     state: State, host: str, port: int, *, is_newest_first: bool = False
 ) -> Iterator[Key]:
     """Yield the instances at an address, by the agreed schema's rule for hosts."""
-    keys = state.addresses.at(host, port)
+    keys = state.instances.addresses.at(host, port)
     ordered = reversed(keys) if is_newest_first else iter(keys)
     if state.rules.addresses_by_value:
         return ordered
@@ -281,7 +291,7 @@ def _full_for(
 ) -> Code | None:
     """Return the limit that a registration would exceed; ``former`` is replaced."""
     limits = state.limits
-    count = len(state.leases) + len(state.syncs.waiting.leases)
+    count = len(state.leases) + len(state.copies.waiting)
     # Links must leave room for our own services. A copy that is there may always
     # follow its source, which may have found it unhealthy.
     share = LINKS_SHARE if former is None and MARK in name else 1
@@ -293,7 +303,7 @@ def _full_for(
     growth = size_bytes - (0 if former is None else former.size_bytes)
     # A replacement that does not grow is always accepted, so that the services of a
     # full catalog can go on registering.
-    if growth > 0 and state.bytes + growth > limits.bytes * share:
+    if growth > 0 and state.instances.bytes + growth > limits.bytes * share:
         return Code.TOO_MANY_BYTES
     return None
 
@@ -326,53 +336,53 @@ def _clear_address(state: State, owner: Registration, when: When) -> None:
     )
     cause = cause_texts.replaced(address, name)
     keys = (key for key in _at(state, host, port) if key[0] != name)
-    slots = (slot for key in keys for slot in state.slots_at(key))
+    slots = (slot for key in keys for slot in state.instances.slots_at(key))
     found = ((state.leases[i].registration, s.status) for s in slots for i in s.ids)
     looked_at = islice(found, MAX_LOOKED_AT_TO_CLEAR)
     claims = [claim for claim in looked_at if not claim[0].shares_address]
-    tombstones = state.gone if state.rules.address_sharing else state.ended
     for registration, status in claims[: state.limits.cleared]:
         service_id = registration.service_id
-        maintenance = state.maintenance.get(service_id)
-        state.log_event(event_log.DEREGISTERED, registration, when, cause)
+        maintenance = state.drains.maintenance.get(service_id)
+        state.events.note(event_log.DEREGISTERED, registration, when, cause)
         lease = state.remove(service_id, when, cause)
-        state.remember(tombstones, gone_of(lease, status, cause, when))
-        if maintenance is not None and service_id in state.gone.entries:
-            state.gone.maintenance[service_id] = maintenance
+        gone = gone_of(lease, status, cause, when)
+        state.tombstones.remember(gone, can_revive=state.rules.address_sharing)
+        if maintenance is not None and service_id in state.tombstones.gone.entries:
+            state.tombstones.gone.maintenance[service_id] = maintenance
 
 
 def _take_back(state: State, service_id: ServiceId) -> None:
     """Remove the tombstone of a registration that returns; its maintenance goes on."""
-    if (maintenance := state.gone.maintenance.get(service_id)) is not None:
-        state.maintenance[service_id] = maintenance
-    state.gone.forget(service_id)
+    if (maintenance := state.tombstones.gone.maintenance.get(service_id)) is not None:
+        state.drains.maintenance[service_id] = maintenance
+    state.tombstones.gone.forget(service_id)
 
 
 def deregister(state: State, position: int, command: Deregister) -> Outcome:
     """End a registration, or make sure that an expired one is not revived."""
     when = When(position, command.at_ms)
     service_id = command.service_id
-    lease, gone = state.leases.get(service_id), state.gone.get(service_id)
-    former = lease or gone or state.syncs.waiting.leases.get(service_id)
+    lease, gone = state.leases.get(service_id), state.tombstones.gone.get(service_id)
+    former = lease or gone or state.copies.waiting.get(service_id)
     if former is None or is_remote(service_id):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration = former.registration
     if command.name and registration.name != command.name:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     if lease is None and gone is None:
-        state.drop_waiting(service_id, position)
+        state.copies.drop_waiting(service_id, position)
         return Outcome(Code.OK)
     cause, logged = cause_texts.DEREGISTERED, cause_texts.BY_REQUEST
     if command.crashed and state.rules.crashes:
         cause = logged = cause_texts.crashed(command.crashed)
-    state.log_event(event_log.DEREGISTERED, registration, when, logged)
+    state.events.note(event_log.DEREGISTERED, registration, when, logged)
     if lease is not None:
-        status = state.slot_of(registration).status
+        status = state.instances.slot_of(registration).status
         state.remove(service_id, when, cause)
-        state.remember(state.ended, gone_of(lease, status, cause, when))
+        state.tombstones.remember(gone_of(lease, status, cause, when))
     elif gone is not None:
-        state.gone.forget(service_id)
-        state.ended.remember(
+        state.tombstones.gone.forget(service_id)
+        state.tombstones.ended.remember(
             replace(gone, at_ms=when.at_ms, position=position, cause=cause)
         )
     return Outcome(Code.OK)
@@ -393,7 +403,7 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     if lease is None or is_remote(command.service_id):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     registration = lease.registration
-    slot = state.slot_of(registration)
+    slot = state.instances.slot_of(registration)
     by_check, status = command.by_check, command.status
     is_newest = slot.ids[-1] == command.service_id
     is_accepted = is_newest if by_check else not lease.expired
@@ -410,7 +420,7 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
         and _is_overtaken(state, lease, command, when)
     ):
         return Outcome(Code.STALE_GENERATION)
-    has_changed = by_check and _take_findings(state, registration, command, when)
+    has_changed = by_check and state.results.take_findings(registration, command, when)
     if state.rules.check_bodies and (by_check or status is Status.HEALTHY):
         _keep_bodies(state, command)
     if is_same and not (is_proof_of_life and lease.expired):
@@ -442,7 +452,7 @@ def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) ->
     failing = {r.check_id for r in named_checks.failing_probes(registration, results)}
     if any(check_id and check_id not in failing for check_id, _ in command.bodies):
         return True
-    if command.status is state.slot_of(registration).status:
+    if command.status is state.instances.slot_of(registration).status:
         return False
     if command.status is Status.HEALTHY:
         return bool(failing)
@@ -455,23 +465,11 @@ def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) ->
 
 def _keep_bodies(state: State, command: SetStatus) -> None:
     """Replace the bodies of a registration's checks. That is no change for watchers."""
-    bodies, service_id = state.bodies, command.service_id
+    bodies, service_id = state.results.bodies, command.service_id
     if not command.bodies:
         bodies.pop(service_id, None)
     elif service_id in bodies or len(bodies) < state.limits.bodies:
         bodies[service_id] = command.bodies
-
-
-def _take_findings(
-    state: State, registration: Registration, command: SetStatus, when: When
-) -> bool:
-    """Store what the probes of named checks found; True if that is a change."""
-    former = state.results.entries.get(registration.service_id)
-    if former is None:
-        return False
-    results = named_checks.with_findings(registration, former, command.findings, when)
-    state.results.update(registration.service_id, results)
-    return results is not former
 
 
 def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
@@ -531,9 +529,9 @@ def _expire_check(state: State, item: CheckExpiry, when: When) -> Code:
     if not check.remove_after_seconds:
         return Code.UNCHANGED
     cause = cause_texts.failed_too_long(check.id, check.remove_after_seconds)
-    state.log_event(event_log.DEREGISTERED, registration, when, cause)
+    state.events.note(event_log.DEREGISTERED, registration, when, cause)
     state.remove(item.service_id, when, cause)
-    state.remember(state.ended, gone_of(lease, Status.UNHEALTHY, cause, when))
+    state.tombstones.remember(gone_of(lease, Status.UNHEALTHY, cause, when))
     return Code.OK
 
 
@@ -562,13 +560,13 @@ def _set_result(
     state.results.update(registration.service_id, results)
     if now is former.state and (is_same or now is CheckState.PASSING):
         if output != former.output:
-            state.changed_outputs.append(instance_key(registration))
+            state.changes.outputs.append(instance_key(registration))
         if registration.is_machine:
-            state.put_slot(state.slot_of(registration))
+            state.put_slot(state.instances.slot_of(registration))
         else:
-            state.note_renewal(registration)
+            state.instances.note_renewal(registration)
     else:
-        state.show(state.slot_of(registration), when)
+        state.show(state.instances.slot_of(registration), when)
 
 
 # Leases
@@ -606,11 +604,11 @@ def _prolong(state: State, lease: Lease, position: int, at_ms: int) -> None:
     renewed = Lease(registration, position, heartbeat_ms, lease.size_bytes)
     state.leases[registration.service_id] = renewed
     if heartbeat_ms != lease.heartbeat_ms:
-        state.note_renewal(registration)
+        state.instances.note_renewal(registration)
 
 
 def _revive(state: State, service_id: ServiceId, when: When) -> Code:
-    kept, gone = state.leases.get(service_id), state.gone.get(service_id)
+    kept, gone = state.leases.get(service_id), state.tombstones.gone.get(service_id)
     former = kept or gone
     if former is None or is_remote(service_id):
         return Code.UNKNOWN_SERVICE_ID
@@ -623,7 +621,7 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
         return full
     registration = replace(former.registration, generation=when.position)
     registration = _placed(state, registration, when)
-    slot = state.slot(instance_key(registration))
+    slot = state.instances.slot(instance_key(registration))
     if slot is not None and any(not state.leases[i].expired for i in slot.ids):
         # Others kept the instance listed, and a heartbeat says nothing of its health.
         status, cause = slot.status, slot.cause
@@ -637,7 +635,7 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     _take_back(state, service_id)
     heartbeat_ms = max(when.at_ms, former.heartbeat_ms)
     lease = Lease(registration, when.position, heartbeat_ms, former.size_bytes)
-    state.log_event(event_log.REVIVED, registration, when, cause_texts.REVIVED)
+    state.events.note(event_log.REVIVED, registration, when, cause_texts.REVIVED)
     state.place(lease, status, cause, when)
     return Code.REVIVED
 
@@ -679,7 +677,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
         return Code.STALE_GENERATION
     if lease.renewed_at > item.renewed_at:
         return Code.RENEWED_SINCE
-    slot = state.slot_of(registration)
+    slot = state.instances.slot_of(registration)
     cause = _cause_of_expiry(lease, item.after_s)
     others = (state.leases[i] for i in slot.ids if i != item.service_id)
     is_last = not lease.expired and all(other.expired for other in others)
@@ -692,13 +690,13 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
         if slot.status is Status.UNHEALTHY:
             # The first cause explains why there was no passing check.
             cause = cause_texts.with_former(cause, slot.cause)
-        state.log_event(event_log.EXPIRED, registration, when, cause)
+        state.events.note(event_log.EXPIRED, registration, when, cause)
         if state.rules.failure_outlasts_expiry and _fails_its_check(slot):
             state.show(slot, when)  # The cause and its time still tell what is wrong.
         else:
             state.set_status(slot, Status.UNHEALTHY, cause, when)
         return Code.OK
-    state.log_event(event_log.EXPIRED, registration, when, cause)
+    state.events.note(event_log.EXPIRED, registration, when, cause)
     state.remove(item.service_id, when, cause)
     gone = gone_of(lease, slot.status, cause, when)
     if not keeps_checked:
@@ -706,7 +704,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
         gone = replace(
             gone, position=registration.generation, cause=cause_texts.EXPIRED
         )
-    state.remember(state.gone, gone)
+    state.tombstones.remember(gone, can_revive=True)
     return Code.OK
 
 
@@ -728,21 +726,21 @@ def forget(state: State, position: int, command: Forget) -> Outcome:
     the histories of removed policies end likewise.
     """
     # Not counted: after an upgrade, replicas may remember different ended ones.
-    state.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
+    state.tombstones.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
     state.outages.lapse_before(command.before, FORGOTTEN_AT_ONCE)
     state.callers.forget_before(command.before, FORGOTTEN_AT_ONCE, position)
     state.claims.forget_before(command.before, FORGOTTEN_AT_ONCE)
-    state.policy_history.forget_before(command.before, FORGOTTEN_AT_ONCE)
+    state.policies.history.forget_before(command.before, FORGOTTEN_AT_ONCE)
     left = FORGOTTEN_AT_ONCE
-    left -= state.gone.forget_before(command.before, left)
+    left -= state.tombstones.gone.forget_before(command.before, left)
     absent = [
         key
-        for key, drain in state.drains.items()
+        for key, drain in state.drains.entries.items()
         if key not in state.slots and drain.idle_since < command.before
     ]
     for key in absent[:left]:
-        del state.drains[key]
-        state.changed.append(key)
+        del state.drains.entries[key]
+        state.changes.addresses.append(key)
         left -= 1
     return Outcome(Code.OK, FORGOTTEN_AT_ONCE - left)
 
@@ -760,13 +758,13 @@ def drain(state: State, position: int, command: Drain) -> Outcome:
 
 def _drain(state: State, key: Key, record: DrainRecord, when: When) -> Code:
     key = _stored(state, key)
-    is_drained = key in state.drains
+    is_drained = key in state.drains.entries
     if not is_drained and (key not in state.slots or is_remote(key[0])):
         return Code.UNKNOWN_SERVICE_ID
-    if not is_drained and len(state.drains) >= state.limits.drains:
+    if not is_drained and len(state.drains.entries) >= state.limits.drains:
         return Code.TOO_MANY_DRAINS
-    state.drains[key] = record
-    state.drains.move_to_end(key)
+    state.drains.entries[key] = record
+    state.drains.entries.move_to_end(key)
     state.refresh(key, when)
     return Code.OK
 
@@ -784,17 +782,19 @@ def undrain(state: State, position: int, command: Undrain) -> Outcome:
 def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
     key = _stored(state, key)
     record = state.drains.get(key)
-    slots = [] if command.drained_at else state.slots_at(key)
+    slots = [] if command.drained_at else state.instances.slots_at(key)
     if command.service_id and state.rules.separate_instances:
         slots = [slot for slot in slots if command.service_id in slot.ids]
-    in_maintenance = [i for slot in slots for i in slot.ids if i in state.maintenance]
+    in_maintenance = [
+        i for slot in slots for i in slot.ids if i in state.drains.maintenance
+    ]
     if record is None and not in_maintenance:
         return Code.NOT_DRAINED
     if record is not None and command.drained_at not in (0, record.position):
         return Code.STALE_GENERATION
-    state.drains.pop(key, None)
+    state.drains.entries.pop(key, None)
     for service_id in in_maintenance:
-        del state.maintenance[service_id]
+        del state.drains.maintenance[service_id]
     state.refresh(key, when, command.cause)
     return Code.OK
 
@@ -805,17 +805,19 @@ def set_maintenance(state: State, position: int, command: SetMaintenance) -> Out
     lease = _lease_of(state, service_id, command.name)
     if lease is None:
         return Outcome(Code.UNKNOWN_SERVICE_ID)
-    former = state.maintenance.get(service_id)
+    former = state.drains.maintenance.get(service_id)
     if (former and former.reason) == (command.reason if command.is_on else None):
         return Outcome(Code.UNCHANGED)
     why = ""
     if command.is_on:
         record = DrainRecord(command.reason, command.at_ms, position)
-        state.maintenance[service_id] = record
+        state.drains.maintenance[service_id] = record
     else:
-        del state.maintenance[service_id]
+        del state.drains.maintenance[service_id]
         why = cause_texts.MAINTENANCE_OVER
-    state.show(state.slot_of(lease.registration), When(position, command.at_ms), why)
+    state.show(
+        state.instances.slot_of(lease.registration), When(position, command.at_ms), why
+    )
     return Outcome(Code.OK)
 
 
@@ -849,16 +851,45 @@ def _separate(state: State, item: Separation, when: When) -> Code:
     key = key_of(registration)
     if registration.is_separate or merging.canonical(key) is not key:
         return Code.UNCHANGED
-    state.separate(
-        lease, item.machine, when, keeps_status=_has_own_status(state, lease)
-    )
+    _make_separate(state, lease, item.machine, when)
     return Code.OK
+
+
+def _make_separate(
+    state: State, lease: Lease, machine: tuple[str, ...], when: When
+) -> None:
+    """Make a registration an instance of its own, with the same generation.
+
+    Unless the status is its own, it begins as if its checks had never run.
+    """
+    former, keeps_status = lease.registration, _has_own_status(state, lease)
+    service_id, slot = former.service_id, state.instances.slot_of(former)
+    shared = state.instances.get(slot.key)
+    registration = replace(former, is_separate=True, machine=machine)
+    state.leases[service_id] = replace(lease, registration=registration)
+    status, cause, since_ms = slot.status, slot.cause, slot.since_ms
+    if not keeps_status:
+        status, cause, since_ms = Status.HEALTHY, cause_texts.SEPARATED, when.at_ms
+        if lease.expired:
+            status, cause = Status.UNHEALTHY, cause_texts.ALL_EXPIRED
+        elif registration.is_probed:
+            status = Status.STARTING
+        if results := state.results.entries.get(service_id):
+            known = zip(former.checks, results, strict=True)
+            begun = named_checks.first_results(former, status, when, known)
+            # The times of reports go on.
+            each = zip(former.checks, results, begun, strict=True)
+            results = tuple([old if c.is_reported else new for c, old, new in each])
+            state.results.update(service_id, results)
+    own = SeparateSlot(slot.key, (service_id,), status, cause, since_ms)
+    state.show(own, when, split_from=shared)
+    state.leave(former, when, "")
 
 
 def _has_own_status(state: State, lease: Lease) -> bool:
     """False if the status of a registration's instance may come from another one."""
     registration = lease.registration
-    service_id, slot = registration.service_id, state.slot_of(registration)
+    service_id, slot = registration.service_id, state.instances.slot_of(registration)
     if slot.ids[-1] != service_id:
         return False
     if lease.expired:
@@ -900,9 +931,9 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
     if opens and not _may_open(state, service, key):
         return Outcome(Code.EJECTION_LIMIT)
     state.breakers.put(key, _breaker_of(position, command))
-    for each in state.slots_at(key):
+    for each in state.instances.slots_at(key):
         state.put_slot(each)
-        state.announce(each)
+        state.changes.announce(each)
     when = When(position, command.at_ms)
     service.index = when.index
     if (was, former and former.cause) != (command.state, command.cause):
@@ -911,7 +942,7 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
         service_id = registration.service_id
         line = state.history.note(key, service_id, when, before, after, command.cause)
         state.events.add(event_log.BREAKER, key[0], line)
-        state.follow_outage(service, line)
+        following.follow_outage(state, service, line)
     return Outcome(Code.OK, position)
 
 
@@ -920,8 +951,7 @@ def _may_open(state: State, service: Service, key: Key) -> bool:
 
     Breakers that an operator forced open do not count.
     """
-    record = state.policies.get(service.name)
-    policy = DEFAULT if record is None else record.policy
+    policy = state.policies.in_force(service.name)
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)
     return ejected <= max_ejected(service.healthy, policy.breaker)
 
@@ -956,41 +986,49 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
     if policy is None:
         if former is None:
             return Outcome(Code.UNCHANGED)
-        del state.policies[name]
+        del state.policies.entries[name]
         generation, after, cause = 0, POLICY_DEFAULT, cause_texts.POLICY_REMOVED
     else:
-        if former is None and len(state.policies) >= state.limits.policies:
+        if former is None and len(state.policies.entries) >= state.limits.policies:
             return Outcome(Code.TOO_MANY_POLICIES)
-        state.policies[name] = PolicyRecord(policy, position, command.at_ms)
+        state.policies.entries[name] = PolicyRecord(policy, position, command.at_ms)
         generation, after = position, POLICY_SET
         cause = cause_texts.POLICY_SET
         if former is not None:
             cause = cause_texts.POLICY_REPLACED
     when = When(position, command.at_ms)
-    state.changed_policies.append(name)
+    state.changes.policies.append(name)
     if state.rules.policy_history:
         known = (command.by, command.is_automatic, command.release, command.restores)
         change = PolicyChange(position, command.at_ms, policy, *known)
         replaced = NEVER_SET if former is None else former.as_change()
-        state.policy_history.add(name, change, replaced)
+        state.policies.history.add(name, change, replaced)
         cause = cause_texts.policy_changed(cause, change, replaced.policy)
     service = state.services.get(name)
     if service is not None:
         service.index = when.index
         service.view = None
-        state.changed.extend(service.shown)
+        state.changes.addresses.extend(service.shown)
     before = POLICY_DEFAULT if former is None else POLICY_SET
     # The line is about the whole service, so it has no address and no id.
-    history = state.history_of(name)
-    line = history.note((name, "", 0), ServiceId(""), when, before, after, cause)
+    line = state.history.note((name, "", 0), ServiceId(""), when, before, after, cause)
     state.events.add(event_log.POLICY, name, line)
     return Outcome(Code.OK, generation)
 
 
-# The event log
-
-
-def shipped(state: State, position: int, command: Shipped) -> Outcome:
-    """Remove the events that the leader has stored in its shipped log."""
-    is_new = state.events.ship(command.upto)
-    return Outcome(Code.OK if is_new else Code.UNCHANGED)
+HANDLERS = {
+    Renew: renew,
+    Deregister: deregister,
+    SetStatus: set_status,
+    Expire: expire,
+    Forget: forget,
+    Drain: drain,
+    Undrain: undrain,
+    SetBreaker: set_breaker,
+    SetPolicy: set_policy,
+    Respell: respell,
+    Separate: separate,
+    ReportCheck: report_check,
+    ExpireChecks: expire_checks,
+    SetMaintenance: set_maintenance,
+}

@@ -1,15 +1,16 @@
 """Maps of the state that also keep an order or a count. Pure.
 
 ``SortedNames``, ``Addresses``, ``Substitutes`` and ``Annotated`` are derived (I8).
-Snapshots hold ``BreakerRecords``. Their ``discard`` frees about ``count`` entries of a
-state that is no longer used, and leaves the rest inconsistent.
+Snapshots hold ``BreakerRecords``.
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Collection, ItemsView, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
+from itertools import islice
 
-from registry.catalog.commands import Key
+from registry.catalog.commands import BREAKERS_AND_POLICIES, Key
 from registry.catalog.records import Service
+from registry.catalog.store import Section, Store, free
 from registry.model import (
     CUT_OFF,
     Breaker,
@@ -32,6 +33,8 @@ LEFT = ("machine.left", "true")
 # The annotations that registrations can be found by. The field ``machine`` cannot serve
 # for that, as registrations from before schema 9 lack it.
 INDEXED = ("consul.origin", "consul.node", "consul.id", LEFT[0])
+# How many instances at one address are looked at to name its services.
+MAX_AT_AN_ADDRESS = 1_000
 
 
 class SortedNames:
@@ -66,10 +69,10 @@ class SortedNames:
         del self._sorted[bisect_left(self._sorted, name)]
         self._all = None
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see the module."""
+    def popitem(self) -> None:
+        """Remove one entry, for ``free``."""
         self._all = None
-        del self._sorted[-count:]
+        self._sorted.pop()
 
     def __len__(self) -> int:
         return len(self._sorted)
@@ -125,6 +128,16 @@ class Addresses:
         """Return each ``host_value``; no copy."""
         return self._hosts.keys()
 
+    def services_on(self, host: str) -> set[ServiceName]:
+        """Return the services of the first instances at a host."""
+        keys = islice(self.of_host(host), MAX_AT_AN_ADDRESS)
+        return {key[0] for key in keys}
+
+    def services_at(self, host: str, port: int) -> tuple[ServiceName, ...]:
+        """Return the services that have an instance at an address, a bounded number."""
+        keys = islice(self.at(host, port), MAX_AT_AN_ADDRESS)
+        return tuple(dict.fromkeys(key[0] for key in keys))
+
     def add_all(self, keys: Iterable[Key]) -> None:
         """Add keys."""
         hosts = self._hosts
@@ -165,7 +178,7 @@ class Addresses:
         del self._hosts[value]
 
     def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see the module."""
+        """Like ``free``. Each port counts, as one host may have very many."""
         while count > 0 and self._hosts:
             host, ports = self._hosts.popitem()
             count -= 1
@@ -215,14 +228,6 @@ class Substitutes:
             if not self.ids[wanted]:
                 del self.ids[wanted]
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see the module."""
-        for _ in range(min(count, len(self.ids))):
-            self.ids.popitem()
-
-    def __len__(self) -> int:
-        return len(self.ids)
-
 
 def stands_for(registration: Registration) -> str:
     """Return the annotation ``STANDS_FOR``; empty if there is none."""
@@ -239,16 +244,19 @@ class Annotated:
     It lacks the copies of other datacenters, whose nodes and ids may be ours, too.
     """
 
-    __slots__ = ("_by_key",)
+    __slots__ = ("by_key",)
 
     def __init__(self) -> None:
-        self._by_key: dict[str, dict[str, ServiceId | dict[ServiceId, None]]] = {
+        self.by_key: dict[str, dict[str, ServiceId | dict[ServiceId, None]]] = {
             key: {} for key in INDEXED
         }
 
     def of(self, key: str, value: str) -> Collection[ServiceId]:
-        """Return the registrations with an annotation, in no certain order; no copy."""
-        found = self._by_key[key].get(value.lower(), ())
+        """Return the registrations with an annotation, in no certain order; no copy.
+
+        Records of machines count, too. The letter case of the value is ignored.
+        """
+        found = self.by_key[key].get(value.lower(), ())
         return (found,) if isinstance(found, str) else found
 
     def add(self, registration: Registration) -> None:
@@ -257,7 +265,7 @@ class Annotated:
         if is_remote(service_id):
             return
         for key, value in dict(registration.annotations).items():
-            if (by_value := self._by_key.get(key)) is not None:
+            if (by_value := self.by_key.get(key)) is not None:
                 found = by_value.setdefault(value.lower(), service_id)
                 if isinstance(found, dict):
                     found[service_id] = None
@@ -269,24 +277,15 @@ class Annotated:
         if is_remote(registration.service_id):
             return
         for key, value in dict(registration.annotations).items():
-            if (by_value := self._by_key.get(key)) is not None:
+            if (by_value := self.by_key.get(key)) is not None:
                 found = by_value[value.lower()]
                 if isinstance(found, dict) and len(found) > 1:
                     del found[registration.service_id]
                 else:
                     del by_value[value.lower()]
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see the module."""
-        for by_value in self._by_key.values():
-            for _ in range(min(count, len(by_value))):
-                by_value.popitem()
 
-    def __len__(self) -> int:
-        return sum(map(len, self._by_key.values()))
-
-
-class BreakerRecords:
+class BreakerRecords(Store):
     """The breakers of all instances, oldest first.
 
     A record begins with the breaker's first transition and stays as long as its
@@ -296,10 +295,9 @@ class BreakerRecords:
     Invariant: ``by_state`` counts the records; no state has a count of 0.
     """
 
-    __slots__ = ("_records", "by_state")
-
     def __init__(self) -> None:
         self._records: dict[Key, Breaker] = {}
+        self.get, self.items = self._records.get, self._records.items
         self.by_state: dict[BreakerState, int] = {}
 
     def __len__(self) -> int:
@@ -307,14 +305,6 @@ class BreakerRecords:
 
     def __iter__(self) -> Iterator[Key]:
         return iter(self._records)
-
-    def get(self, key: Key) -> Breaker | None:
-        """Return an instance's breaker; None if it never changed."""
-        return self._records.get(key)
-
-    def items(self) -> ItemsView[Key, Breaker]:
-        """Return all instances with their breakers."""
-        return self._records.items()
 
     def put(self, key: Key, breaker: Breaker) -> None:
         """Set an instance's breaker."""
@@ -324,19 +314,16 @@ class BreakerRecords:
         self._records[key] = breaker
         self._count(breaker.state, 1)
 
-    def load(self, items: Iterable[tuple[Key, Breaker]]) -> None:
-        """Add the breakers of a snapshot."""
-        for key, breaker in items:
-            self.put(key, breaker)
-
     def drop(self, key: Key) -> None:
         """Remove the breaker of an instance that disappears."""
         self._count(self._records.pop(key).state, -1)
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see the module."""
-        for _ in range(min(count, len(self._records))):
-            self._records.popitem()
+    def sections(self) -> Iterator[Section]:
+        item = tuple[Key, Breaker]
+        yield Section("breakers", item, BREAKERS_AND_POLICIES, self.items, self.put)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self._records)
 
     def _count(self, state: BreakerState, change: int) -> None:
         count = self.by_state.get(state, 0) + change

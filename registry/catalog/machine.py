@@ -15,51 +15,30 @@ from typing import Any
 from registry.catalog import handlers, outcomes
 from registry.catalog.commands import (
     AnyCommand,
-    Deregister,
-    Dismiss,
-    Drain,
-    EndCopies,
-    EndSync,
-    Expect,
-    Expire,
-    ExpireChecks,
-    Forget,
     InstanceKey,
     Key,
-    Lapse,
-    NoteCallers,
-    NoteLooks,
     NoteTraffic,
     NoteVersions,
     Opinion,
     Outcomes,
     Register,
-    ReleaseName,
     Renew,
-    ReportCheck,
-    ReportSync,
-    ReserveNames,
-    Respell,
-    Separate,
-    SetBreaker,
-    SetMaintenance,
-    SetPolicy,
-    SetStatus,
-    Shipped,
     Suspect,
-    Undrain,
     decode,
 )
 from registry.catalog.event_log import CatalogEvent, EventLog
 from registry.catalog.failovers import failing_over
+from registry.catalog.instances import leads
+from registry.catalog.instances.elections import LockEnd
 from registry.catalog.instances.new_instances import is_register, register_new
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.outages import caller_handlers, state_handlers
 from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import When
+from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.rules import rules_of
 from registry.catalog.snapshots import snapshot
 from registry.catalog.state import State
+from registry.catalog.stores import STORES
 from registry.catalog.syncs import sync_handlers
 from registry.catalog.views import Catalog
 from registry.model import ServiceName, Status
@@ -72,34 +51,20 @@ _FREED_AT_ONCE = 500
 _MAX_REPLACED = 2
 
 Handler = Callable[[State, int, Any], Outcome]
+
+
+def _of_store(name: str, handle: Callable[..., Outcome]) -> Handler:
+    return lambda state, position, sent: handle(getattr(state, name), position, sent)
+
+
 # Register is missing, as it also needs its size in the log.
 _HANDLERS: dict[type, Handler] = {
-    Renew: handlers.renew,
-    Deregister: handlers.deregister,
-    SetStatus: handlers.set_status,
-    Expire: handlers.expire,
-    Forget: handlers.forget,
-    Drain: handlers.drain,
-    Undrain: handlers.undrain,
-    SetBreaker: handlers.set_breaker,
-    SetPolicy: handlers.set_policy,
-    Shipped: handlers.shipped,
-    Respell: handlers.respell,
-    Separate: handlers.separate,
-    ReportCheck: handlers.report_check,
-    ExpireChecks: handlers.expire_checks,
-    SetMaintenance: handlers.set_maintenance,
-    ReportSync: sync_handlers.report_sync,
-    EndCopies: sync_handlers.end_copies,
-    EndSync: sync_handlers.end_sync,
-    ReserveNames: sync_handlers.reserve_names,
-    ReleaseName: sync_handlers.release_name,
-    NoteCallers: caller_handlers.note_callers,
-    Dismiss: caller_handlers.dismiss,
-    NoteLooks: state_handlers.note_looks,
-    Expect: state_handlers.expect,
-    Lapse: state_handlers.lapse,
+    command: _of_store(name, handle)
+    for name, store in STORES.items()
+    for command, handle in store.HANDLERS.items()
 }
+for _module in (handlers, sync_handlers, caller_handlers, state_handlers):
+    _HANDLERS |= _module.HANDLERS
 
 
 class Listener(ABC):
@@ -284,30 +249,30 @@ class CatalogMachine:
 
     def applied(self, index: int) -> None:
         """Make ``index`` the catalog's index: its entry is applied completely."""
-        state = self._state
+        state, changes = self._state, self._state.changes
         state.index = index
         if state.claims.changed:
             failing_over.follow_claims(state)
-        if state.changed_policies:
-            for name in state.changed_policies:
+        if changes.policies:
+            for name in changes.policies:
                 for listener in self.listeners:
                     listener.policy_changed(name)
-            state.changed_policies = []
-        if keys := state.changed:
+            changes.policies = []
+        if keys := changes.addresses:
             if self._panicking or state.breakers:
                 for key in self._changed_by_panic(keys):
-                    for slot in state.slots_at(key):
-                        state.announce(slot)
-            state.changed = []
+                    for slot in state.instances.slots_at(key):
+                        changes.announce(slot)
+            changes.addresses = []
             for listener in self._on_changed:
                 listener.changed(keys)
-        if keys or state.changed_separately:
-            each: list[InstanceKey] = [*keys, *state.changed_separately]
-            state.changed_separately.clear()
+        if keys or changes.separate:
+            each: list[InstanceKey] = [*keys, *changes.separate]
+            changes.separate.clear()
             for listener in self._on_instances:
                 listener.instances_changed(each)
-        if state.changed_outputs:
-            each, state.changed_outputs = state.changed_outputs, []
+        if changes.outputs:
+            each, changes.outputs = changes.outputs, []
             for listener in self._on_outputs:
                 listener.outputs_changed(each)
         events, state.events.fresh = state.events.fresh, []
@@ -339,7 +304,7 @@ class CatalogMachine:
 
     def agreed(self, schema: int) -> None:
         """Follow the rules of a schema from the next command on."""
-        self._state.rules = rules_of(schema)
+        self.catalog.rules = self._state.rules = rules_of(schema)
 
     def snapshot(self) -> Iterable[bytes]:
         """Copy the state now. The chunks may be encoded later, in any thread."""
@@ -380,7 +345,17 @@ class CatalogMachine:
         have seen changes that are lost, so those that wait for a change must be
         answered.
         """
-        self._state.begin_cluster_at(index)
+        state = self._state
+        state.index = state.instances.removal_index = index
+        empty = [failover.empty for failover in state.failovers.entries.values()]
+        for service in (*state.services.values(), *empty):
+            service.index = index
+            service.view = None
+        for name, election in list(state.elections.entries.items()):
+            if election.end is None:
+                leads.end_lead(
+                    state, name, LockEnd.RESTORED, When(index << POSITION_BITS, 0)
+                )
 
 
 def _overriding(

@@ -1,4 +1,4 @@
-"""The records in the catalog's state. Only Crowd and Service are mutable. Pure."""
+"""The records in the catalog's state. Crowd, Service and Changes are mutable. Pure."""
 
 from collections.abc import Callable, Iterator, Mapping
 from heapq import heapify, heappop, heappush
@@ -90,10 +90,10 @@ _Rank = tuple[bool, bool, int, InstanceKey]
 
 
 class Crowd:
-    """The instances at an address that has several, and the one that speaks for it.
+    """The instances at an address that has several, and its representative.
 
-    A healthy instance speaks if there is one: the elected leader, or else the newest. A
-    heap finds it, as thousands of monitoring targets may have one address.
+    The representative is healthy if possible: the elected leader, or else the newest.
+    A heap finds it, as thousands of monitoring targets may have one address.
 
     Invariant: ``_ranks`` holds the rank of each member. Its other entries are outdated.
     """
@@ -139,7 +139,7 @@ class Crowd:
 
 
 def _rank(key: InstanceKey, instance: Instance) -> _Rank:
-    """The lowest rank speaks."""
+    """The instance with the lowest rank represents its address."""
     is_ill = instance.status is not Status.HEALTHY
     return is_ill, not instance.is_elected, -instance.registration.generation, key
 
@@ -168,7 +168,7 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     crowds: Mapping[Key, tuple[Instance, ...]] = {}
 
     def every(self) -> Iterator[Instance]:
-        """Yield all instances, also those that do not speak for their address."""
+        """Yield all instances, also those that do not represent their address."""
         if not self.crowds:
             return iter(self.instances)
         return (
@@ -270,7 +270,7 @@ class Service(msgspec.Struct, gc=False):
     ejected: int = 0
     view: ServiceView | None = None
     # Ids that were renewed since ``shown`` was updated. Some may have ended.
-    # So readers go through ``State.shown``, or call ``State.show_renewals`` first.
+    # So readers go through ``Instances.shown``, or call ``show_renewals`` first.
     renewed: set[ServiceId] = set()
     # The addresses with several instances.
     crowds: dict[Key, Crowd] = {}
@@ -283,7 +283,7 @@ class Service(msgspec.Struct, gc=False):
         return self.healthy > self.cut_off or self.ejected > 0
 
     def every(self) -> Iterator[Instance]:
-        """Yield all instances, also those that do not speak for their address."""
+        """Yield all instances, also those that do not represent their address."""
         for key, representative in self.shown.items():
             if (crowd := self.crowds.get(key)) is None:
                 yield representative
@@ -322,5 +322,25 @@ class PolicyRecord(
     at_ms: int
 
     def as_change(self) -> PolicyChange:
-        """Return it for the history, if it was set before histories were kept."""
+        """Return this policy as a change, if it was set before histories were kept."""
         return PolicyChange(self.position, self.at_ms, self.policy)
+
+
+class Changes:
+    """What has changed since the listeners were last called."""
+
+    def __init__(self) -> None:
+        self.addresses: list[Key] = []
+        # Separate instances, and records of machines.
+        self.separate: list[InstanceKey] = []
+        self.policies: list[ServiceName] = []
+        # The instances whose checks have only a new output.
+        self.outputs: list[InstanceKey] = []
+
+    def announce(self, slot: Slot) -> None:
+        """Have the listeners told that an instance came, changed or went."""
+        if type(slot) is SeparateSlot:
+            self.separate.append(slot.instance_key)
+            if self.addresses and self.addresses[-1] == slot.key:
+                return  # A drain or a breaker changes all instances at the address.
+        self.addresses.append(slot.key)

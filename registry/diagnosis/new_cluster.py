@@ -49,8 +49,10 @@ class NewCluster:
     def _is_evidence(self, unknown_id: str) -> bool:
         catalog = self._context.catalog
         if _UUID.fullmatch(unknown_id):
-            return not (catalog.registration(unknown_id) or catalog.gone(unknown_id))
-        return not (catalog.registrations or catalog.has_had_instances())
+            return not (
+                catalog.registration(unknown_id) or catalog.tombstones.get(unknown_id)
+            )
+        return not (catalog.registrations or catalog.history.has_had_instances())
 
     def _note(self, client: str | None, kind: str, unknown_id: str = "") -> None:
         address = canonical_host(client or "")

@@ -16,7 +16,7 @@ from registry.names.remote_names import remote_name
 
 def departure(catalog: Catalog, key: Key) -> str:
     """Return the cause; empty if it is no longer known."""
-    history = catalog.history(key[0])
+    history = catalog.history.of(key[0])
     own = _last_at(history, key)
     lines = [own] if own is not None and not own.after else []
     lines += _of_stand_ins(catalog, key, history)
@@ -28,14 +28,14 @@ def _of_stand_ins(
 ) -> Iterator[Transition]:
     """Yield the lines that may have taken a stand-in from an address."""
     name, host, port = key
-    failover = catalog.failover(name)
+    failover = catalog.failovers.get(name)
     present = "" if failover is None else failover.datacenter
     switches = [line for line in history if line.after in (FAILED_OVER, AT_HOME)]
     left = next((line for line in switches[::-1] if line.before == FAILED_OVER), None)
     named = [cause_texts.datacenter_in(line.cause) for line in switches]
     for there in filter(None, dict.fromkeys((present, *named))):
         source = remote_name(name, there)
-        last = _last_at(catalog.history(source), key)
+        last = _last_at(catalog.history.of(source), key)
         if last is not None and last.after != Status.HEALTHY:
             is_before_end = left is not None and last.position <= left.position
             if there == present or is_before_end:

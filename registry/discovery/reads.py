@@ -113,7 +113,6 @@ class Discovery:
         self._catalog = machine.catalog
         # The index of a service's last change. Not a method: each read calls it.
         self.service_index = machine.catalog.service_index
-        self.policy_in_force = machine.catalog.policy_in_force
         self.hides_instances = machine.catalog.hides_instances
 
     async def reach(self, wanted: Consistency, *, deadline_s: float) -> Provenance:
@@ -148,14 +147,14 @@ class Discovery:
 
     def none_healthy(self, names: Iterable[str]) -> list[str]:
         """Return the services among these with own instances, but no healthy one."""
-        found = filter(None, map(self._catalog.service_record, names))
+        found = filter(None, map(self._catalog.instances.service, names))
         return sorted(service.name for service in found if not service.healthy)
 
     def size(self, names: Collection[str] | None, *, with_remote: bool = False) -> int:
         """Return about how many instances some services have; None: all services."""
         if names is None:
-            remote = self._catalog.remote_instances[0] if with_remote else 0
-            return self._catalog.instances + remote
+            remote = self._catalog.instances.remote_counts[0] if with_remote else 0
+            return self._catalog.instances.count + remote
         return sum(self._catalog.counts(name)[0] for name in names)
 
     @property
@@ -167,7 +166,7 @@ class Discovery:
         """List one service. An unknown one is empty, at the index of its removal."""
         view = self._catalog.service(name)
         if view is None:
-            return ServiceAnswer(name, self._catalog.removal_index(name), ())
+            return ServiceAnswer(name, self._catalog.instances.removal_index, ())
         return ServiceAnswer(name, view.index, listed_in(view, wanted))
 
     def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
@@ -179,7 +178,7 @@ class Discovery:
         """
         view = self._catalog.service(name)
         if view is None:
-            return ServiceAnswer(name, self._catalog.removal_index(name), ())
+            return ServiceAnswer(name, self._catalog.instances.removal_index, ())
         return ServiceAnswer(name, view.index, _candidates_in(view, wanted))
 
     def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
@@ -201,7 +200,7 @@ class Discovery:
     def name_of(self, service_id: str) -> str | None:
         """Return the service of an id, also of one that ended not long ago."""
         catalog = self._catalog
-        found = catalog.copy(service_id) or catalog.last_holder(service_id)
+        found = catalog.copies.get(service_id) or catalog.last_holder(service_id)
         # The record of a machine has no name, and is no registration for clients.
         return None if found is None else found.name or None
 
@@ -215,7 +214,7 @@ class Discovery:
         registration = instance.registration
         if registration.datacenter:  # A stand-in may have a drained address.
             return None
-        drain = self._catalog.drain(key_of(registration))
+        drain = self._catalog.drains.get(key_of(registration))
         return drain or self._catalog.maintenance(registration.service_id)
 
     def instance(self, key: Key) -> Instance | None:
@@ -232,14 +231,18 @@ class Discovery:
         view = self._catalog.service(name)
         return {} if view is None else view.crowds
 
+    def policy_in_force(self, name: str) -> Policy:
+        """Return a service's own policy, or else the default."""
+        return self._catalog.policies.in_force(name)
+
     def policy(self, name: str) -> Policy | None:
         """Return the policy that the callers of a service follow, if it has one."""
-        record = self._catalog.policy(name)
+        record = self._catalog.policies.get(name)
         return None if record is None else for_callers(record.policy)
 
     def policy_position(self, name: str) -> int:
         """Return the position at which that policy was set; 0 if there is none."""
-        record = self._catalog.policy(name)
+        record = self._catalog.policies.get(name)
         return record.position if record and for_callers(record.policy) else 0
 
     def is_panic(self, name: str) -> bool:
@@ -255,7 +258,7 @@ class Discovery:
         own = self._catalog.names()
         if not datacenters:
             return own
-        remote = self._catalog.remote_names()
+        remote = self._catalog.instances.remote_names.all()
         return sorted([*own, *(name for name in remote if is_among(name, datacenters))])
 
     def services(
@@ -276,12 +279,14 @@ class Discovery:
         """Return the counts of `/health`; None before it has caught up (I10)."""
         if not self._consensus.view().caught_up:
             return None
-        return CatalogCounts(self._catalog.instances, self._catalog.healthy)
+        return CatalogCounts(
+            self._catalog.instances.count, self._catalog.instances.healthy
+        )
 
     def _count(self, name: str) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)
         barred = self._catalog.barred(name)
-        failover = self._catalog.failover(name)
+        failover = self._catalog.failovers.get(name)
         senior = self._catalog.senior_of_target(name) if barred or failover else ""
         return ServiceCounts(
             name,

@@ -10,10 +10,9 @@ from functools import partial
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import FOUND_UNHEALTHY, kind_of
 from registry.catalog.commands import InstanceKey, SetStatus
-from registry.catalog.instances.named_checks import failing_probes, is_change
+from registry.catalog.instances.named_checks import Bodies, failing_probes, is_change
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.records import Slot
-from registry.catalog.state import Bodies
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
 from registry.health.running_check import (
@@ -77,7 +76,7 @@ def failing_of(catalog: Catalog, registration: Registration) -> Failing:
     """Return the stored results of the probed checks that do not pass."""
     if not registration.checks:
         return {}
-    results = catalog.results(registration.service_id)
+    results = catalog.results.of(registration.service_id)
     return {result.check_id: result for result in failing_probes(registration, results)}
 
 
@@ -146,10 +145,10 @@ class StatusChanges:
         lease = catalog.lease(service_id)
         if lease is None or not checks[0].is_of(lease):
             return None
-        slot = catalog.slot_of(lease.registration)
+        slot = catalog.instances.slot_of(lease.registration)
         failing = failing_of(catalog, lease.registration)
         status, cause = combined(checks, slot, failing)
-        stored = {result.check_id: result for result in catalog.results(service_id)}
+        stored = {result.check_id: result for result in catalog.results.of(service_id)}
         found = (c.finding(c.verdict.status) for c in checks if c.verdict is not None)
         findings = [f for f in found if f and is_change(f, stored[f.check_id])]
         bodies = (
@@ -157,7 +156,7 @@ class StatusChanges:
         )
         is_same = (status, cause) == (slot.status, slot.cause) and not findings
         revives = lease.expired and status is Status.HEALTHY
-        if is_same and not revives and bodies == catalog.bodies(service_id):
+        if is_same and not revives and bodies == catalog.results.bodies_of(service_id):
             return None
         return SetStatus(
             service_id=service_id,
@@ -174,7 +173,7 @@ class StatusChanges:
         self, checks: Sequence[RunningCheck], slot: Slot, failing: Failing
     ) -> Bodies:
         """Return the last body of each check that is failing, or will be."""
-        stored = dict(self._catalog.bodies(checks[0].service_id))
+        stored = dict(self._catalog.results.bodies_of(checks[0].service_id))
         bodies = []
         for checked in checks:
             check_id, result = checked.plan.check_id, checked.result
@@ -211,10 +210,10 @@ class StaleVerdicts:
         await self._queue.run(self._take_back, in_flight=1)
 
     async def _take_back(self, key: InstanceKey) -> None:
-        slot = self._context.catalog.slot(key)
+        slot = self._context.catalog.instances.slot(key)
         if slot is None or not _is_by_check(slot):
             return
-        registration = self._context.catalog.newest_lease(slot).registration
+        registration = self._context.catalog.instances.newest_lease(slot).registration
         if registration.is_probed:
             return  # The instance has a check of its own again.
         if registration.initial_status is slot.status:

@@ -49,11 +49,7 @@ from registry.health.check_writes import (
 )
 from registry.health.lenient_checks import LenientChecks
 from registry.health.plan import CheckSettings, Plan, plans_of
-from registry.health.running_check import (
-    CheckStatus,
-    RunningCheck,
-    stored_verdict,
-)
+from registry.health.running_check import CheckStatus, RunningCheck, stored_verdict
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import SOON_S, Action, Judgement, Step
@@ -201,7 +197,7 @@ class Leadership:
     def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""
         # Most need nothing: they had no check, have none, and are healthy.
-        is_plain, checks = self._catalog.is_healthy_unprobed, self._checks
+        is_plain, checks = self._catalog.instances.is_healthy_unprobed, self._checks
         for key in keys:
             if key in checks or not is_plain(key):
                 self._changed.put(key, None)
@@ -211,7 +207,7 @@ class Leadership:
 
         Strict checks keep their schedule.
         """
-        for slot in self._catalog.slots_at(key):
+        for slot in self._catalog.instances.slots_at(key):
             for checked in self._checks.get(slot.instance_key, ()):
                 if not checked.plan.is_strict:
                     self._probe_within(checked, 0.0)
@@ -235,9 +231,9 @@ class Leadership:
         until their leases end, if each leads for less than an interval.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
-        async for key in self._lane.paced(self._catalog.instance_keys()):
-            if (slot := self._catalog.slot(key)) is not None:
-                renewed_at = self._catalog.newest_lease(slot).renewed_at
+        async for key in self._lane.paced(self._catalog.instances.instance_keys()):
+            if (slot := self._catalog.instances.slot(key)) is not None:
+                renewed_at = self._catalog.instances.newest_lease(slot).renewed_at
                 waiting.append((renewed_at, len(waiting), key))
         heapify(waiting)  # Sorting all of it would block the loop.
         count = len(waiting)
@@ -247,7 +243,7 @@ class Leadership:
 
     def _enter_known(self, key: InstanceKey, share: float) -> None:
         """Enter an instance that was registered before this leadership."""
-        slot = self._catalog.slot(key)
+        slot = self._catalog.instances.slot(key)
         if slot is None or key in self._checks:
             return
         now_s = self._clock.now_s()
@@ -259,9 +255,9 @@ class Leadership:
 
     def _reconcile(self, key: InstanceKey) -> None:
         """Follow what the catalog shows of an instance."""
-        slot, checks = self._catalog.slot(key), self._checks.get(key, ())
+        slot, checks = self._catalog.instances.slot(key), self._checks.get(key, ())
         if slot is not None and checks:
-            lease = self._catalog.newest_lease(slot)
+            lease = self._catalog.instances.newest_lease(slot)
             if checks[0].is_of(lease):
                 self._follow(checks, slot, lease)
                 return
@@ -301,7 +297,7 @@ class Leadership:
         self, slot: Slot, judge: Callable[[Plan, Status], Judgement]
     ) -> tuple[RunningCheck, ...]:
         """Follow the checks of an instance's newest registration, and return them."""
-        lease, key = self._catalog.newest_lease(slot), slot.instance_key
+        lease, key = self._catalog.instances.newest_lease(slot), slot.instance_key
         own = lease.registration
         failing = failing_of(self._catalog, own)
         checks = []
@@ -324,7 +320,7 @@ class Leadership:
         self, checked: RunningCheck, result: ProbeResult, started_s: float
     ) -> None:
         """Act on the result of a probe, and schedule the next one."""
-        slot = self._catalog.slot(checked.key)
+        slot = self._catalog.instances.slot(checked.key)
         if slot is None:
             # The instance is gone, and `_reconcile` is about to follow.
             self._enter(checked, checked.plan.interval_s)
@@ -404,7 +400,7 @@ class Leadership:
         finding, now_s = checked.finding(found), self._clock.now_s()
         has_changed = finding is not None and any(
             stored.check_id == finding.check_id and is_change(finding, stored)
-            for stored in self._catalog.results(checked.service_id)
+            for stored in self._catalog.results.of(checked.service_id)
         )
         if result.body and now_s >= checked.body_after_s:
             checked.body_after_s = now_s + BODY_EACH_S
@@ -414,7 +410,7 @@ class Leadership:
 
     def _stored(self, checked: RunningCheck, slot: Slot) -> CheckStatus:
         """Read the verdict from the catalog; the monitor's copy can lag."""
-        own = self._catalog.newest_lease(slot).registration
+        own = self._catalog.instances.newest_lease(slot).registration
         failing = failing_of(self._catalog, own)
         return stored_verdict(checked.plan.check_id, slot, failing)
 
@@ -466,7 +462,7 @@ class Leadership:
             return False
         if kind_of(slot.cause) is CauseKind.FLAPPING or checked.judgement.is_expired:
             return False
-        own = self._catalog.newest_lease(slot).registration
+        own = self._catalog.instances.newest_lease(slot).registration
         return not failing_of(self._catalog, own)
 
     def _is_partly(self, key: InstanceKey) -> bool:
@@ -476,7 +472,7 @@ class Leadership:
         self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
         """Act on what most replicas say about a check that fails here."""
-        slot, result = self._catalog.slot(checked.key), checked.result
+        slot, result = self._catalog.instances.slot(checked.key), checked.result
         if slot is None or checked not in self._checks.get(checked.key, ()):
             return
         status = self._stored(checked, slot).status

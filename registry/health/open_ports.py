@@ -132,12 +132,12 @@ class OpenPorts(Listener):
     async def _look(self) -> None:
         changed, self._changed = self._changed, {}
         if changed is None:
-            keys = chain(list(self.syncs), self._catalog.instance_keys())
+            keys = chain(list(self.syncs), self._catalog.instances.instance_keys())
         else:
             keys = chain(changed)
         async for key in self._lane.paced(keys):
-            slot, sync = self._catalog.slot(key), ""
-            own = slot and self._catalog.newest_lease(slot).registration
+            slot, sync = self._catalog.instances.slot(key), ""
+            own = slot and self._catalog.instances.newest_lease(slot).registration
             if own and own.copy and needs_port_probe(own):
                 sync = own.copy.sync
             former = self.syncs.get(key, "")

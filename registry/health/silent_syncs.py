@@ -204,12 +204,12 @@ class _Leadership:
 
     def _follow(self, key: InstanceKey) -> None:
         """Begin, continue or end the probes of one copy."""
-        slot = self._catalog.slot(key)
+        slot = self._catalog.instances.slot(key)
         sync = self._syncs.get(self._ports.syncs.get(key, ""))
         if slot is None or sync is None or not _is_probed(slot, sync.voice):
             self._drop(key)
             return
-        lease, now_s = self._catalog.newest_lease(slot), self._clock.now_s()
+        lease, now_s = self._catalog.instances.newest_lease(slot), self._clock.now_s()
         if key not in self._checks or not self._checks[key][0].is_of(lease):
             self._drop(key)
             own, plan = lease.registration, port_plan(key[1], key[2])
@@ -281,7 +281,7 @@ class _Leadership:
         """The next failed probe asks again."""
 
     def _list_again(self, checked: RunningCheck) -> None:
-        if (slot := self._catalog.slot(checked.key)) and _is_unlisted(slot):
+        if (slot := self._catalog.instances.slot(checked.key)) and _is_unlisted(slot):
             self._verdicts.put(checked, Status.HEALTHY, cause_texts.CHECK_PASSED)
 
     async def _unlist_dead(self) -> None:
@@ -293,7 +293,7 @@ class _Leadership:
         dead, self._dead = self._dead, {}
         for checked in () if self.is_holding else dead:
             key, own = checked.key, checked.result if checked.fails_here else None
-            name, slot = self._ports.syncs.get(key), self._catalog.slot(key)
+            name, slot = self._ports.syncs.get(key), self._catalog.instances.slot(key)
             if name and slot and slot.status is Status.HEALTHY:
                 output = own.cause if own else "no answer to the other replicas"
                 cause = cause_texts.port_closed(name, output)

@@ -216,7 +216,8 @@ class LeaseExpiry(Listener):
             return 0.0
         if (
             registration.has_lenient_check
-            and self._catalog.slot_of(registration).status is not Status.HEALTHY
+            and self._catalog.instances.slot_of(registration).status
+            is not Status.HEALTHY
         ):
             return 0.0  # A heartbeat overrules that check.
         lease_now_s, spare_s = self._lease_clock.read(now_s), inf
@@ -246,8 +247,8 @@ class LeaseExpiry(Listener):
         self._reset()
         self._changed = {}
         try:
-            await self._enter_all(self._catalog.instance_keys())
-            drained = [key for key, _drain in self._catalog.drains()]
+            await self._enter_all(self._catalog.instances.instance_keys())
+            drained = [key for key, _drain in self._catalog.drains.all()]
             async for key in self._lane.paced(drained):
                 self._enter_drain(key)
             async with asyncio.TaskGroup() as group:
@@ -270,7 +271,7 @@ class LeaseExpiry(Listener):
             self._enter_instances(some)
 
     def _enter_instances(self, keys: list[InstanceKey]) -> None:
-        slot_of, entered = self._catalog.slot, self._ids
+        slot_of, entered = self._catalog.instances.slot, self._ids
         service_ids: list[ServiceId] = []
         for key in keys:
             slot = slot_of(key)
@@ -282,12 +283,12 @@ class LeaseExpiry(Listener):
                 entered[key] = ids
                 service_ids += ids
         self._leases.enter_all(service_ids, self._now_s())
-        if self._drains or self._catalog.drained:
+        if self._drains or self._catalog.drains.entries:
             for key in keys:
                 self._enter_drain(key[:3])
 
     def _enter_drain(self, key: Key) -> None:
-        drain = self._catalog.drain(key)
+        drain = self._catalog.drains.get(key)
         ends_s = None if drain is None else self._drain_ends_s(drain)
         if ends_s is None:
             self._drains.drop(key)
@@ -384,13 +385,13 @@ class LeaseExpiry(Listener):
         if isinstance(item, CheckExpiry):
             return any(
                 result.check_id == item.check_id and result.state is CheckState.FAILING
-                for result in self._catalog.results(item.service_id)
+                for result in self._catalog.results.of(item.service_id)
             )
         lease = self._catalog.lease(item.service_id)
         return lease is not None and lease.expired
 
     async def _undrain(self, key: Key) -> None:
-        drain = self._catalog.drain(key)
+        drain = self._catalog.drains.get(key)
         ends_s = None if drain is None else self._drain_ends_s(drain)
         if drain is None or ends_s is None or ends_s > self._now_s():
             self._enter_drain(key)  # The drain has ended, or was replaced.

@@ -127,7 +127,7 @@ class ExpiryQueue:
 
     def _terms_of_checks(self, lease: Lease) -> Iterator[Countdown]:
         registration = lease.registration
-        results = self._catalog.results(registration.service_id)
+        results = self._catalog.results.of(registration.service_id)
         for check, result in zip(registration.checks, results, strict=True):
             is_failing = result.state is CheckState.FAILING
             lasts_s = check.remove_after_seconds if is_failing else check.ttl_seconds

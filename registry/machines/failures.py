@@ -35,7 +35,7 @@ async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
     """Count the failures of the services that a client may discover."""
     catalog, lane = context.catalog, context.pacer.lane("failures")
     hosts, zones = _Places(), _Places()
-    async for keys in lane.slices(catalog.keys()):
+    async for keys in lane.slices(catalog.instances.own_keys()):
         for instance in filter(None, map(catalog.shown, keys)):
             r = instance.registration
             is_failure = has_failed(instance) and not _is_excused(catalog, r.name)
@@ -73,7 +73,7 @@ async def lost_registrations(context: ReplicaContext) -> list[Registration]:
     """Return the last registration of each empty address, if it ended in a loss."""
     catalog, since_ms = context.catalog, context.clock.wall_ms() - LOST_FOR_MS
     lane = context.pacer.lane("failures")
-    ends = [gone for gone in catalog.gone_lately() if gone.at_ms > since_ms]
+    ends = [gone for gone in catalog.tombstones.latest() if gone.at_ms > since_ms]
     lost: dict[Key, Registration] = {}
     async for gone in lane.paced(sorted(ends, key=lambda gone: gone.position)):
         key = key_of(gone.registration)
@@ -83,7 +83,7 @@ async def lost_registrations(context: ReplicaContext) -> list[Registration]:
             and kind_of(gone.cause) in LOSSES
             and kind_of(gone.cause) is not CauseKind.REPLACED
             and not is_remote(key[0])
-            and not catalog.slots_at(key)
+            and not catalog.instances.slots_at(key)
             and not _is_accepted(catalog, gone)
         ):
             lost[key] = gone.registration
@@ -102,7 +102,7 @@ def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
     return _is_excused(catalog, name) or any(
         (line.position, line.service_id)
         == (gone.position, gone.registration.service_id)
-        for line in catalog.history(name)
+        for line in catalog.history.of(name)
         if line.before == Status.DRAINING
     )
 

@@ -26,7 +26,7 @@ _log = structlog.stdlib.get_logger("registry")
 
 def is_vacant(catalog: Catalog, record: Registration) -> bool:
     """True if a record applies to no instance."""
-    guests = catalog.instances_on(record)
+    guests = catalog.instances.on_machine(record)
     return not any(matches(record.tags, each.registration.name) for each in guests)
 
 
@@ -39,7 +39,7 @@ class LeftMachines:
     async def run(self) -> None:
         """Look for such records until cancelled."""
         while True:
-            waiting = len(self._context.catalog.annotated(*LEFT))
+            waiting = len(self._context.catalog.instances.annotated.of(*LEFT))
             await asyncio.sleep(EACH_S + waiting * PER_RECORD_S)
             with suppress(RegistryError):  # The next round finds the same records.
                 await self.remove_vacant()
@@ -48,7 +48,7 @@ class LeftMachines:
         """Remove the records whose last instance has gone."""
         context, catalog = self._context, self._context.catalog
         lane = context.pacer.lane("left machines")
-        async for service_id in lane.paced(list(catalog.annotated(*LEFT))):
+        async for service_id in lane.paced(list(catalog.instances.annotated.of(*LEFT))):
             record = catalog.registration(service_id)
             if record and LEFT in record.annotations and is_vacant(catalog, record):
                 at_ms = context.clock.wall_ms()

@@ -45,7 +45,7 @@ class MachineList:
         ``with_hosts``: also those without a record.
         """
         catalog, names = self._catalog, list[str]()
-        async for records in self._lane.slices(catalog.machine_records()):
+        async for records in self._lane.slices(catalog.machines.find()):
             names += [
                 host_value(record.registration.machine[0])
                 for record in records
@@ -53,7 +53,7 @@ class MachineList:
             ]
         if with_hosts:
             await self._find_lost()
-            names += [] if only_troubled else [*catalog.hosts(), *self._lost]
+            names += [] if only_troubled else [*catalog.instances.hosts(), *self._lost]
         parts = [
             sorted(name for name in part if name > last)
             async for part in self._lane.slices(names, _SORTED_AT_ONCE)

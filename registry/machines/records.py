@@ -85,12 +85,12 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
     records: list[Record] = []
     guests: dict[tuple[str, ...], list[Instance]] = {}
     seen: dict[ServiceId, Instance] = {}
-    for shown in catalog.machine_records(name):
+    for shown in catalog.machines.find(name):
         r = shown.registration
         if not is_named(r, name):
             continue
         if r.machine not in guests:
-            guests[r.machine] = _seen(catalog.instances_on(r), sees)
+            guests[r.machine] = _seen(catalog.instances.on_machine(r), sees)
         open_to = list(filter(sees, r.tags))
         reached = [
             service
@@ -103,7 +103,7 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
             records.append(Record(shown, services, is_whole, maintenance))
             seen |= {i.registration.service_id: i for i in guests[r.machine]}
     if not records:
-        return Machine(name, (), tuple(_seen(catalog.instances_on(name), sees)))
+        return Machine(name, (), tuple(_seen(catalog.instances.on_machine(name), sees)))
     name = records[0].shown.registration.machine[0]
     records.sort(key=lambda record: _WORST_FIRST.index(record.shown.status))
     return Machine(name, tuple(records), tuple(seen.values()))
@@ -111,7 +111,7 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
 
 def nodes_at(catalog: Catalog, word: str, sees: Sees) -> Iterator[Machine]:
     """Yield the machines of other names that have this address."""
-    records = (each.registration for each in catalog.machine_records(word))
+    records = (each.registration for each in catalog.machines.find(word))
     wanted = host_value(word)
     names = sorted({host_value(r.machine[0]) for r in records} - {wanted})
     for name in names[:_MAX_LOOKED_AT]:
@@ -145,14 +145,14 @@ def as_one(word: str, found: list[Machine]) -> Machine:
 
 def maintenance_warnings(catalog: Catalog, made: Registration | None) -> list[str]:
     """Tell a client that its registration has landed in a maintenance."""
-    if made is None or made.is_machine or not catalog.has_troubled_machines:
+    if made is None or made.is_machine or not catalog.machines.has_trouble:
         return []
     return [
         f"the instance is not listed while the machine {name} is in maintenance:"
         f" `registry machine maintenance {shlex.quote(name)} --end` ends that"
         for name in dict.fromkeys(
             record.registration.machine[0]
-            for record in catalog.machine_records_over(made)
+            for record in catalog.machines.over(made)
             if record.status is Status.DRAINING
         )
     ]

@@ -75,7 +75,9 @@ class MachineWriter:
         return list(found.values())
 
     def _is_only_at(self, record: Registration, word: str, services: set[str]) -> bool:
-        guests = (each.registration for each in self._catalog.instances_on(record))
+        guests = (
+            each.registration for each in self._catalog.instances.on_machine(record)
+        )
         return all(
             matches(services, guest.name) or host_value(word) in names_of(guest)
             for guest in guests
@@ -83,7 +85,7 @@ class MachineWriter:
         )
 
     def _all(self, word: str) -> list[Registration]:
-        return [each.registration for each in self._catalog.machine_records(word)]
+        return [each.registration for each in self._catalog.machines.find(word)]
 
     def _nodes_at(self, word: str) -> dict[str, set[str]]:
         """Return the machines with this address, and the services that it counts for.
@@ -182,7 +184,7 @@ class MachineWriter:
             each.registration.service_id: each
             for record in records
             for name in record.machine
-            for each in self._catalog.instances_on(name)
+            for each in self._catalog.instances.on_machine(name)
             if matches(record.tags, each.registration.name)
         }
         return list(found.values())

@@ -99,9 +99,9 @@ class MemoryKeeper:
 
     def _worth_of(self, name: str) -> Worth:
         catalog = self._catalog
-        if is_running(catalog.release(name)):
+        if is_running(catalog.policies.release(name)):
             return Worth.RELEASING
-        has_instances = catalog.counts(name)[0] or catalog.failover(name)
+        has_instances = catalog.counts(name)[0] or catalog.failovers.get(name)
         if not has_instances and name not in catalog.outages.down:
             return Worth.ENDED
         if self._traffic.has_errors(name):

@@ -63,10 +63,12 @@ def formers_of(
     ``covers`` tells if the client may register a service.
     """
     service_id = sent.service_id or ""
-    found = [catalog.copy(service_id) if sent.copy else None]
+    found = [catalog.copies.get(service_id) if sent.copy else None]
     found.append(catalog.last_holder(service_id))
-    keys = catalog.keys_of(sent.name, sent.host, sent.port)
-    ids = [i for key in keys for slot in catalog.slots_at(key) for i in slot.ids]
+    keys = catalog.instances.keys_of(sent.name, sent.host, sent.port)
+    ids = [
+        i for key in keys for slot in catalog.instances.slots_at(key) for i in slot.ids
+    ]
     found += map(catalog.registration, reversed(ids[-MAX_AT_ADDRESS:]))
     return [one for one in found if one and (one.name == sent.name or covers(one.name))]
 

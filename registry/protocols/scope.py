@@ -64,7 +64,9 @@ class Scope:
 
     def tombstones(self, wanted: str) -> list[Gone]:
         """Return the tombstones of the ``holders`` that have ended."""
-        found = (self.catalog.gone(r.service_id) for r in self.holders(wanted))
+        found = (
+            self.catalog.tombstones.get(r.service_id) for r in self.holders(wanted)
+        )
         return [gone for gone in found if gone is not None]
 
     def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:
@@ -86,7 +88,7 @@ class Scope:
 
     def _is_free(self, service_id: ServiceId) -> bool:
         """Another token's tombstone stays: it tells a client to register again."""
-        if service_id in self.catalog.syncs.waiting.leases:
+        if service_id in self.catalog.copies.waiting:
             return False
         last = self.catalog.last_holder(service_id)
         if last is None:

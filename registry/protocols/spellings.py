@@ -38,7 +38,7 @@ class Spellings:
     def of(self, lower: str) -> tuple[str, ...]:
         """Return the services that have this name in lower case; also `shop@west`."""
         if MARK in lower:  # Without a call, as each invented DNS name comes here.
-            found = self._catalog.remote_spellings(plain_name(lower))
+            found = self._catalog.failovers.remote_spellings(plain_name(lower))
             return tuple(sorted(name for name in found if name.lower() == lower))
         others = self._capitalized.get(lower, ())
         return (lower, *others) if self._catalog.counts(lower)[0] else others

@@ -100,7 +100,7 @@ class Drains:
         self, host: str, request: DrainRequest, *, deadline_s: float
     ) -> Drained:
         """Drain every instance of a host. After an error, only some may be drained."""
-        keys = await self._at_host(host, self._catalog.keys_of_host(host))
+        keys = await self._at_host(host, self._catalog.instances.keys_of_host(host))
         commands = [self._drain(part, request) for part in _parts(keys)]
         drained = await self._propose_all(commands, deadline_s)
         _log.info("Host drained", host=host, instances=drained.count)
@@ -108,8 +108,8 @@ class Drains:
 
     async def undrain_host(self, host: str, *, deadline_s: float) -> Drained:
         """End every drain and maintenance of a host, also drains of what is gone."""
-        drained = [key for key, _ in self._catalog.drains()]
-        present = await self._at_host(host, self._catalog.keys_of_host(host))
+        drained = [key for key, _ in self._catalog.drains.all()]
+        present = await self._at_host(host, self._catalog.instances.keys_of_host(host))
         keys = await self._at_host(host, drained)
         keys = list(dict.fromkeys((*keys, *filter(self._is_draining, present))))
         commands = [self._undrain(part) for part in _parts(keys)]
@@ -122,25 +122,25 @@ class Drains:
         registration = self._catalog.registration(service_id)
         if registration is None:
             return []
-        return _maintenances(self._catalog.machine_records_over(registration))
+        return _maintenances(self._catalog.machines.over(registration))
 
     async def still_held_at(self, host: str) -> list[str]:
         """Like ``still_held``, for a host and all of its instances."""
         catalog = self._catalog
-        records = catalog.machine_records(host)
+        records = catalog.machines.find(host)
         kinds: dict[tuple[str, ...], Registration] = {}
-        async for key in self._lane.paced(catalog.keys_of_host(host)):
+        async for key in self._lane.paced(catalog.instances.keys_of_host(host)):
             for r in (each.registration for each in catalog.instances_at(key)):
                 kinds[r.name, *r.machine] = r
         async for registration in self._lane.paced(kinds.values()):
-            records += catalog.machine_records_over(registration)
+            records += catalog.machines.over(registration)
         return _maintenances(records)
 
     async def datacenters_at(self, host: str) -> list[str]:
         """Return the other datacenters that have an instance at a host."""
         wanted, found = canonical_host(host), set()
-        async for name in self._lane.paced(self._catalog.remote_names()):
-            service = self._catalog.service_record(name)
+        async for name in self._lane.paced(self._catalog.instances.remote_names.all()):
+            service = self._catalog.instances.service(name)
             if service is not None and any(key[1] == wanted for key in service.shown):
                 found.add(datacenter_of(name))
         return sorted(found)

@@ -98,7 +98,7 @@ class ShortIds(Listener):
         return is_later and key_of(ended) != key_of(other)
 
     def _ended_at(self, registration: Registration) -> int:
-        gone = self._catalog.gone(registration.service_id)
+        gone = self._catalog.tombstones.get(registration.service_id)
         return gone.position if gone else 0
 
     async def _settle(self) -> None:
@@ -117,19 +117,19 @@ class ShortIds(Listener):
         self._scan = self._read_catalog()
 
     def _read_catalog(self) -> Iterator[None]:
-        for key in self._catalog.instance_keys():
+        for key in self._catalog.instances.instance_keys():
             self.instances_changed([key])
             yield
         # Afterwards, to include those that have ended during the loop above.
-        for gone in self._catalog.gone_lately():
+        for gone in self._catalog.tombstones.latest():
             self._add(gone.registration)
             yield
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         catalog = self._catalog
         for key in keys:
-            if (slot := catalog.slot(key)) is not None:
-                self._add(catalog.newest_lease(slot).registration)
+            if (slot := catalog.instances.slot(key)) is not None:
+                self._add(catalog.instances.newest_lease(slot).registration)
 
     def _add(self, registration: Registration) -> None:
         if not registration.annotations:

@@ -54,8 +54,10 @@ class Respelling:
     async def _others(self) -> list[Key]:
         """Return the keys that are not canonical: drains first, as they must hold."""
         found: dict[Key, None] = {}
-        drained = (key for key, _ in self._catalog.drains())
+        drained = (key for key, _ in self._catalog.drains.all())
         lane = self._context.pacer.lane("respelling")
-        async for keys in lane.slices(chain(drained, self._catalog.keys())):
+        async for keys in lane.slices(
+            chain(drained, self._catalog.instances.own_keys())
+        ):
             found |= {key: None for key in keys if canonical(key) is not key}
         return list(found)

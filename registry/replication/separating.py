@@ -60,8 +60,13 @@ class Separating:
         """Return those with annotations, which only these protocols write."""
         catalog, lane = self._catalog, self._context.pacer.lane("separating")
         found: list[Separation] = []
-        async for keys in lane.slices(catalog.keys()):
-            ids = (i for slot in map(catalog.slot, keys) if slot for i in slot.ids)
+        async for keys in lane.slices(catalog.instances.own_keys()):
+            ids = (
+                i
+                for slot in map(catalog.instances.slot, keys)
+                if slot
+                for i in slot.ids
+            )
             found += [
                 Separation(each.service_id, each.generation, self._machine_of(each))
                 for each in map(catalog.registration, ids)

@@ -60,7 +60,7 @@ class ReplicatedCatalog(CatalogMachine):
         if command.startswith(LOCKS_PREFIX, TYPE_OFFSET):
             return self.locks.apply(position, command)
         outcome = super().apply(position, command)
-        if self._state.moved_leads:
+        if self._state.elections.moved:
             self.locks.end_moved_leads()
         return outcome
 

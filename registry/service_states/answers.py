@@ -108,7 +108,7 @@ class States:
     def _notes(self, name: str) -> list[str]:
         if there := datacenter_of(name):
             return [f"the datacenter {there} judges it; here it is never down"]
-        service = self._catalog.service_record(name)
+        service = self._catalog.instances.service(name)
         if service is None or (value := wrong_expectation(service)) is None:
             return []
         rule = f"it must be a whole number from 0 to {MAX_EXPECTED}"

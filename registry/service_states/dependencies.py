@@ -195,7 +195,7 @@ class Dependencies:
         if verdict.problems[0].code in own:
             return advice_of(verdict.problems[0], verdict)
         advice = ADVICE["down"].format(service=name)
-        drained = (key for key, _ in catalog.drains() if key[0] == name)
+        drained = (key for key, _ in catalog.drains.all() if key[0] == name)
         if (instance := next(filter(None, map(catalog.shown, drained)), None)) is None:
             return advice
         service_id = shlex.quote(instance.registration.service_id)
@@ -205,7 +205,9 @@ class Dependencies:
         """Return when an unknown name was last asked for, or 0 if that is long ago."""
         if self._verdict(name).health is not HealthState.UNKNOWN:
             return 0
-        if (there := datacenter_of(name)) and there in self._catalog.datacenters():
+        if (
+            there := datacenter_of(name)
+        ) and there in self._catalog.failovers.datacenters():
             return 0  # Only that datacenter knows whether it has had such a service.
         at_ms = max(map(self._seen_ms, self._of(name)), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING

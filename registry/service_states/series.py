@@ -189,7 +189,9 @@ class ServiceSeries:
         async for name in self._lane.paced(chain(back, compared, called, names)):
             if len(rest) >= limit:
                 break
-            is_ours = catalog.service_record(name) is not None and not is_remote(name)
+            is_ours = catalog.instances.service(name) is not None and not is_remote(
+                name
+            )
             if is_ours and name not in shown and name not in rest:
                 verdict = verdict_of(catalog, self._versions, name, now_ms)
                 if not verdict.problems:
@@ -201,7 +203,7 @@ class ServiceSeries:
         async for part in self._lane.slices(survey.down):
             reasons.update(one.reason for one in part)
         left_out = survey.counts - Counter(one.health for one in shown)
-        failed_over = Counter(dict.fromkeys(self._catalog.datacenters(), 0))
+        failed_over = Counter(dict.fromkeys(self._catalog.failovers.datacenters(), 0))
         async for part in self._lane.slices(survey.unwell if failed_over else ()):
             failed_over.update(v.failed_over_to for v in part if v.runs_elsewhere)
         return {
@@ -213,7 +215,9 @@ class ServiceSeries:
 
     async def _needed_links(self) -> Samples:
         catalog, now_ms = self._catalog, self._context.clock.wall_ms()
-        needs: dict[str, set[str]] = {there: set() for there in catalog.datacenters()}
+        needs: dict[str, set[str]] = {
+            there: set() for there in catalog.failovers.datacenters()
+        }
         called = list(catalog.callers.of_service) if needs else []
         async for name in self._lane.paced(called):
             there = only_there(catalog, name)
@@ -239,7 +243,7 @@ class ServiceSeries:
         asked = {key[0] for key in catalog.callers.unknown}
         async for name in self._lane.paced(map(ServiceName, asked)):
             is_unknown = catalog.state_of(name) is ServiceState.UNKNOWN
-            is_ours = not is_remote(name) and catalog.failover(name) is None
+            is_ours = not is_remote(name) and catalog.failovers.get(name) is None
             if is_unknown and is_ours and not catalog.may_be_empty(name):
                 unserved.add(name)
         return {

@@ -1,5 +1,6 @@
 """Whether the calls of a service need another datacenter, and can trust it."""
 
+from registry.catalog.outages.caller_handlers import outage_of
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.syncs.syncs import GONE_S
 from registry.catalog.views import Catalog
@@ -25,11 +26,11 @@ def only_there(catalog: Catalog, name: str) -> str:
     lists instances here, ``shop@west`` is only a reserve, as in a policy's failover.
     """
     if there := datacenter_of(name):
-        own, copies = map(catalog.service_record, (plain_name(name), name))
+        own, copies = map(catalog.instances.service, (plain_name(name), name))
         return there if copies and not (own and own.lists_any) else ""
-    if (failover := catalog.failover(name)) is None:
+    if (failover := catalog.failovers.get(name)) is None:
         return ""
-    outage = catalog.outage_of(name)
+    outage = outage_of(catalog, name)
     is_accepted = outage is None or outage.state is ServiceState.DISMISSED
     return failover.datacenter if is_accepted or catalog.may_be_empty(name) else ""
 
@@ -50,9 +51,9 @@ def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | N
 
 def takes_calls(catalog: Catalog, name: str, now_ms: int) -> bool:
     """True if a service lists an instance of its own, or one from a current link."""
-    if (failover := catalog.failover(name)) is not None:
+    if (failover := catalog.failovers.get(name)) is not None:
         name = failover.source
-    service = catalog.service_record(name)
+    service = catalog.instances.service(name)
     if service is None or not service.lists_any:
         return False
     there = datacenter_of(name)
@@ -61,7 +62,7 @@ def takes_calls(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
     """True if a current link would take the calls, should the service list nothing."""
-    for source in catalog.remote_spellings(name):
+    for source in catalog.failovers.remote_spellings(name):
         record = catalog.syncs.records.get(link_name(datacenter_of(source)))
         may = record is not None and matches(record.report.failover, name)
         if may and plain_name(source) == name and takes_calls(catalog, source, now_ms):

@@ -51,11 +51,11 @@ async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> 
     suspects.update(setbacks.losses.entries, setbacks.failures.entries)
     suspects.update(versions.comparisons.names())
     suspects.update(expectations.by_operator, expectations.left.entries)
-    suspects.update(catalog.failed_over())
+    suspects.update(catalog.failovers.entries)
     counts: Counter[HealthState] = Counter()
     async for names in lane.slices(catalog.names()):
         for name in names:
-            service = catalog.service_record(name)
+            service = catalog.instances.service(name)
             if service is None or name in suspects:
                 continue
             if not is_plain(catalog, service):
@@ -70,7 +70,7 @@ async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> 
         is_dismissed = verdict.health is HealthState.DISMISSED
         if not catalog.may_be_empty(suspect) and not is_dismissed:
             failed += verdict.tally.lost + verdict.tally.unhealthy
-        if verdict.problems or catalog.service_record(suspect) is not None:
+        if verdict.problems or catalog.instances.service(suspect) is not None:
             counts[verdict.health] += 1
             if verdict.health is not HealthState.HEALTHY:
                 unwell.append((_rank(catalog, verdict), verdict))
@@ -141,9 +141,11 @@ def since_ms(verdict: ServiceVerdict) -> int:
 
 
 def _may_be_down(catalog: Catalog) -> set[str]:
-    routed = (n for n in catalog.policies() if catalog.policy_in_force(n).routes)
+    routed = (
+        n for n in catalog.policies.names() if catalog.policies.in_force(n).routes
+    )
     crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
-    called = filter(catalog.callers.of_service.__contains__, catalog.failed_over())
+    called = filter(catalog.callers.of_service.__contains__, catalog.failovers.entries)
     return {*catalog.outages.down, *crashing, *routed, *called}
 
 

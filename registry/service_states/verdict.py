@@ -23,6 +23,7 @@ from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_texts import LEAD_ENDED
 from registry.catalog.failovers.failovers import Failover
 from registry.catalog.instances.elections import LockEnd
+from registry.catalog.outages.caller_handlers import outage_of
 from registry.catalog.outages.declarations import Expectation
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
@@ -161,7 +162,7 @@ def is_plain(catalog: Catalog, service: Service) -> bool:
     """
     if service.healthy < len(service.shown) or service.cut_off:
         return False
-    if (election := catalog.election(service.name)) and election.end is not None:
+    if (election := catalog.elections.get(service.name)) and election.end is not None:
         return False
     expectation = catalog.expectation(service.name)
     return expectation is None or service.healthy >= expectation.instances
@@ -179,8 +180,8 @@ class _Judge:
         self._name = name
         self._calls = calls
         self._worse = worse
-        self._service = catalog.service_record(name)
-        self._outage = catalog.outage_of(name)
+        self._service = catalog.instances.service(name)
+        self._outage = outage_of(catalog, name)
         self._expectation = catalog.expectation(name)
         self._may_be_empty = catalog.may_be_empty(name)
         self._losses = catalog.setbacks.losses.get(name)
@@ -190,7 +191,7 @@ class _Judge:
 
     def verdict(self) -> ServiceVerdict:
         outdated_ms = None
-        if (failover := self._catalog.failover(self._name)) is not None:
+        if (failover := self._catalog.failovers.get(self._name)) is not None:
             there = failover.datacenter
             outdated_ms = outdated_since_ms(self._catalog, there, self._now_ms)
             health, problems = self._failed_over(failover, outdated_ms)
@@ -385,7 +386,7 @@ class _Judge:
         return self._tally.listed >= self._expectation.instances
 
     def _of_election(self, *, also_suspended: bool = False) -> Iterator[Problem]:
-        election = self._catalog.election(self._name)
+        election = self._catalog.elections.get(self._name)
         if election is None and also_suspended:
             election = self._catalog.outages.elections.get(self._name)
         if election is not None and election.end is not None:
@@ -405,7 +406,7 @@ class _Judge:
     def _empty_routes(self, instances: Iterable[Instance]) -> list[Route]:
         """Return the routes that some call takes, and that lead to no instance."""
         empty: list[Route] = []
-        for route in self._catalog.policy_in_force(self._name).routes:
+        for route in self._catalog.policies.in_force(self._name).routes:
             empty.append(route)
             if not route.match:  # It takes all remaining calls.
                 break
@@ -416,14 +417,14 @@ class _Judge:
         return empty
 
     def _can_fail_over(self) -> bool:
-        names = self._catalog.policy_in_force(self._name).failover
+        names = self._catalog.policies.in_force(self._name).failover
         return any(takes_calls(self._catalog, one, self._now_ms) for one in names)
 
     def _unrouted(self, route: Route) -> Problem:
         """Date the problem from the policy, or the last instance to leave the list."""
         record, lines = (
-            self._catalog.policy(self._name),
-            self._catalog.history(self._name),
+            self._catalog.policies.get(self._name),
+            self._catalog.history.of(self._name),
         )
         times = [line.at_ms for line in lines if line.before == Status.HEALTHY]
         since_ms = max([record.at_ms if record else 0, *times[-1:]])

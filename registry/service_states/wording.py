@@ -118,7 +118,7 @@ def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -
         return False
     return not any(
         line.at_ms >= problem.since_ms and kind_of(line.cause) is CauseKind.REVIVED
-        for line in catalog.history(verdict.name)
+        for line in catalog.history.of(verdict.name)
     )
 
 

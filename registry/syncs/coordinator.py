@@ -105,15 +105,15 @@ def outdates_nothing(catalog: Catalog, name: str, now_ms: int) -> bool:
     state, has_copies = state_of(record, now_ms), bool(catalog.syncs.copies_of(name))
     # Without copies, nothing shows that a source is away on purpose.
     is_silent = state is SyncState.GONE or (state is SyncState.STALE and has_copies)
-    return is_silent and not catalog.has_undrained_copy(name)
+    return is_silent and not catalog.copies.has_undrained(name)
 
 
 def _is_drained(catalog: Catalog, key: Key, machine: tuple[str, ...]) -> bool:
     """True if an instance that is gone would be drained, if it came back."""
-    return catalog.drain(key) is not None or any(
+    return catalog.drains.get(key) is not None or any(
         record.status is Status.DRAINING and matches(record.registration.tags, key[0])
         for name in machine
-        for record in catalog.machine_records(name)
+        for record in catalog.machines.find(name)
     )
 
 
@@ -334,7 +334,7 @@ class SyncWriter:
             return True
         had = {
             gone.registration.name
-            for gone in self._catalog.gone_lately()
+            for gone in self._catalog.tombstones.latest()
             if gone.position > record.position
             and kind_of(gone.cause) is CauseKind.SYNC_EXPIRED
             and (copy := gone.registration.copy) is not None
@@ -367,13 +367,13 @@ class SyncWriter:
         whole = sum(one.checksums.get(self._name, 0) for one in (syncs, syncs.waiting))
         return whole - sum(
             checksum_of(one.service_id, one.copy.digest)
-            for one in map(self._catalog.copy, ids)
+            for one in map(self._catalog.copies.get, ids)
             if one and one.copy
         )
 
     def forbidden(self, service_id: str) -> str:
         """Return why the client may not replace or end this copy; empty: it may."""
-        one = self._catalog.copy(service_id)
+        one = self._catalog.copies.get(service_id)
         if one is None or one.copy is None or one.copy.sync != self._name:
             return ""  # The catalog lets a sync change only its own copies.
         if self._covers(one.name):
@@ -570,7 +570,7 @@ class SyncWriter:
         record, copies = self.record(), self._catalog.syncs.all_of(self._name)
         if record is None or (record.is_removed and not (is_admin and copies)):
             advice = "`registry sync list` shows the names"
-            if self._catalog.has_link(self._name):
+            if self._catalog.failovers.has_link(self._name):
                 advice = f"the link to that datacenter is {link_name(self._name)}"
             raise UnknownSync(f"there is no sync {self._name}; {advice}")
         client = record.report.client

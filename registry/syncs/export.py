@@ -129,7 +129,7 @@ class ExportPages:
         names = self._catalog.names()
         for name in islice(names, bisect_left(names, after[0]) if after else 0, None):
             yield None
-            if scope.has(name) and (service := self._catalog.service_record(name)):
+            if scope.has(name) and (service := self._catalog.instances.service(name)):
                 keys = sorted(service.shown)
                 yield from (key for key in keys if after is None or key > after)
 
@@ -161,11 +161,13 @@ class ExportPages:
             return False
         if (later := self._watch.since(index)) is None:
             return True
-        return any(key in found and self._catalog.election(key[0]) for _, key in later)
+        return any(
+            key in found and self._catalog.elections.get(key[0]) for _, key in later
+        )
 
     def _cut_off(self, name: str) -> list[Key]:
         """Any change of a service can begin or end its panic, which lists these."""
-        service = self._catalog.service_record(name)
+        service = self._catalog.instances.service(name)
         if service is None or not service.cut_off:
             return []
         return [key for key, instance in service.shown.items() if instance.is_cut_off]

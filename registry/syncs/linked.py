@@ -9,13 +9,13 @@ from registry.wire.syncs import SyncState
 
 def source_of(catalog: Catalog, name: str) -> str:
     """Return the datacenter whose instances a service lists; empty: our own."""
-    failover = catalog.failover(name)
+    failover = catalog.failovers.get(name)
     return datacenter_of(name) if failover is None else failover.datacenter
 
 
 def refuse_copy(catalog: Catalog, service_id: str) -> None:
     """Raise RemoteInstance if an id is one of those that only a link writes."""
-    if (there := datacenter_of(service_id)) and catalog.has_link(there):
+    if (there := datacenter_of(service_id)) and catalog.failovers.has_link(there):
         raise RemoteInstance(f"the instance {only_its_link(there)}")
 
 

@@ -25,13 +25,7 @@ from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_new_cluster
 from registry.telemetry import logs
 from registry.telemetry.counters import Counters, Counts, Latencies
-from registry.telemetry.metric_table import (
-    COUNTER,
-    GROUPS,
-    SERVICES,
-    labels_of,
-    row_of,
-)
+from registry.telemetry.metric_table import COUNTER, GROUPS, SERVICES, labels_of, row_of
 
 # The classic format, which every version of Prometheus reads.
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -114,20 +108,20 @@ class Metrics(Counters, Collector):
         # No numbers before this replica has caught up: its catalog may be empty (I10).
         caught_up = self._view().caught_up
         catalog = self._catalog
-        seen = {"registry_services_total": catalog.instances}
-        seen["registry_services_healthy"] = catalog.healthy
-        remote, healthy = catalog.remote_instances
+        seen = {"registry_services_total": catalog.instances.count}
+        seen["registry_services_healthy"] = catalog.instances.healthy
+        remote, healthy = catalog.instances.remote_counts
         seen["registry_remote_instances"] = remote
         seen["registry_remote_instances_healthy"] = healthy
         for name, value in seen.items():
             yield _family(name, {(): value} if caught_up else {})
         yield _number("registry_catalog_index", catalog.index)
         yield _number("registry_registrations", catalog.registrations)
-        yield _number("registry_service_names", catalog.services)
-        yield _number("registry_registrations_bytes", catalog.size_bytes)
-        yield _number("registry_addresses_drained", catalog.drained)
-        yield _number("registry_shared_addresses", catalog.shared_addresses)
-        yield _number("registry_registrations_gone", catalog.gone_count)
+        yield _number("registry_service_names", catalog.instances.service_count)
+        yield _number("registry_registrations_bytes", catalog.instances.bytes)
+        yield _number("registry_addresses_drained", len(catalog.drains.entries))
+        yield _number("registry_shared_addresses", catalog.instances.addresses.shared)
+        yield _number("registry_registrations_gone", len(catalog.tombstones.gone))
         yield _number("registry_registrations_barred", catalog.barred_count)
         yield _number("registry_names_reserved", len(catalog.claims.left))
         yield _family("registry_breaker_state", catalog.breaker_states())
@@ -187,7 +181,7 @@ def _with_errors(requests: Counts) -> Counts:
 
 
 def _panicking(catalog: Catalog) -> int:
-    names = {key[0] for key in catalog.breakers()}
+    names = {key[0] for key in list(catalog.breakers)}
     return sum(map(catalog.is_panic, names))
 
 

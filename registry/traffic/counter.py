@@ -143,7 +143,7 @@ class CallCounter:
         if rows := self._instances.pop(name, None):
             self._instance_count -= len(rows.counts)
             self._dropped_of_instances += rows.calls()
-        has_ended = self._catalog.service_record(name) is None
+        has_ended = self._catalog.instances.service(name) is None
         if has_ended and (versions := self._versions.pop(name, None)):
             self._dropped_of_versions += versions.calls()
 
@@ -194,7 +194,7 @@ class CallCounter:
 
     def _new_version(self, name: ServiceName, version: str) -> VersionCounts:
         if (pending := self._versions.get(name)) is None:
-            release = self._catalog.release(name)
+            release = self._catalog.policies.release(name)
             since_s = self._releases_s if self._is_released(name) else self._round_s
             step_ms = release.step_ms if release else 0
             pending = self._versions[name] = _Pending(since_s, {}, step_ms)
@@ -216,7 +216,7 @@ class CallCounter:
         return counts
 
     def _is_released(self, name: str) -> bool:
-        release = self._catalog.release(name)
+        release = self._catalog.policies.release(name)
         return release is not None and release.phase is ReleasePhase.RUNNING
 
     async def run(self) -> None:
@@ -252,7 +252,7 @@ class CallCounter:
         """Write the counts of the versions of the services with a running release."""
         await self._add_successes()
         self._releases_s = self._clock.now_s()
-        releases = self._catalog.policy_history.releases
+        releases = self._catalog.policies.history.releases
         names = filter(self._is_released, releases.keys() & self._versions.keys())
         waiting = sorted((self._versions[name].since_s, name) for name in names)
         if await self._send():
@@ -324,7 +324,9 @@ class CallCounter:
             kept = []
         elif len(kept) > MAX_VERSIONS:
             catalog = self._catalog
-            canary = canary_of(catalog.policy_in_force(name), catalog.release(name))
+            canary = canary_of(
+                catalog.policies.in_force(name), catalog.policies.release(name)
+            )
             kept = nlargest(
                 MAX_VERSIONS, kept, lambda v: (v.version == canary, v.calls)
             )

@@ -52,7 +52,7 @@ class Fleet(Platform):
             fault = self.faults.get(replica)
             if fault != "cut off":
                 self._known[replica] = ({} if fault == "0.3.0" else now) | {
-                    "registry_services_healthy": self.catalog.healthy,
+                    "registry_services_healthy": self.catalog.instances.healthy,
                     "registry_raft_applied_index": self.index,
                 }
             shown = self._known[replica] | {

@@ -53,7 +53,7 @@ class EveryCommand(RandomCommands):
 
     def _register_over_tombstone(self) -> AnyCommand:
         state = self._machine.state
-        ended = [*state.gone.entries, *state.ended.entries]
+        ended = [*state.tombstones.gone.entries, *state.tombstones.ended.entries]
         command = self._pick((self._register_new, self._register))()
         return replace(command, service_id=self._pick(ended or IDS), name=self._name())
 

@@ -29,8 +29,15 @@ def state_of(machine: CatalogMachine) -> tuple[object, ...]:
     state = machine.state
     slots = [msgspec.structs.replace(s, since_ms=0) for s in state.slots.values()]
     indices = {name: service.index for name, service in state.services.items()}
-    gone = list(state.gone.entries.values())
-    return (state.index, state.removal_index, state.leases, slots, indices, gone)
+    gone = list(state.tombstones.gone.entries.values())
+    return (
+        state.index,
+        state.instances.removal_index,
+        state.leases,
+        slots,
+        indices,
+        gone,
+    )
 
 
 def snapshot_chunks() -> list[bytes]:
@@ -83,7 +90,7 @@ def test_a_stored_snapshot_is_restored() -> None:
     catalog_invariants.check(machine.state)
     assert state_of(machine) == state_of(replayed)
     assert machine.catalog.names() == (ServiceName("my-service"),)
-    assert list(machine.state.gone.entries) == [B]
+    assert list(machine.state.tombstones.gone.entries) == [B]
 
 
 def test_every_sample_is_read() -> None:

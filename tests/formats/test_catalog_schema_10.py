@@ -110,7 +110,7 @@ def test_the_stored_snapshot_keeps_its_meaning():
     }
     assert catalog.syncs.records["east"].admits((TERMS["east"], 2))
     assert catalog.syncs.records["west"].term == 0
-    assert catalog.gone("expired").registration.copy.origin == "pod expired"
+    assert catalog.tombstones.get("expired").registration.copy.origin == "pod expired"
 
 
 if __name__ == "__main__":

@@ -367,14 +367,14 @@ def test_the_stored_snapshot_keeps_its_meaning():
     assert catalog.claims.seniors_of("blue.gone", "DNS") == ["gone"]
     assert catalog.substitutes("unused") == ()
     (kept,) = catalog.substitutes("job")
-    assert catalog.gone(kept).registration.name == "job"
+    assert catalog.tombstones.get(kept).registration.name == "job"
     assert catalog.syncs.records["narrow"].report.unrenewed == (LOST,)
     assert catalog.syncs.records["narrow"].report.is_partial
     assert catalog.reservations.of("narrow") == {"kept": "prod", "lost": "test"}
     assert list(catalog.syncs.copies_of("narrow")) == ["copy-kept"]
-    assert list(catalog.syncs.waiting.leases) == ["copy-waits"]
+    assert list(catalog.copies.waiting) == ["copy-waits"]
     assert catalog.syncs.records["narrow"].report.rights == ("kept", "waits")
-    assert "has had no right" in catalog.gone("copy-lost").cause
+    assert "has had no right" in catalog.tombstones.get("copy-lost").cause
     assert catalog.instance("noted").cause == "check_failed: ttl: no report yet"
 
 
@@ -404,7 +404,7 @@ def test_the_stored_setbacks_and_expectations_keep_their_meaning():
 
 def test_the_stored_histories_of_policies_keep_their_meaning():
     catalog = _restored(SNAPSHOT).catalog
-    released, ruled = map(catalog.policy_changes, ("released", "ruled"))
+    released, ruled = map(catalog.policies.changes, ("released", "ruled"))
 
     assert [(c.policy, c.by, c.is_automatic, c.restores) for c in released] == [
         (None, "", False, None),
@@ -412,9 +412,9 @@ def test_the_stored_histories_of_policies_keep_their_meaning():
         (None, "", True, None),
         (SPLIT, "anna", False, TERM),
     ]
-    assert catalog.release("released") == RELEASE
+    assert catalog.policies.release("released") == RELEASE
     assert [(c.policy, c.by) for c in ruled] == [(SPLIT, ""), (None, "anna")]
-    assert [line.cause for line in catalog.history("ruled")] == [
+    assert [line.cause for line in catalog.history.of("ruled")] == [
         "policy set",
         'policy removed by "anna": calls go to all instances',
     ]
@@ -451,7 +451,7 @@ def test_the_stored_locks_and_elections_keep_their_meaning():
         ("broken", _at(LOCKS_AT + 2), "broken"),
         ("leader:kept", _at(LOCKS_AT + 6), "not_listed"),
     ]
-    db, kept = map(catalog.election, ("db", "kept"))
+    db, kept = map(catalog.elections.get, ("db", "kept"))
     assert (db.service_id, db.since_ms, db.end) == ("db-1", AT_MS, None)
     assert (kept.service_id, kept.end) == ("copy-kept", "not_listed")
     assert "leader" in catalog.instance("db-1").registration.tags
@@ -461,14 +461,14 @@ def test_the_stored_links_and_failovers_keep_their_meaning():
     catalog = _restored(SNAPSHOT).catalog
     (listed,) = catalog.service("far").listed
 
-    assert catalog.remote_names() == ("db@west", "far@north", "far@west")
-    assert list(catalog.failed_over()) == ["far"]
-    assert catalog.failover("far").stored() == StoredFailover(
+    assert catalog.instances.remote_names.all() == ("db@west", "far@north", "far@west")
+    assert list(catalog.failovers.entries) == ["far"]
+    assert catalog.failovers.get("far").stored() == StoredFailover(
         "west", 0, _at(LINKS_AT + 3) >> 8
     )
     assert listed.registration.service_id == "far-1@west"
     assert listed.registration.tags == ("v2",)
-    assert [line.after for line in catalog.history("far@west")] == [
+    assert [line.after for line in catalog.history.of("far@west")] == [
         "healthy",
         "draining",
     ]

@@ -116,7 +116,7 @@ def test_the_stored_sessions_keep_their_meaning():
 
 def test_only_a_move_after_the_upgrade_has_ended_a_lead():
     machine = _restored(SNAPSHOT)
-    early, moved = map(machine.catalog.election, ("moved-early", "moved"))
+    early, moved = map(machine.catalog.elections.get, ("moved-early", "moved"))
 
     lock_invariants.check(machine)
     assert early.end is None

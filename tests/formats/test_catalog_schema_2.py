@@ -150,19 +150,27 @@ def test_a_snapshot_of_schema_2_is_restored() -> None:
     state, replayed = machine.state, after_all().state
 
     catalog_invariants.check(state)
-    assert (state.index, state.removal_index) == (15, 13)
+    assert (state.index, state.instances.removal_index) == (15, 13)
     assert list(state.leases.items()) == _as_before(replayed.leases)
     assert list(state.slots.items()) == list(replayed.slots.items())
-    assert list(state.drains.items()) == list(replayed.drains.items())
-    assert list(state.gone.entries.items()) == list(replayed.gone.entries.items())
-    assert list(state.ended.entries.items()) == list(replayed.ended.entries.items())
-    assert list(state.history.entries.values()) == list(
-        replayed.history.entries.values()
+    assert list(state.drains.entries.items()) == list(replayed.drains.entries.items())
+    assert list(state.tombstones.gone.entries.items()) == list(
+        replayed.tombstones.gone.entries.items()
+    )
+    assert list(state.tombstones.ended.entries.items()) == list(
+        replayed.tombstones.ended.entries.items()
+    )
+    assert list(state.history.own.entries.values()) == list(
+        replayed.history.own.entries.values()
     )
     kept = machine.catalog.lease(A)
     assert kept is not None
     assert kept.expired
-    assert (len(state.drains), len(state.gone), len(state.ended)) == (1, 1, 1)
+    assert (
+        len(state.drains.entries),
+        len(state.tombstones.gone),
+        len(state.tombstones.ended),
+    ) == (1, 1, 1)
 
 
 def _as_before(leases: dict[ServiceId, Lease]) -> list[tuple[ServiceId, Lease]]:

@@ -208,13 +208,13 @@ def test_a_snapshot_of_schema_3_is_restored() -> None:
     catalog_invariants.check(state)
     assert msgspec.msgpack.decode(chunks[0], type=Header).schema == 3
     assert list(machine.snapshot()) == list(replayed.snapshot())
-    assert state.policies == {NAME: PolicyRecord(POLICY, 1024, AT_MS)}
+    assert state.policies.entries == {NAME: PolicyRecord(POLICY, 1024, AT_MS)}
     assert dict(state.breakers.items()) == {
         KEYS[0]: Breaker(
             BreakerState.FORCED_OPEN, "failure_rate 62%", AT_MS, 2048, 1, 0, (), 60_000
         )
     }
-    assert [t.after for t in machine.catalog.history(NAME)][2:] == [
+    assert [t.after for t in machine.catalog.history.of(NAME)][2:] == [
         "policy:set",
         "breaker:open",
         "breaker:half_open",

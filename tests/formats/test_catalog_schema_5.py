@@ -33,7 +33,7 @@ def test_the_command_of_schema_5_keeps_its_meaning() -> None:
         for index, encoded in enumerate((first, sample), start=1):
             answer = outcomes.decode(machine.apply(index << 8, encoded))
             machine.applied(index)
-        codes.append((answer.code, machine.catalog.instances))
+        codes.append((answer.code, machine.catalog.instances.count))
 
     assert decoder.decode(sample) == COMMAND
     assert needing(COMMAND) == 5

@@ -52,7 +52,9 @@ def test_the_command_of_schema_6_keeps_its_meaning() -> None:
         for host in hosts
     )
     assert answer == Outcome(Code.OK, 0, moved)
-    assert machine.catalog.keys() == [(NAME, hosts[0], 8500) for hosts in SPELLINGS]
+    assert machine.catalog.instances.own_keys() == [
+        (NAME, hosts[0], 8500) for hosts in SPELLINGS
+    ]
     catalog_invariants.check(machine.state)
 
 

@@ -138,7 +138,7 @@ def test_a_snapshot_of_schema_7_is_restored():
     assert list(machine.snapshot()) == list(_after_the_log()[0].snapshot())
     assert catalog.registration("a").checks == (TTL, PROBE)
     assert catalog.instance("a").cause == "warning: api: 429"
-    assert catalog.gone("b").cause == "deregistered: failing for 60 s: ttl"
+    assert catalog.tombstones.get("b").cause == "deregistered: failing for 60 s: ttl"
     assert catalog.instance("c").cause == "drained: maintenance: new"
     assert catalog.registration(catalog_samples.A).checks == ()
 

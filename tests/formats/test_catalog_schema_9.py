@@ -113,11 +113,14 @@ def test_the_stored_snapshot_keeps_its_meaning():
         ("master", Status.HEALTHY),
         ("replica", Status.UNHEALTHY),
     ]
-    assert catalog.bodies("replica") == (("role", "not a replica"),)
+    assert catalog.results.bodies_of("replica") == (("role", "not a replica"),)
     assert catalog.registration("replica").origin == "10.0.9.1"
     cause = "drained: machine node-8: maintenance: new disk"
     assert catalog.instance("lenient").cause == cause
-    assert catalog.services_at("10.0.9.2", 80) == ("metrics", "owner")
+    assert catalog.instances.addresses.services_at("10.0.9.2", 80) == (
+        "metrics",
+        "owner",
+    )
     assert catalog.holder("former") is not None
 
 

@@ -109,8 +109,8 @@ def test_ids_of_other_services_tombstones_are_registered(newest: list[History]) 
             command, state = decode(step.command), machine.state
             if isinstance(command, commands.Register) and state.rules.outages:
                 for kind, tombstones in (
-                    ("expired", state.gone),
-                    ("ended", state.ended),
+                    ("expired", state.tombstones.gone),
+                    ("ended", state.tombstones.ended),
                 ):
                     gone = tombstones.get(command.service_id)
                     if gone is not None and gone.registration.name != command.name:

@@ -18,7 +18,7 @@ from cluster.storage.recovery import EndMarker
 from registry.catalog.causes.cause_texts import CRASHED, REPLACED
 from registry.catalog.indexes import stands_for
 from registry.catalog.outages.outage_kinds import ServiceState
-from registry.catalog.snapshots.sections import SECTIONS
+from registry.catalog.snapshots.sections import sections_of
 from registry.catalog.state import State
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats import features_of_0_4, later_features
@@ -138,7 +138,11 @@ def features(state: State) -> dict[str, int]:
     """Count what a catalog holds of the schemas 8 to 11."""
     living = [lease.registration for lease in state.leases.values()]
     own = [r for r in living if r.name and not r.protocol and r.copy is None]
-    causes = [g.cause for t in (state.gone, state.ended) for g in t.entries.values()]
+    causes = [
+        g.cause
+        for t in (state.tombstones.gone, state.tombstones.ended)
+        for g in t.entries.values()
+    ]
     outages = [outage.state for _, outage in state.outages.items()]
     return {
         "lenient checks": sum(r.has_lenient_check for r in own),
@@ -148,12 +152,12 @@ def features(state: State) -> dict[str, int]:
         "exclusive addresses": sum(r.exclusive for r in own),
         "shared addresses": sum(r.shares_address for r in own),
         "replaced": sum(cause.startswith(REPLACED) for cause in causes),
-        "replaced in maintenance": len(state.gone.maintenance),
+        "replaced in maintenance": len(state.tombstones.gone.maintenance),
         "machines with checks": sum(bool(not r.name and r.checks) for r in living),
         "machines in maintenance": sum(
-            not r.name and r.service_id in state.maintenance for r in living
+            not r.name and r.service_id in state.drains.maintenance for r in living
         ),
-        "bodies": len(state.bodies),
+        "bodies": len(state.results.bodies),
         "substitutes": sum(bool(stands_for(r)) for r in living),
         "syncs": len(state.syncs.records),
         "copies": sum(r.copy is not None for r in living),
@@ -177,7 +181,9 @@ def test_each_feature_is_in_the_snapshot_and_in_the_log(
 
 def features_of_schema_12(machine: ReplicatedCatalog) -> dict[str, int]:
     catalog, keys = machine.catalog, machine.keys.store
-    items = {section.tag: len(section.items(machine.state)) for section in SECTIONS}
+    items = {
+        section.tag: len(section.items()) for section in sections_of(machine.state)
+    }
     tags = (
         *("reservations", "waiting_copies", "policy_history", "remote_history"),
         *("failovers", "expectations", "left_expectations", "contacts", "relapses"),
@@ -185,7 +191,7 @@ def features_of_schema_12(machine: ReplicatedCatalog) -> dict[str, int]:
     return {tag: items[tag] for tag in tags} | {
         "keys": len(keys.pairs),
         "sessions": len(keys.sessions),
-        "links": len(catalog.datacenters()),
+        "links": len(catalog.failovers.datacenters()),
     }
 
 

@@ -117,7 +117,9 @@ class RandomCommands:
 
     def _id(self) -> str:
         state = self._machine.state
-        return self._pick([*state.leases, *state.gone.entries, self._pick(IDS)])
+        return self._pick(
+            [*state.leases, *state.tombstones.gone.entries, self._pick(IDS)]
+        )
 
     def _generation(self, service_id: str) -> int:
         lease = self._machine.state.leases.get(service_id)
@@ -126,7 +128,7 @@ class RandomCommands:
     def _key(self) -> Key:
         absent = (self._pick(NAMES), self._pick(HOSTS), 1)
         state = self._machine.state
-        return self._pick([*state.slots, *state.drains, absent])
+        return self._pick([*state.slots, *state.drains.entries, absent])
 
     def _checks(self) -> tuple[NamedCheck, ...]:
         return tuple(self._random.sample(CHECKS, self._pick((0, 0, 1, 2, 3))))

@@ -141,7 +141,7 @@ class Platform(CatalogDriver):
 
     def call_versions(self, errors_by_version, name="shop"):
         """Report 500 calls of each version in five seconds, each of 38.3 ms."""
-        release = self.catalog.release(name)
+        release = self.catalog.policies.release(name)
         each = (
             VersionCounts(v, 500, n, {20: 500}, 500)
             for v, n in errors_by_version.items()

@@ -192,7 +192,7 @@ class Comparisons(Listener):
         self._forget_old()
         age_ms = self._clock.wall_ms() - command.at_ms
         for item in command.versions:
-            name, release = item.service, self._catalog.release(item.service)
+            name, release = item.service, self._catalog.policies.release(item.service)
             began = release.began_ms if release else 0
             is_recent = -MINUTE_MS < age_ms < _minutes(release) * MINUTE_MS
             if not is_recent or item.step_ms < began:
@@ -217,7 +217,10 @@ class Comparisons(Listener):
 
     def _present(self, name: str) -> Comparison | None:
         """Drop the calls of an earlier attempt, as the version may have been fixed."""
-        comparison, release = self._services.get(name), self._catalog.release(name)
+        comparison, release = (
+            self._services.get(name),
+            self._catalog.policies.release(name),
+        )
         if comparison and comparison.began_ms != (release.began_ms if release else 0):
             del self._services[name]
             return None
@@ -230,7 +233,7 @@ class Comparisons(Listener):
         self._minute = minute
         self._judged.clear()
         for name, comparison in list(self._services.items()):
-            release = self._catalog.release(name)
+            release = self._catalog.policies.release(name)
             comparison.forget_before(minute - _minutes(release))
             if len(comparison.last_ms) < (1 if is_running(release) else 2):
                 del self._services[name]
@@ -254,7 +257,7 @@ class Comparisons(Listener):
         if (comparison := self._present(name)) is None:
             return {}
         if name not in self._judged:
-            release = self._catalog.release(name)
+            release = self._catalog.policies.release(name)
             new = cache(partial(self._new_versions, name))
             self._judged[name] = {
                 version: comparison.judge(
@@ -290,8 +293,8 @@ class Comparisons(Listener):
 
     def _is_retired(self, name: str, version: str) -> bool:
         """True if the end of a release has really taken the version's calls away."""
-        release = self._catalog.release(name)
-        split = split_of(self._catalog.policy_in_force(name))
+        release = self._catalog.policies.release(name)
+        split = split_of(self._catalog.policies.in_force(name))
         if release is None or split is None or split.pcts.get(version) != 0:
             return False
         return (
@@ -300,8 +303,8 @@ class Comparisons(Listener):
 
     def _new_versions(self, name: str) -> set[str]:
         """Return the canary; or else the young versions, and one just rolled back."""
-        catalog, release = self._catalog, self._catalog.release(name)
-        canary = canary_of(catalog.policy_in_force(name), release)
+        catalog, release = self._catalog, self._catalog.policies.release(name)
+        canary = canary_of(catalog.policies.in_force(name), release)
         if canary and (release is None or is_running(release)):
             return {canary}
         is_back = release is not None and release.phase is ReleasePhase.ROLLED_BACK

@@ -29,9 +29,9 @@ Marks = tuple[int, int, int]
 def marks_of(state: State) -> Marks:
     """Return what ``follow`` needs to tell the changes of the next command."""
     return (
-        len(state.changed),
-        len(state.changed_separately),
-        len(state.changed_policies),
+        len(state.changes.addresses),
+        len(state.changes.separate),
+        len(state.changes.policies),
     )
 
 
@@ -39,9 +39,12 @@ def follow(state: State, marks: Marks, when: When) -> None:
     """Make the failovers fit what a command has changed."""
     failovers = state.failovers
     changed: dict[ServiceName, list[InstanceKey]] = {}
-    for key in (*state.changed[marks[0] :], *state.changed_separately[marks[1] :]):
+    for key in (
+        *state.changes.addresses[marks[0] :],
+        *state.changes.separate[marks[1] :],
+    ):
         changed.setdefault(plain_name(key[0]), []).append(key)
-    policies = state.changed_policies[marks[2] :]
+    policies = state.changes.policies[marks[2] :]
     if not (changed or policies or failovers.is_relinked):
         return
     if failovers.barren:
@@ -84,7 +87,7 @@ def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
         raise ValueError("a snapshot holds a failover without its copies")
     failover.addresses.update(free_addresses(source, own))
     if own is None:
-        state.names.add(name)
+        state.instances.names.add(name)
     return failover
 
 
@@ -158,8 +161,8 @@ def _update(
         elif len(key) == 4:  # All copies are separate.
             failover.forget(key[3])
             if was or now:
-                state.changed.append(here)
-                state.changed_separately.append((*here, key[3]))
+                state.changes.addresses.append(here)
+                state.changes.separate.append((*here, key[3]))
                 _touch(state, failover, when.index)
 
 
@@ -168,8 +171,8 @@ def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
     if (former := state.failovers.entries.pop(name, None)) is not None:
         _announce(state, former, former.addresses, when.index)
         if name not in state.services:
-            state.names.remove(name)
-            state.removal_index = when.index
+            state.instances.names.remove(name)
+            state.instances.removal_index = when.index
     if there:
         since_ms = former.since_ms if former else when.at_ms
         begun = load(state, name, StoredFailover(there, since_ms, when.index))
@@ -189,9 +192,9 @@ def _announce(
     """Have the listeners told that all stand-ins at some addresses have changed."""
     source = state.services.get(failover.source)
     for key in sorted(addresses):
-        state.changed.append(key)
+        state.changes.addresses.append(key)
         for copy in copies_at(source, key) if source else ():
-            state.changed_separately.append((*key, copy.registration.service_id))
+            state.changes.separate.append((*key, copy.registration.service_id))
     _touch(state, failover, index)
 
 

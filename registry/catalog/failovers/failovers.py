@@ -18,7 +18,7 @@ name. These *stand-ins* are derived, and never stored.
    A cluster without tokens bars nothing. There, the link's report names no client.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -27,8 +27,17 @@ from registry.catalog.commands import Key
 from registry.catalog.instances.elections import without_leader_tag
 from registry.catalog.instances.name_claims import NameClaims
 from registry.catalog.records import Service
+from registry.catalog.store import Store, free, getter
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord
-from registry.model import Bar, Instance, Registration, ServiceId, ServiceName, Status
+from registry.model import (
+    MARK,
+    Bar,
+    Instance,
+    Registration,
+    ServiceId,
+    ServiceName,
+    Status,
+)
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import (
     datacenter_of,
@@ -148,13 +157,12 @@ def free_addresses(source: Service, own: Service | None) -> Iterator[Key]:
             yield name, host, port
 
 
-class Failovers:
+class Failovers(Store):
     """The services that are failed over, and what is derived to decide that (I8)."""
-
-    __slots__ = ("barren", "entries", "is_relinked", "links", "records", "sources")
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Failover] = {}
+        self.get = getter(self.entries)
         # The last reports of all links. Without any, commands do no work for failovers.
         self.records: dict[str, SyncRecord] = {}
         # The links with a failover, in order: each datacenter with its services.
@@ -165,6 +173,25 @@ class Failovers:
         self.sources: dict[str, set[ServiceName]] = {}
         # A cache: remote services that were searched, and have no stand-in.
         self.barren: set[ServiceName] = set()
+        self.concerns_while = self.sources
+
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        return MARK in key[0] or (bool(self.entries) and key[0].lower() in self.sources)
+
+    def remote_spellings(self, name: str) -> Collection[ServiceName]:
+        """Return the remote services with this plain name, in any case; no copy."""
+        return self.sources.get(name.lower(), ())
+
+    def datacenters(self) -> list[str]:
+        """Return the datacenters that have a link, sorted."""
+        links = self.records.items()
+        return sorted([datacenter_of(n) for n, one in links if not one.is_removed])
+
+    def has_link(self, datacenter: str) -> bool:
+        """True if this is one of ``datacenters``."""
+        links = self.records
+        record = links.get(link_name(datacenter)) if links else None
+        return record is not None and not record.is_removed
 
     def relink(self, name: str, record: SyncRecord | None) -> None:
         """Follow the report or the end of a link; None: its record is gone."""
@@ -200,14 +227,8 @@ class Failovers:
         if not self.sources[lower]:
             del self.sources[lower]
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for entries in (self.entries, self.sources):
-            for _ in range(min(count, len(entries))):
-                entries.popitem()
-
-    def __len__(self) -> int:
-        return len(self.entries) + len(self.sources)
+    def discard(self, count: int) -> bool:
+        return free(count, self.entries, self.sources)
 
 
 def _in_order(records: Mapping[str, SyncRecord]) -> list[tuple[str, tuple[str, ...]]]:

@@ -9,7 +9,7 @@ shows its holder, with the tag ``leader``.
 2. Meanwhile only the leader has the tag. Instances that registered with it lose it.
 3. An election claims the DNS name of the tag, and no other name. The token of its
    leader may be barred from that name, as if it had registered the tag.
-4. The leader speaks for its address, so that lists and events show the tag.
+4. The leader represents its address, so that lists and events show the tag.
 5. Since schema 13, a lead ends when its id registers at another address. The holder
    may still work at the former one, and the process at the new one has no lock.
 """
@@ -19,8 +19,12 @@ from enum import StrEnum, auto
 import msgspec
 from msgspec.structs import replace
 
+from registry.catalog.commands import Key
 from registry.catalog.instances.name_claims import Claim, NameClaims, barred_by
+from registry.catalog.records import When
+from registry.catalog.store import Store, free, getter
 from registry.model import Bar, Registration, ServiceId, ServiceName
+from registry.names.addresses import canonical_host
 
 LEADER = "leader"
 # In a service's history: whether it has a leader.
@@ -66,12 +70,26 @@ class Election(
         return registration if is_same else replace(registration, tags=tags)
 
 
-class Elections:
+class Elections(Store):
     """The elections by service. Invariant: ``claims`` counts each one without a bar."""
 
     def __init__(self, claims: NameClaims) -> None:
         self._claims = claims
         self.entries: dict[ServiceName, Election] = {}
+        self.get = getter(self.entries)
+        # The leads that the present command ends by a move: see rule 5.
+        self.moved: list[tuple[ServiceName, When]] = []
+        self.concerns_while = self.entries
+
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        return key[0] in self.entries
+
+    def as_shown(self, registration: Registration) -> Registration:
+        """Return a present registration with the tags that its election gives it."""
+        election = self.get(registration.name)
+        if election is None:
+            return registration
+        return election.shown(registration, (registration.service_id,))
 
     def bars_of(
         self, leader: Registration, rights: tuple[str, ...] | None
@@ -103,13 +121,17 @@ class Elections:
         """Remove an election that exists."""
         self._claims.remove_claims(_claims_of(name, self.entries.pop(name)), position)
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for _ in range(min(count, len(self.entries))):
-            self.entries.popitem()
+    def note_move(self, new: Registration, when: When) -> None:
+        """Add a lead to ``moved`` if its id now registers at another address."""
+        election = self.entries.get(new.name)
+        if election is None or not election.is_led_by((new.service_id,)):
+            return
+        host, _, port = election.address.rpartition(":")
+        if (canonical_host(host), int(port)) != (canonical_host(new.host), new.port):
+            self.moved.append((new.name, when))
 
-    def __len__(self) -> int:
-        return len(self.entries)
+    def discard(self, count: int) -> bool:
+        return free(count, self.entries)
 
 
 def _claims_of(name: ServiceName, election: Election) -> tuple[Claim, ...]:

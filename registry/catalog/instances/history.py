@@ -9,14 +9,17 @@ election as ``leader:elected``. The last two belong to the whole service, so the
 and host are empty. Readers take the last line of an address for its status.
 """
 
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from heapq import nlargest
 from itertools import islice
 
-from registry.catalog.commands import Key
-from registry.catalog.records import When
-from registry.model import ServiceId, ServiceName, Transition
-from registry.names.remote_names import is_among
+from registry.catalog.commands import LINKS, OWN_CHECKS, Key
+from registry.catalog.interning import intern, share_transition
+from registry.catalog.limits import Limits
+from registry.catalog.records import Lease, When
+from registry.catalog.store import Section, Store, free
+from registry.model import MARK, ServiceId, ServiceName, Transition
+from registry.names.remote_names import is_among, is_remote
 
 # How many numbers are tried one by one to find the oldest transition. Services that
 # change all the time may have dropped millions of numbers in between.
@@ -66,24 +69,6 @@ class History:
             number += 1
         self._next = number
 
-    def note(
-        self,
-        key: Key,
-        service_id: ServiceId,
-        when: When,
-        before: str,
-        after: str,
-        cause: str,
-    ) -> Transition:
-        """Add a transition of an instance, and return it."""
-        name, host, port = key
-        position, at_ms = when.position, when.at_ms
-        transition = Transition(
-            position, at_ms, service_id, host, port, before, after, cause
-        )
-        self.add(name, transition)
-        return transition
-
     def _drop_oldest(self) -> None:
         entries = self.entries
         tries = MAX_TRIES
@@ -96,11 +81,9 @@ class History:
         if not numbers:
             del self._by_service[name]
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for entries in (self.entries, self._by_service):
-            for _ in range(min(count, len(entries))):
-                entries.popitem()
+    def discard(self, count: int) -> bool:
+        """See ``Store``."""
+        return free(count, self.entries, self._by_service)
 
     def of(self, name: ServiceName) -> tuple[Transition, ...]:
         """Return a service's transitions, oldest first."""
@@ -131,3 +114,72 @@ class History:
     def names(self) -> tuple[ServiceName, ...]:
         """Return the names of all services that have a history."""
         return tuple(self._by_service)
+
+
+class Histories(Store):
+    """The history of our own services, and that of other datacenters' services.
+
+    They are apart, so that another datacenter cannot push our own lines out.
+    """
+
+    def __init__(self, limits: Limits, leases: Mapping[ServiceId, Lease]) -> None:
+        self._leases, most = leases, limits.history_of_service
+        self.own = History(max_in_all=limits.history, max_of_service=most)
+        self.remote = History(max_in_all=limits.remote_history, max_of_service=most)
+
+    def note(
+        self,
+        key: Key,
+        service_id: ServiceId,
+        when: When,
+        before: str,
+        after: str,
+        cause: str,
+    ) -> Transition:
+        """Add a transition of an instance, and return it."""
+        name, host, port = key
+        position, at_ms = when.position, when.at_ms
+        transition = Transition(
+            position, at_ms, service_id, host, port, before, after, cause
+        )
+        (self.remote if MARK in name else self.own).add(name, transition)
+        return transition
+
+    def of(self, name: str) -> tuple[Transition, ...]:
+        """Return the last transitions of a service's instances, oldest first."""
+        return (self.remote if is_remote(name) else self.own).of(ServiceName(name))
+
+    def latest(
+        self,
+        count: int,
+        names: Iterable[str] | None = None,
+        datacenters: Collection[str] = (),
+    ) -> list[tuple[ServiceName, Transition]]:
+        """Return the last transitions, newest first; see ``History.latest``."""
+        wanted = None if names is None else list(map(ServiceName, names))
+        lines = self.own.latest(count, wanted)
+        if not (wanted or datacenters):
+            return lines
+        lines += self.remote.latest(count, wanted, datacenters)
+        return nlargest(count, lines, key=lambda line: line[1].position)
+
+    def names(self) -> tuple[ServiceName, ...]:
+        """Return the names of all services that have a history."""
+        return self.own.names() + self.remote.names()
+
+    def has_had_instances(self) -> bool:
+        """True if the history has a line about an instance of our own."""
+        return any(line.host for _, line in self.own.entries.values())
+
+    def _load(self, name: ServiceName, line: Transition) -> None:
+        shared = share_transition(line, self._leases.get(line.service_id))
+        history = self.remote if MARK in name else self.own
+        history.add(ServiceName(intern(name)), shared)
+
+    def sections(self) -> Iterator[Section]:
+        item, load = tuple[ServiceName, Transition], self._load
+        yield Section("history", item, OWN_CHECKS, self.own.entries.values, load)
+        yield Section("remote_history", item, LINKS, self.remote.entries.values, load)
+
+    def discard(self, count: int) -> bool:
+        return self.own.discard(count) & self.remote.discard(count)

@@ -20,9 +20,10 @@ from collections.abc import Iterable
 from functools import lru_cache
 
 from registry.catalog.causes import cause_texts
-from registry.catalog.commands import InstanceKey
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.indexes import host_value
 from registry.catalog.records import Slot, instance_key
+from registry.catalog.store import Store, free
 from registry.model import Instance, Registration, ServiceId, Status
 from registry.names.prefix_patterns import matches
 
@@ -93,13 +94,11 @@ class _KeysByName:
                 self.entries.pop(name, None)
 
 
-class Machines:
+class Machines(Store):
     """The records of all machines.
 
     Invariant: snapshots hold ``slots``, and the rest is derived (I8).
     """
-
-    __slots__ = ("blocking", "guests", "reaching", "records", "shown", "slots")
 
     def __init__(self) -> None:
         self.slots: dict[InstanceKey, Slot] = {}
@@ -111,9 +110,22 @@ class Machines:
         self.blocking = _KeysByName()
         # The instances that name their machine. The others are found by their host.
         self.guests = _KeysByName()
+        self.concerns_while = self.blocking.entries
 
-    def __len__(self) -> int:
-        return len(self.slots) + len(self.guests.entries)
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        return is_separate or host_value(key[1]) in self.blocking.entries
+
+    def find(self, name: str | None = None) -> list[Instance]:
+        """Return the records that have a name or address; None: all records."""
+        if name is None:
+            return list(self.shown.values())
+        keys = self.records.entries.get(host_value(name))
+        return [self.shown[key] for key in sorted(keys)] if keys else []
+
+    @property
+    def has_trouble(self) -> bool:
+        """True if a machine is in maintenance, or its checks do not pass."""
+        return bool(self.blocking.entries)
 
     def put(self, slot: Slot, record: Instance) -> Instance | None:
         """Add or replace a record; return the replaced one."""
@@ -149,7 +161,7 @@ class Machines:
 
     def over(self, registration: Registration) -> list[Instance]:
         """Return the records that apply to a registration's instance."""
-        return self._covering(self.reaching, registration)
+        return self._covering(self.reaching, registration) if self.slots else []
 
     def verdict(
         self, registration: Registration, status: Status
@@ -177,9 +189,6 @@ class Machines:
             record for record in found if matches(record.registration.tags, guest.name)
         ]
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries of a state that is no longer used."""
-        for _ in range(min(count, len(self.slots))):
-            self.remove(next(reversed(self.slots)))
-        for _ in range(min(count, len(self.guests.entries))):
-            self.guests.entries.popitem()
+    def discard(self, count: int) -> bool:
+        indexes = (self.records, self.reaching, self.blocking, self.guests)
+        return free(count, self.slots, self.shown, *(one.entries for one in indexes))

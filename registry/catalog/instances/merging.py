@@ -41,7 +41,7 @@ def respell(state: State, key: Key, when: When) -> bool:
     """
     target = canonical(key)
     slot = state.slots.get(key)
-    if target == key or (slot is None and key not in state.drains):
+    if target == key or (slot is None and key not in state.drains.entries):
         return False
     _move_drain(state, key, target)
     if slot is not None:
@@ -49,19 +49,21 @@ def respell(state: State, key: Key, when: When) -> bool:
         merged = _merged(state, slot, target, when)
         state.show(merged, when)
         state.take_away(slot, slot.ids[-1], when, respelled(target[1]))
-        if len(state.slots_at(target)) > 1:  # The others get the drain and breaker.
+        if (
+            len(state.instances.slots_at(target)) > 1
+        ):  # The others get the drain and breaker.
             state.refresh(target, when)
     else:
-        state.changed.append(key)
+        state.changes.addresses.append(key)
         state.refresh(target, when)
     return True
 
 
 def _move_drain(state: State, key: Key, target: Key) -> None:
     """If both keys have a drain, the newer drain stays."""
-    drain, other = state.drains.pop(key, None), state.drains.get(target)
+    drain, other = state.drains.entries.pop(key, None), state.drains.get(target)
     if drain is not None and (other is None or other.position < drain.position):
-        state.drains[target] = drain
+        state.drains.entries[target] = drain
 
 
 def _merged(state: State, slot: Slot, target: Key, when: When) -> Slot:
@@ -73,7 +75,7 @@ def _merged(state: State, slot: Slot, target: Key, when: When) -> Slot:
         lease = state.leases[service_id]
         moved = replace(lease.registration, host=target[1])
         state.leases[service_id] = replace(lease, registration=moved)
-    other = state.slot(target)
+    other = state.instances.slot(target)
     better = slot
     if other is not None:
         better = max(slot, other, key=lambda each: _rank(state, each))

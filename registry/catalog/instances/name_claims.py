@@ -23,14 +23,16 @@ Our own API tells all services apart, but other protocols do not:
 
 import re
 from collections import Counter, OrderedDict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from math import inf
 from typing import TypeVar
 
 import msgspec
 
+from registry.catalog.commands import GUARDED_NAMES
 from registry.catalog.limits import Limits
+from registry.catalog.store import Section, Store, free
 from registry.model import (
     NO_SERVICE,
     Bar,
@@ -71,7 +73,7 @@ class _EurekaNames(msgspec.Struct):
 _decode_eureka = msgspec.json.Decoder(_EurekaNames).decode
 
 
-class NameClaims:
+class NameClaims(Store):
     """All claims. A ``position`` of 0 stores nothing, as before schema 12.
 
     Invariant: a claim is in ``counts`` with the number of its registrations, or with 0
@@ -181,7 +183,7 @@ class NameClaims:
             if count is None:
                 is_contested = (name.lower(), tag) in self._contested
                 if position and (is_contested or self._rivals(name, tag)):
-                    self.note_later((name, tag), position)
+                    self._note_later((name, tag), position)
                 if position and tag in (SPELLING, WITH_PORT):
                     self.changed.add(name.lower())
                 count = 0
@@ -246,7 +248,7 @@ class NameClaims:
                 return
             self._end(next(iter(self.left)))
 
-    def load_left(self, claim: Claim, position: int) -> None:
+    def _load_left(self, claim: Claim, position: int) -> None:
         """Add a snapshot's entry of ``left``, after all leases. Raises ValueError."""
         name, tag = claim
         counts = self.counts.get(name) or self._open(name)
@@ -255,20 +257,19 @@ class NameClaims:
         counts[tag] = 0
         self._note_left(claim, position)
 
-    def note_later(self, claim: Claim, position: int) -> None:
+    def _note_later(self, claim: Claim, position: int) -> None:
         """Add an entry of ``since``."""
         self.since[claim] = position
         self._contested.update(_readings(*claim))
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        derived = (self._left_tags, self._contested, self._capitalized, self.barred)
-        for entries in (self.counts, self.since, self.left, self.of_copies, *derived):
-            for _ in range(min(count, len(entries))):
-                entries.popitem()
+    def sections(self) -> Iterator[Section]:
+        item, schema = tuple[Claim, int], GUARDED_NAMES
+        yield Section("left_claims", item, schema, self.left.items, self._load_left)
+        yield Section("later_claims", item, schema, self.since.items, self._note_later)
 
-    def __len__(self) -> int:
-        return len(self.counts) + len(self.since) + len(self.left)
+    def discard(self, count: int) -> bool:
+        derived = (self._left_tags, self._contested, self._capitalized, self.barred)
+        return free(count, self.counts, self.since, self.left, self.of_copies, *derived)
 
     def _open(self, name: ServiceName) -> dict[str, int]:
         if (lower := name.lower()) != name:

@@ -10,13 +10,15 @@ drain does. So a probe that passes cannot undo a report, nor a report a failed p
 Invariant: a registration has one result for each of its named checks, in their order.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import asdict, astuple, replace
 
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.records import Slot, When
+from registry.catalog.commands import NAMED_CHECKS, SEPARATE_INSTANCES, SetStatus
+from registry.catalog.records import Lease, Slot, When
+from registry.catalog.store import Section, Store, free, of_map
 from registry.model import (
     CheckFinding,
     CheckResult,
@@ -28,6 +30,8 @@ from registry.model import (
 )
 
 Results = tuple[CheckResult, ...]
+# The id of each failing check, and how the body of its answer began.
+Bodies = tuple[tuple[str, str], ...]
 
 # Outputs that the catalog itself gives. They are stored, so they never change.
 NOT_REPORTED = "no report yet"
@@ -222,20 +226,28 @@ def shown_status(
     return slot.status, cause, since_ms
 
 
-class CheckResults:
+class CheckResults(Store):
     """The results of all registrations with named checks, also by the id of a check.
 
     Invariant: ``_owners`` is derived from ``entries`` (I8).
     """
 
-    __slots__ = ("_owners", "entries")
-
     def __init__(self) -> None:
         self.entries: dict[ServiceId, Results] = {}
         self._owners: dict[str, dict[ServiceId, None]] = {}
+        self.bodies: dict[ServiceId, Bodies] = {}
 
-    def __len__(self) -> int:
-        return len(self.entries)
+    def of(self, service_id: str) -> tuple[CheckResult, ...]:
+        """Return the results of a registration's named checks, in their order."""
+        return self.entries.get(ServiceId(service_id), ())
+
+    def bodies_of(self, service_id: str) -> Bodies:
+        """Return how the answers to a registration's failing checks began.
+
+        Each pair is the id of a check (empty if it has none) and a text. The text
+        comes from the service: it belongs in no cause, event or log.
+        """
+        return self.bodies.get(ServiceId(service_id), ())
 
     def owners(self, check_id: str) -> Iterable[ServiceId]:
         """Return the registrations that have a check with this id, newest first."""
@@ -247,7 +259,7 @@ class CheckResults:
         for result in results:
             self._owners.setdefault(result.check_id, {})[service_id] = None
 
-    def load(self, service_id: ServiceId, stored: Iterable[MarkedResult]) -> None:
+    def _load(self, service_id: ServiceId, stored: Iterable[MarkedResult]) -> None:
         """Add the results from a snapshot, which are all decoded with the mark."""
         results = [
             r if r.is_own_note else CheckResult(*astuple(r)[:-1]) for r in stored
@@ -266,7 +278,62 @@ class CheckResults:
             if not owners:
                 self._owners.pop(result.check_id, None)
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries of a state that is no longer used."""
-        for _ in range(min(count, len(self.entries))):
-            self.drop(next(reversed(self.entries)))
+    def begin(
+        self,
+        registration: Registration,
+        former: Lease | None,
+        slot: Slot | None,
+        status: Status,
+        cause: str,
+        when: When,
+    ) -> tuple[Status, str]:
+        """Set a registration's first results. Return the status and cause to show."""
+        service_id, before, known = registration.service_id, registration, []
+        found = self.entries.get(service_id, ())
+        if former is not None:
+            before = former.registration
+            known = [
+                (check, result)
+                for check, result in zip(before.checks, found, strict=True)
+                # What probes found at another address says nothing here.
+                if check.is_reported or slot is not None
+            ]
+            self.drop(service_id)
+        results = first_results(registration, status, when, known)
+        if results:
+            self.add(service_id, results)
+        if not starts_by_results(registration):
+            return status, cause
+        failing = failing_probes(registration, results)
+        status, cause = status_by_results(failing)
+        if slot is None or slot.status is not status:
+            return status, cause
+        were_failing = [result.check_id for result in failing_probes(before, found)]
+        is_same = were_failing == [result.check_id for result in failing]
+        if (
+            status is Status.UNHEALTHY
+            and kind_of(slot.cause) is not CauseKind.CHECK_FAILED
+        ):
+            is_same = False
+        return status, slot.cause if is_same else cause
+
+    def take_findings(
+        self, registration: Registration, command: SetStatus, when: When
+    ) -> bool:
+        """Store what the probes of named checks found; True if that is a change."""
+        former = self.entries.get(registration.service_id)
+        if former is None:
+            return False
+        results = with_findings(registration, former, command.findings, when)
+        self.update(registration.service_id, results)
+        return results is not former
+
+    def sections(self) -> Iterator[Section]:
+        item = tuple[ServiceId, tuple[MarkedResult, ...]]
+        yield Section("results", item, NAMED_CHECKS, self.entries.items, self._load)
+        yield of_map(
+            "bodies", tuple[ServiceId, Bodies], SEPARATE_INSTANCES, self.bodies
+        )
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.entries, self._owners, self.bodies)

@@ -6,15 +6,17 @@ thirty calls to find that out and to store one. Here the maps are looked up once
 of them, and the indexes, the history and the events get them together.
 
 State and outcomes must be exactly those of ``handlers.register`` (I1), since replicas
-of other versions know only that way. Whatever is not plainly new is left to it.
+of other versions know only that way. Whatever is not plainly new is left to it,
+and so is a registration that a store affects: see ``Store.concerns``.
 """
+
+from itertools import compress
 
 import msgspec
 
 from registry.catalog import outcomes
 from registry.catalog.causes.cause_texts import REGISTERED
 from registry.catalog.commands import OWN_CHECKS, SCHEMA, UNUSED_ID, Key
-from registry.catalog.indexes import host_value
 from registry.catalog.instances.named_checks import shown_status
 from registry.catalog.interning import (
     decoded_metadata,
@@ -25,6 +27,7 @@ from registry.catalog.interning import (
     shared_tags,
 )
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.catalog.outages import following
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Slot, When
 from registry.catalog.state import State
@@ -100,16 +103,17 @@ def register_new(
     ``position`` is that of the entry's first command. Returns their encoded outcomes.
     """
     leases, slots, services = state.leases, state.slots, state.services
-    gone, ended, drains = state.gone.entries, state.ended.entries, state.drains
-    waiting = state.syncs.waiting.leases
-    room = state.limits.registrations - len(leases) - len(waiting)
-    room_bytes = state.limits.bytes - state.bytes
+    gone, ended = state.tombstones.gone.entries, state.tombstones.ended.entries
+    instances, rules = state.instances, state.rules
+    losses = state.setbacks.losses.entries
+    room = state.limits.registrations - len(leases) - len(state.copies.waiting)
+    room_bytes = state.limits.bytes - instances.bytes
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
-    blocked, rules = state.machines.blocking.entries, state.rules
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
-    losses, elections = state.setbacks.losses.entries, state.elections.entries
-    linked, failed_over = state.failovers.sources, state.failovers.entries
+    # No batch fills one of these maps, and mostly all are empty.
+    maps = state.concerned_while
+    stores = [*compress(state.concerned, maps)] if any(maps) else ()
     position += first
     keys: list[Key] = []
     transitions: list[tuple[ServiceName, Transition]] = []
@@ -123,25 +127,24 @@ def register_new(
         if service is None:
             break
         name, host, port = key = (service.name, shared_host(sent.host), sent.port)
-        size_bytes = len(command)
-        if sent.is_separate:
+        size_bytes, is_separate = len(command), sent.is_separate
+        if is_separate:
             size_bytes += len(sent.checks) * MAX_OUTPUT_LENGTH
-            if blocked or not separates or sent.expected not in (-1, 0, UNUSED_ID):
+            if not separates or sent.expected not in (-1, 0, UNUSED_ID):
                 break
         elif sent.checks or sent.annotations or sent.machine or sent.expected != -1:
             break
+        is_concerned = False
+        for store in stores:
+            is_concerned = is_concerned or store.concerns(key, service_id, is_separate)
         if (
-            key in slots
+            is_concerned
+            or key in slots
             or service_id in leases
             or service_id in gone
             or service_id in ended
-            or (waiting and service_id in waiting)
-            or (drains and key in drains)
             or size_bytes > room_bytes
-            or (blocked and host_value(host) in blocked)
-            or (elections and name in elections)
             or MARK in service_id
-            or (linked and (MARK in name or (failed_over and name.lower() in linked)))
             or sent.exclusive
             or sent.schema > SCHEMA
             or canonical_host(host) != host
@@ -161,7 +164,7 @@ def register_new(
             sent.check and shared_check(sent.check),
             sent.checks,
             sent.annotations,
-            sent.is_separate,
+            is_separate,
             machine=sent.machine and tuple(map(shared_host, sent.machine)),
             origin=shared_host(sent.origin) if sent.origin and keeps_origin else "",
             service_id=service_id,
@@ -176,7 +179,7 @@ def register_new(
                 break
             claims.add(registration, position if guards_names else 0)
         leases[service_id] = Lease(registration, position, at_ms, size_bytes)
-        if sent.is_separate:
+        if is_separate:
             shown = _separate(state, key, registration, status)
             status = shown.status
         else:
@@ -187,24 +190,24 @@ def register_new(
         may_be_down = service.healthy == service.cut_off
         if status is healthy:
             service.healthy += 1
-            state.healthy += 1
+            instances.healthy += 1
         after = status._value_
         noted = Transition(
             position, at_ms, service_id, host, port, "", after, shown.cause
         )
         if may_be_down or (losses and name in losses):
-            state.follow_outage(service, noted)
+            following.follow_outage(state, service, noted)
         transitions.append((name, noted))
         keys.append(key)
         room_bytes -= size_bytes
         position += 1
     if not keys:
         return []
-    state.bytes = state.limits.bytes - room_bytes
-    state.addresses.add_all(keys)
-    state.history.add_all(transitions)
+    instances.bytes = state.limits.bytes - room_bytes
+    instances.addresses.add_all(keys)
+    state.history.own.add_all(transitions)
     state.events.add_registered(transitions)
-    state.changed += keys
+    state.changes.addresses += keys
     done, encode = Code.OK, outcomes.encode
     return [encode(Outcome(done, p)) for p in range(position - len(keys), position)]
 
@@ -214,13 +217,13 @@ def _separate(state: State, key: Key, new: Registration, status: Status) -> Inst
     service_id, at_ms, cause = new.service_id, new.registered_at_ms, REGISTERED
     if new.checks:
         when = When(new.generation, at_ms)
-        status, cause = state.begin_results(new, None, None, status, cause, when)
+        status, cause = state.results.begin(new, None, None, status, cause, when)
     slot = state.slots[key] = SeparateSlot(key, (service_id,), status, cause, at_ms)
     if results := state.results.entries.get(service_id, ()):
         status, cause, _ = shown_status(slot, new, results)
-    state.substitutes.add(new)
-    state.annotated.add(new)
+    state.instances.substitutes.add(new)
+    state.instances.annotated.add(new)
     if new.machine:
         state.machines.guests.add(new)
-    state.changed_separately.append((*key, service_id))
+    state.changes.separate.append((*key, service_id))
     return Instance(new, status, cause, at_ms, 1, at_ms, None, results)

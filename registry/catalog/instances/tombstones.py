@@ -7,15 +7,32 @@ are bounded by number and bytes, and drop the oldest first. The leader ends them
 """
 
 from collections import OrderedDict
+from collections.abc import Container, Iterator
+from itertools import islice, takewhile
 
 import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_texts import EXPIRED
+from registry.catalog.commands import (
+    LENIENT_CHECKS,
+    NAMED_CHECKS,
+    OWN_CHECKS,
+    SEPARATE_INSTANCES,
+    SYNCS,
+)
 from registry.catalog.indexes import STANDS_FOR, Substitutes, stands_for
-from registry.catalog.records import Lease, When
+from registry.catalog.interning import share
+from registry.catalog.limits import Limits
+from registry.catalog.records import POSITION_BITS, Lease, When
+from registry.catalog.store import Section, Store, free, getter
 from registry.model import Drain, Registration, ServiceId, Status
+from registry.names.addresses import canonical_host
+
+# How many ended registrations of each list are searched for an address: this takes some
+# milliseconds.
+MAX_LOOKED_AT = 10_000
 
 
 class Gone(
@@ -46,6 +63,24 @@ def gone_of(lease: Lease, status: Status, cause: str, when: When) -> Gone:
     )
 
 
+def schema_of_registration(item: Lease | Gone) -> int:
+    """Return the lowest schema whose snapshots can hold this registration."""
+    registration = item.registration
+    if registration.copy is not None:
+        return SYNCS
+    if (
+        registration.is_separate
+        or registration.shares_address
+        or registration.machine
+        or registration.origin
+    ):
+        return SEPARATE_INSTANCES
+    if registration.has_lenient_check:
+        return LENIENT_CHECKS
+    is_plain = not registration.annotations and not registration.checks
+    return OWN_CHECKS if is_plain else NAMED_CHECKS
+
+
 def _reviving_checks(gone: Gone) -> list[str]:
     if kind_of(gone.cause) is not CauseKind.REPLACED:
         return []
@@ -59,22 +94,13 @@ class GoneList:
     ``entries``, and each id in ``maintenance`` has an entry.
     """
 
-    __slots__ = (
-        "by_check",
-        "entries",
-        "maintenance",
-        "max_bytes",
-        "max_count",
-        "size_bytes",
-        "substitutes",
-    )
-
     def __init__(self, *, max_count: int, max_bytes: int) -> None:
         self.max_count = max_count
         self.max_bytes = max_bytes
         # A plain dict gets slower at finding its first entry, as first ones are
         # removed.
         self.entries: OrderedDict[ServiceId, Gone] = OrderedDict()
+        self.get = getter(self.entries)
         # The maintenances that go on if a registration comes back to its address.
         self.maintenance: dict[ServiceId, Drain] = {}
         self.size_bytes = 0
@@ -84,10 +110,6 @@ class GoneList:
 
     def __len__(self) -> int:
         return len(self.entries)
-
-    def get(self, service_id: ServiceId) -> Gone | None:
-        """Return the registration that had this id."""
-        return self.entries.get(service_id)
 
     def oldest(self) -> int:
         """Return the position of the oldest tombstone; 0 if there is none."""
@@ -147,3 +169,74 @@ class GoneList:
             self.forget(next(iter(self.entries)))
             count += 1
         return count
+
+    def load(self, gone: Gone) -> None:
+        """Add a tombstone from a snapshot."""
+        share(gone.registration)
+        if not gone.position:  # Schema 1. Every replica must choose the same (I1).
+            gone = replace(gone, position=gone.registration.generation)
+        self.add(gone)
+
+
+class Tombstones(Store):
+    """Both lists. Invariant: an id is in one of them or in ``leases``, at most."""
+
+    def __init__(self, limits: Limits, leases: Container[ServiceId]) -> None:
+        self._leases = leases
+        # A heartbeat can revive the registrations in ``gone``.
+        self.gone = GoneList(max_count=limits.gone, max_bytes=limits.gone_bytes)
+        self.ended = GoneList(max_count=limits.ended, max_bytes=limits.ended_bytes)
+
+    def get(self, service_id: str) -> Gone | None:
+        """Return the ended registration with this id, if it is still remembered."""
+        return self.gone.get(service_id) or self.ended.get(service_id)
+
+    def remember(self, gone: Gone, *, can_revive: bool = False) -> None:
+        """Add the tombstone of a removed registration, unless a copy has its id now."""
+        if gone.registration.service_id not in self._leases:
+            (self.gone if can_revive else self.ended).remember(gone)
+
+    def replaced_with(self, check_id: str) -> list[Registration]:
+        """Return the registrations with this reported check that lost their address.
+
+        A heartbeat can revive them.
+        """
+        gone = self.gone
+        return [gone.entries[i].registration for i in gone.by_check.get(check_id, ())]
+
+    def latest(self) -> list[Gone]:
+        """Return the registrations that ended last, a bounded number; a copy."""
+        found: list[Gone] = []
+        for gone_list in (self.gone, self.ended):
+            found += islice(reversed(gone_list.entries.values()), MAX_LOOKED_AT)
+        return found
+
+    def after(self, index: int, limit: int) -> list[Gone]:
+        """Return up to ``limit`` of each list's tombstones since then, oldest first."""
+        found: list[Gone] = []
+        for gone_list in (self.gone, self.ended):
+            newest = islice(reversed(gone_list.entries.values()), limit)
+            found += takewhile(lambda g: g.position >> POSITION_BITS > index, newest)
+        return sorted(found, key=lambda gone: gone.position)
+
+    def at(self, host: str, port: int | None = None) -> list[Gone]:
+        """Return the registrations that ended lately at an address, newest first.
+
+        Without a port: at all ports of the host.
+        """
+        wanted = canonical_host(host)
+        found = [
+            gone
+            for gone in self.latest()
+            if port in (None, gone.registration.port)
+            and canonical_host(gone.registration.host) == wanted
+        ]
+        return sorted(found, key=lambda gone: gone.position, reverse=True)
+
+    def sections(self) -> Iterator[Section]:
+        for tag, kept in (("gone", self.gone), ("ended", self.ended)):
+            section = Section(tag, Gone, OWN_CHECKS, kept.entries.values, kept.load)
+            yield replace(section, schema_of=schema_of_registration)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.gone.entries, self.gone.maintenance, self.ended.entries)

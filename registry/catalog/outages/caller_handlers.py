@@ -3,12 +3,14 @@
 from msgspec.structs import replace
 
 from registry.catalog.commands import Dismiss, NoteCallers
+from registry.catalog.instances import leads
 from registry.catalog.outages.callers import Pulse
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.outages.outages import Outage, idle_since
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State
+from registry.catalog.stores import Stores
 from registry.model import ServiceName
 from registry.names.addresses import host_port
 from registry.names.remote_names import is_remote
@@ -58,7 +60,7 @@ def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
         state.setbacks.dismiss(name)
         return Outcome(Code.OK)
     if outage is None and not command.expected and state.elections.is_vacant(name):
-        state.end_election(name, When(position, command.at_ms))
+        leads.end_election(state, name, When(position, command.at_ms))
         return Outcome(Code.OK)
     if outage is None and name not in state.services:
         outage = Outage(ServiceState.DISMISSED, 0, command.at_ms, "", "")
@@ -69,13 +71,13 @@ def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
     return Outcome(Code.OK)
 
 
-def outage_of(state: State, name: ServiceName) -> Outage | None:
+def outage_of(state: Stores, name: str) -> Outage | None:
     """Return the record of a service; None: it lists an instance, or is unknown.
 
     A service has no stored record if it has listed nothing since before schema 11, or
     if the record was dropped. Then its history or an instance stands in.
     """
-    service = state.services.get(name)
+    service = state.instances.service(name)
     if service is not None and service.lists_any:
         return None
     if (outage := state.outages.get(name)) is not None:
@@ -86,13 +88,11 @@ def outage_of(state: State, name: ServiceName) -> Outage | None:
         # Before its last change, the service may have listed an instance.
         position = service.index << POSITION_BITS
         return Outage(ServiceState.IDLE, position, one.since_ms, one.cause, address)
-    ends = (
-        line for line in reversed(state.history_of(name).of(name)) if not line.after
-    )
+    ends = (line for line in reversed(state.history.of(name)) if not line.after)
     return next(map(idle_since, ends), None)
 
 
-def missed_outage(state: State, name: ServiceName, index: int) -> Outage | None:
+def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
     """Return the present outage if a look-up at ``index`` counts as its miss."""
     outage = outage_of(state, name)
     if outage is None or outage.state is ServiceState.DISMISSED:
@@ -100,3 +100,6 @@ def missed_outage(state: State, name: ServiceName, index: int) -> Outage | None:
     if state.may_be_empty(name) or name in state.failovers.entries or is_remote(name):
         return None
     return outage if index >= outage.position >> POSITION_BITS else None
+
+
+HANDLERS = {NoteCallers: note_callers, Dismiss: dismiss}

@@ -12,15 +12,17 @@ When a caller stops, the replica writes its last time, without the mark.
 """
 
 from collections import OrderedDict
+from collections.abc import Iterator
 from functools import lru_cache
 from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.commands import Dependency, DependencyKey
+from registry.catalog.commands import OUTAGES, Dependency, DependencyKey
 from registry.catalog.interning import shared_dependency
 from registry.catalog.limits import Limits
+from registry.catalog.store import Section, Store, free, of_map
 
 # In place of a service: the client fetches all services.
 EVERYTHING = "*"
@@ -42,7 +44,7 @@ class Pulse(
     seen_ms: int
 
 
-class Callers:
+class Callers(Store):
     """The dependencies, and indexes of their keys."""
 
     def __init__(self, limits: Limits) -> None:
@@ -139,10 +141,19 @@ class Callers:
             else:
                 self.drop(oldest.key)
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for _ in range(min(count, len(self.entries))):
-            self.drop(next(iter(self.entries)))
+    def popitem(self) -> None:
+        """Remove one dependency, for ``free``."""
+        self.drop(next(iter(self.entries)))
+
+    def sections(self) -> Iterator[Section]:
+        pulses = of_map("pulses", tuple[str, Pulse], OUTAGES, self.pulses)
+        yield replace(pulses, is_sorted=True)
+        yield Section(
+            "dependencies", Dependency, OUTAGES, self.entries.values, self.put
+        )
+
+    def discard(self, count: int) -> bool:
+        return free(count, self)
 
     def __len__(self) -> int:
         return len(self.entries)

@@ -5,14 +5,16 @@ metadata is read from the newest instances, and stored only when the last one le
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import islice
 
 import msgspec
 
+from registry.catalog.commands import SERVICE_STATES
 from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH
 from registry.catalog.records import Service
+from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Instance, MetadataValue, ServiceName
 
 # The keys of metadata.
@@ -30,12 +32,12 @@ class Expectation(
 
     instances: int
     is_by_operator: bool = False
-    # That of the operator's command, or of the last instance's end. Otherwise 0.
+    # The position of the operator's command, or of the last instance's end; else 0.
     position: int = 0
 
     @property
     def term(self) -> Retention:
-        """How long one from metadata outlives the last instance.
+        """How long an expectation from metadata outlives the last instance.
 
         A service that may be empty must get through a long weekend. One that wants
         instances is soon taken as retired.
@@ -55,7 +57,7 @@ class Contact(
 NO_CONTACT = Contact()
 
 
-class Expectations:
+class Expectations(Store):
     """The stored expectations."""
 
     def __init__(self, max_of_term: int) -> None:
@@ -64,7 +66,7 @@ class Expectations:
         self.left = ExpiringMap[Expectation](max_of_term)
 
     def of(self, name: ServiceName, service: Service | None) -> Expectation | None:
-        """Return the one that holds. ``service`` has this name, if there is one."""
+        """Return the expectation in force. ``service`` is None without instances."""
         if (own := self.by_operator.get(name)) is not None:
             return own
         if service is None or not service.shown:
@@ -78,14 +80,13 @@ class Expectations:
         if number is not None:
             self.left.put(last.registration.name, Expectation(number, False, position))
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        self.left.discard(count)
-        for _ in range(min(count, len(self.by_operator))):
-            self.by_operator.popitem()
+    def sections(self) -> Iterator[Section]:
+        item = tuple[ServiceName, Expectation]
+        yield self.left.section("left_expectations", item)
+        yield of_map("expectations", item, SERVICE_STATES, self.by_operator)
 
-    def __len__(self) -> int:
-        return len(self.by_operator) + len(self.left)
+    def discard(self, count: int) -> bool:
+        return free(count, self.left, self.by_operator)
 
 
 def newest_of(service: Service) -> Iterable[Instance]:

@@ -28,10 +28,12 @@ from registry.catalog.causes.cause_kinds import (
     CauseKind,
     kind_of,
 )
+from registry.catalog.commands import OUTAGES, SERVICE_STATES
 from registry.catalog.instances.elections import Election
 from registry.catalog.outages.declarations import NO_CONTACT, Contact
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.records import Service, When
+from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Instance, ServiceName, Status, Transition
 from registry.names.addresses import host_port
 
@@ -61,7 +63,7 @@ def idle_since(line: Transition) -> Outage:
     return Outage(ServiceState.IDLE, line.position, line.at_ms, line.cause, address)
 
 
-class Outages:
+class Outages(Store):
     """The records by name. Those in ``down`` are in the order of ``renewed_at``."""
 
     def __init__(self, max_each: int) -> None:
@@ -195,11 +197,17 @@ class Outages:
                 return
             self.excuse(next(iter(self.down)))
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for records in self._by_state.values():
-            for _ in range(min(count, len(records))):
-                self.drop(next(iter(records)))
+    def popitem(self) -> None:
+        """Remove one record, for ``free``."""
+        self.drop(ServiceName(next(reversed(self._all))))
+
+    def sections(self) -> Iterator[Section]:
+        item, contact = tuple[ServiceName, Outage], tuple[ServiceName, Contact]
+        yield Section("outages", item, OUTAGES, lambda: [*self.items()], self.put)
+        yield of_map("contacts", contact, SERVICE_STATES, self.contacts)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self)
 
     def __len__(self) -> int:
         return len(self._all)

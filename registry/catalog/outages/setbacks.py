@@ -9,7 +9,7 @@
 These are facts. ``registry.service_states.verdict`` says what they mean.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -22,6 +22,7 @@ from registry.catalog.instances.history import History
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
 from registry.catalog.records import Service, When
+from registry.catalog.store import Section, Store, free
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.names.addresses import host_port
 
@@ -45,14 +46,15 @@ class _Stored(
 class Losses(_Stored, frozen=True, gc=False):
     """The losses of a service. The time, address and cause are those of the last."""
 
-    # How many are not replaced yet.
+    # How many lost instances are not replaced yet.
     count: int
-    # Each address beyond this number replaces one.
+    # The number of the service's addresses that are no replacements. Each further
+    # address replaces one lost instance.
     level: int
     at_ms: int
     address: str
     cause: str
-    # So many of them had happened by ``old_ms``. They are the last to be replaced.
+    # How many of the losses had happened by ``old_ms``. These are replaced last.
     old: int
     old_ms: int
 
@@ -65,13 +67,13 @@ class Losses(_Stored, frozen=True, gc=False):
 class Failures(_Stored, frozen=True, gc=False):
     """The last failures of a service's instances. ``cause`` is that of the last."""
 
-    # One for each failure, oldest first.
+    # The address of each failure, oldest first.
     addresses: tuple[str, ...]
     cause: str
 
     @property
     def term(self) -> Retention:
-        """Each failure begins it again."""
+        """Each failure restarts the term."""
         return Retention.MINUTES
 
 
@@ -90,7 +92,7 @@ class Crashes(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """Each one that counts begins it again."""
+        """Each counted crash restarts the term."""
         return Retention.MINUTES
 
 
@@ -106,7 +108,7 @@ class Relapses(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """It begins when an instance is listed."""
+        """The term begins when an instance is listed."""
         return Retention.HELD if self.is_held else Retention.MINUTES
 
 
@@ -118,11 +120,11 @@ class Looks(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """Each look-up begins it again."""
+        """Each look-up restarts the term."""
         return Retention.HOUR
 
 
-class Setbacks:
+class Setbacks(Store):
     """The five maps, by the name of the service."""
 
     def __init__(self, max_of_term: int, history: History) -> None:
@@ -267,13 +269,15 @@ class Setbacks:
         for each in self._failed:
             each.drop(name)
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for each in self.maps:
-            each.discard(count)
+    def sections(self) -> Iterator[Section]:
+        yield self.losses.section("losses", tuple[ServiceName, Losses])
+        yield self.failures.section("failures", tuple[ServiceName, Failures])
+        yield self.crashes.section("crashes", tuple[ServiceName, Crashes])
+        yield self.relapses.section("relapses", tuple[ServiceName, Relapses])
+        yield self.looks.section("looks", tuple[ServiceName, Looks])
 
-    def __len__(self) -> int:
-        return sum(map(len, self.maps))
+    def discard(self, count: int) -> bool:
+        return free(count, *self.maps)
 
 
 def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:

@@ -65,3 +65,6 @@ def lapse(state: State, position: int, command: Lapse) -> Outcome:
             if records is relapses and name in state.outages.down:
                 relapses.put(name, replace(record, is_held=True))
     return Outcome(Code.OK)
+
+
+HANDLERS = {NoteLooks: note_looks, Expect: expect, Lapse: lapse}

@@ -102,9 +102,6 @@ class PolicyHistory:
         # The position at which a service's policy was removed.
         self.removed: OrderedDict[ServiceName, int] = OrderedDict()
 
-    def __len__(self) -> int:
-        return sum(map(len, self._maps()))
-
     def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
         """Add the newest change. A split that stays as it is keeps its release.
 
@@ -132,7 +129,7 @@ class PolicyHistory:
     def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
         """Store all changes of the service that has changed last."""
         self.bytes -= self.past_bytes.get(name, 0)
-        for entries in self._maps():
+        for entries in self.maps():
             entries.pop(name, None)
         self.entries[name], last = changes, changes[-1]
         if last.release is not None:
@@ -153,12 +150,6 @@ class PolicyHistory:
             self._drop_past(next(iter(self.removed)))
             count -= 1
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries; see ``indexes``."""
-        for entries in self._maps():
-            for _ in range(min(count, len(entries))):
-                entries.popitem()
-
     def _drop_past(self, name: ServiceName) -> None:
         self.bytes -= self.past_bytes.pop(name)
         if self.removed.pop(name, None) is None:
@@ -167,5 +158,6 @@ class PolicyHistory:
             del self.entries[name]
             self.releases.pop(name, None)
 
-    def _maps(self) -> tuple[dict[ServiceName, Any], ...]:
+    def maps(self) -> tuple[dict[ServiceName, Any], ...]:
+        """Return all maps by the name of a service."""
         return self.entries, self.releases, self.past_bytes, self.removed

@@ -44,17 +44,19 @@ def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
 
 
 def _instances(catalog: Catalog) -> dict[Key, object]:
-    counts = {key: len(catalog.slots_at(key)) for key in catalog.keys()}  # noqa: SIM118
+    instances = catalog.instances
+    counts = {key: len(instances.slots_at(key)) for key in instances.own_keys()}
     return {key: "yes" if count == 1 else count for key, count in counts.items()}
 
 
 def _drains(catalog: Catalog) -> dict[Key, object]:
-    return {key: drain.reason or "drained" for key, drain in catalog.drains()}
+    return {key: drain.reason or "drained" for key, drain in catalog.drains.all()}
 
 
 def _maintenance(catalog: Catalog) -> dict[Key, object]:
     found: dict[Key, object] = {}
-    for slot in filter(None, map(catalog.slot, catalog.instance_keys())):
+    keys = catalog.instances.instance_keys()
+    for slot in filter(None, map(catalog.instances.slot, keys)):
         for maintenance in filter(None, map(catalog.maintenance, slot.ids)):
             found[slot.key] = maintenance.reason or "in maintenance"
     return found
@@ -62,7 +64,7 @@ def _maintenance(catalog: Catalog) -> dict[Key, object]:
 
 def _forced(catalog: Catalog) -> dict[Key, object]:
     found: dict[Key, object] = {}
-    for key in catalog.breakers():
+    for key in catalog.breakers:
         instance = catalog.shown(key)
         breaker = None if instance is None else instance.breaker
         if breaker is not None and breaker.state in _FORCED:
@@ -71,7 +73,7 @@ def _forced(catalog: Catalog) -> dict[Key, object]:
 
 
 def _policies(catalog: Catalog) -> dict[ServiceName, object]:
-    records = {name: catalog.policy(name) for name in catalog.policies()}
+    records = {name: catalog.policies.get(name) for name in catalog.policies.names()}
     return {name: record.policy for name, record in records.items() if record}
 
 

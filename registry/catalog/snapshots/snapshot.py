@@ -1,7 +1,7 @@
 """How the catalog's snapshot is written and read. Pure.
 
     chunk 1   the header: format and schema, the indices, how many items follow
-    then      the ``SECTIONS`` that have items, each in as many chunks as needed
+    then      the sections that have items, each in as many chunks as needed
 
 Each chunk is one msgpack array that begins with its tag. A snapshot holds everything
 that decides; what is derived (what readers see, names, counters) is rebuilt. Equal
@@ -23,20 +23,17 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from registry.catalog.commands import (
+    OWN_CHECKS,
     SCHEMA,
     SEPARATE_INSTANCES,
     SHIPPED_EVENTS,
 )
 from registry.catalog.event_log import NEVER_SHIPPED
-from registry.catalog.limits import Limits
+from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.rules import rules_of
-from registry.catalog.snapshots.sections import (
-    PLAIN_SCHEMA,
-    SECTIONS,
-    Section,
-    connect_sections,
-)
+from registry.catalog.snapshots.sections import connect_sections, sections_of
 from registry.catalog.state import State
+from registry.catalog.store import Section
 
 FORMAT = "registry-catalog"
 
@@ -93,7 +90,7 @@ _ALWAYS_COUNTED = {
 }
 
 # Each section with a copy of its items.
-_Copies = list[tuple[Section[Any], list[Any]]]
+_Copies = list[tuple[Section, list[Any]]]
 
 _encoder = msgspec.msgpack.Encoder()
 
@@ -103,13 +100,13 @@ def write(state: State) -> Iterator[bytes]:
 
     The copies hold immutable values, so another thread may use the iterator.
     """
-    copies = [(section, list(section.items(state))) for section in SECTIONS]
+    copies = [(section, list(section.items())) for section in sections_of(state)]
     counts = {section.tag: len(items) for section, items in copies if items}
     header = Header(
         FORMAT,
         _schema_beside_items(state),
         state.index,
-        state.removal_index,
+        state.instances.removal_index,
         events_lost=state.events.lost,
         shipped=state.events.shipped,
         **{field: counts.get(tag, 0) for tag, field in _ALWAYS_COUNTED.items()},
@@ -121,14 +118,16 @@ def _schema_beside_items(state: State) -> int:
     """Return the schema that a state needs for reasons that no section shows."""
     if state.rules.counted_snapshots:
         return state.rules.schema
-    if state.gone.maintenance:
+    if state.tombstones.gone.maintenance:
         return SEPARATE_INSTANCES
-    return PLAIN_SCHEMA if state.events.shipped == NEVER_SHIPPED else SHIPPED_EVENTS
+    return OWN_CHECKS if state.events.shipped == NEVER_SHIPPED else SHIPPED_EVENTS
 
 
 def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator[bytes]:
     # Here, as it looks at every registration: too long for the event loop.
-    needed = [section.schema_for(items) for section, items in copies if items]
+    needed = {section.schema for section, items in copies if items}
+    for section, items in copies:
+        needed.update(map(section.schema_of, items) if section.schema_of else ())
     header = replace(header, schema=max([header.schema, *needed]))
     if rules_of(header.schema).counted_snapshots:
         header = CountingHeader(**asdict(header), counts=counts)
@@ -154,14 +153,14 @@ def _split(tag: str, items: list[Any]) -> Iterator[bytes]:
     yield from _split(tag, items[half:])
 
 
-def _chunk_type(section: Section[Any]) -> type:
+def _chunk_type(section: Section) -> type:
     field: Any = ("items", GenericAlias(list, section.item))
     return msgspec.defstruct(section.tag, [field], array_like=True, tag=section.tag)
 
 
-_BY_CHUNK_TYPE = {_chunk_type(section): section for section in SECTIONS}
+_CHUNK_TYPES = [_chunk_type(section) for section in sections_of(State(LIMITS))]
 _decoder: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(
-    reduce(or_, _BY_CHUNK_TYPE, CountingHeader)
+    reduce(or_, _CHUNK_TYPES, CountingHeader)
 )
 
 
@@ -175,6 +174,7 @@ class Reader:
 
     def __init__(self, limits: Limits) -> None:
         self._state = State(limits)
+        self._sections = dict(zip(_CHUNK_TYPES, sections_of(self._state), strict=True))
         self._header: CountingHeader | None = None
         self._taken: Counter[str] = Counter()
 
@@ -189,8 +189,9 @@ class Reader:
         elif self._header is None:
             raise ValueError("a snapshot does not begin with its header")
         else:
-            section = _BY_CHUNK_TYPE[type(chunk)]
-            section.load(self._state, chunk.items)
+            section = self._sections[type(chunk)]
+            for item in chunk.items:
+                section.load(*item if type(item) is tuple else (item,))
             self._taken[section.tag] += len(chunk.items)
 
     def finish(self) -> State:
@@ -202,9 +203,9 @@ class Reader:
             # The state cannot tell this, as loading one section may fill another.
             for tag in header.counts | self._taken:
                 _demand_count(tag, header.counts.get(tag, 0), self._taken[tag])
-        for section in SECTIONS:
+        for section in self._sections.values():
             if field := _ALWAYS_COUNTED.get(section.tag):
-                found = len(section.items(state))
+                found = len(section.items())
                 _demand_count(section.tag, getattr(header, field), found)
         connect_sections(state)
         return state
@@ -221,7 +222,8 @@ class Reader:
         self._header, state = header, self._state
         if (rules := rules_of(header.schema)).counted_snapshots:
             state.rules = rules
-        state.index, state.removal_index = header.index, header.removal_index
+        state.index = header.index
+        state.instances.removal_index = header.removal_index
         state.events.shipped, state.events.lost = header.shipped, header.events_lost
 
 

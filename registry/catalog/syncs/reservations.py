@@ -11,17 +11,21 @@ catalog only stores it; the sync lists no other part under that name.
 """
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import ClassVar
 
+from registry.catalog.commands import SYNC_PARTS, ReleaseName, ReserveNames
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.store import Section, Store, free
 from registry.catalog.syncs.syncs import Syncs, checksum_of
 from registry.model import ServiceName
 
 
-class Reservations:
+class Reservations(Store):
     """The owners of names. Snapshots hold ``items``; the rest is derived (I8)."""
 
-    __slots__ = ("_clients", "_shares", "checksums", "owners")
-
-    def __init__(self) -> None:
+    def __init__(self, syncs: Syncs, max_names: int) -> None:
+        self._syncs, self.max_names = syncs, max_names
         # By sync, and then by service. No entry is empty, and none has an order.
         self.owners: dict[str, dict[ServiceName, str]] = {}
         self.checksums: dict[str, int] = {}
@@ -64,8 +68,8 @@ class Reservations:
             del self._shares[client]
         return client
 
-    def replaceable(
-        self, syncs: Syncs, client: str, count: int
+    def _replaceable(
+        self, client: str, count: int
     ) -> Iterator[tuple[str, ServiceName]]:
         """Yield what ``count`` new names of a client may replace, in that order.
 
@@ -76,7 +80,7 @@ class Reservations:
         most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))
         if most - count < totals.get(client, 0) + count:
             loser = client
-        share = self._shares.get(loser, {})
+        share, syncs = self._shares.get(loser, {}), self._syncs
         order = sorted(share, key=lambda s: (s in syncs.records, -len(share[s]), s))
         for has_copies in (False,) if loser == client else (False, True):
             for sync in order:
@@ -84,8 +88,42 @@ class Reservations:
                     if syncs.has_service(sync, service) == has_copies:
                         yield sync, service
 
-    def discard(self, count: int) -> None:
-        """Free some entries of a state that is no longer used."""
-        for entries in (self._clients, self.owners, self._shares):
-            for _ in range(min(count, len(entries))):
-                entries.popitem()
+    def reserve(self, _position: int, command: ReserveNames) -> Outcome:
+        """Reserve those of the names that are free."""
+        name = command.name
+        if not self._syncs.is_by_holder(name, command.fence):
+            return Outcome(Code.NOT_THE_HOLDER)
+        self._syncs.advance(name, command.fence)
+        client, most = self._syncs.records[name].report.client, self.max_names
+        new = {s: o for s, o in command.owners if o and s not in self.of(name)}
+        if (excess := len(self) + len(new) - most) > 0:
+            replaceable = self._replaceable(client, len(new))
+            for key in list(islice(replaceable, excess)):
+                self.end(*key)
+        taken = list(new.items())[: max(0, most - len(self))]
+        for service, owner in taken:
+            self.put(name, service, owner, client)
+        return Outcome(Code.OK, len(new) - len(taken))
+
+    def release(self, _position: int, command: ReleaseName) -> Outcome:
+        """End one reservation of a sync or all, or change an owner."""
+        name = command.name
+        if command.service in self.of(name):
+            client = self.end(name, command.service)
+            if command.to:
+                self.put(name, command.service, command.to, client)
+        elif self.of(name) and not command.service:
+            for service in list(self.of(name)):
+                self.end(name, service)
+        else:
+            return Outcome(Code.UNCHANGED)
+        return Outcome(Code.OK)
+
+    HANDLERS: ClassVar = {ReserveNames: reserve, ReleaseName: release}
+
+    def sections(self) -> Iterator[Section]:
+        item = tuple[str, ServiceName, str, str]
+        yield Section("reservations", item, SYNC_PARTS, self.items, self.put)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self._clients, self.owners, self._shares)

@@ -11,15 +11,13 @@ from registry.catalog.commands import (
     SAME_CLIENT,
     EndCopies,
     EndSync,
-    Fence,
     Register,
-    ReleaseName,
     ReportSync,
-    ReserveNames,
 )
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import Slot, When, key_of
 from registry.catalog.state import State
+from registry.catalog.stores import Stores
 from registry.catalog.syncs.syncs import SyncRecord
 from registry.model import InstanceDescription, ServiceId, Status
 from registry.names.remote_names import datacenter_of, is_remote
@@ -51,9 +49,9 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
 def end_copies(state: State, position: int, command: EndCopies) -> Outcome:
     """End those of the ids that are copies of this sync."""
     name = command.name
-    if not is_by_holder(state, name, command.fence):
+    if not state.syncs.is_by_holder(name, command.fence):
         return Outcome(Code.NOT_THE_HOLDER)
-    advance(state, name, command.fence)
+    state.syncs.advance(name, command.fence)
     when, cause = When(position, command.at_ms), cause_texts.left_source(name)
     if command.crashed and state.rules.crashes:
         cause = cause_texts.crashed(command.crashed)
@@ -77,7 +75,7 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     if record is None or record.position != command.expected:
         return Outcome(Code.RENEWED_SINCE)
     report = record.report
-    if record.term and state.rules.empty_syncs and not state.has_undrained_copy(name):
+    if record.term and state.rules.empty_syncs and not state.copies.has_undrained(name):
         report = replace(report, ended_empty=True)
         first = min(syncs.copies_of(name), default=None)
         if first and not is_remote(name):  # Our drains do not reach a link's copies.
@@ -112,50 +110,11 @@ def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) ->
 
 def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
     """End a copy. Return False if it has waited, so that readers see no change."""
-    if service_id in state.syncs.waiting.leases:
-        state.drop_waiting(service_id, when.position)
+    if service_id in state.copies.waiting:
+        state.copies.drop_waiting(service_id, when.position)
         return False
     state.end_copy(service_id, when, cause)
     return True
-
-
-def reserve_names(state: State, _position: int, command: ReserveNames) -> Outcome:
-    """Reserve those of the names that are free; see ``reservations``."""
-    name, reserved = command.name, state.reservations
-    if not is_by_holder(state, name, command.fence):
-        return Outcome(Code.NOT_THE_HOLDER)
-    advance(state, name, command.fence)
-    client, most = state.syncs.records[name].report.client, state.limits.reserved_names
-    new = {s: o for s, o in command.owners if o and s not in reserved.of(name)}
-    if (excess := len(reserved) + len(new) - most) > 0:
-        replaceable = reserved.replaceable(state.syncs, client, len(new))
-        for key in list(islice(replaceable, excess)):
-            reserved.end(*key)
-    taken = list(new.items())[: max(0, most - len(reserved))]
-    for service, owner in taken:
-        reserved.put(name, service, owner, client)
-    return Outcome(Code.OK, len(new) - len(taken))
-
-
-def release_name(state: State, _position: int, command: ReleaseName) -> Outcome:
-    """End one reservation of a sync or all, or change an owner."""
-    name, reserved = command.name, state.reservations
-    if command.service in reserved.of(name):
-        client = reserved.end(name, command.service)
-        if command.to:
-            reserved.put(name, command.service, command.to, client)
-    elif reserved.of(name) and not command.service:
-        for service in list(reserved.of(name)):
-            reserved.end(name, service)
-    else:
-        return Outcome(Code.UNCHANGED)
-    return Outcome(Code.OK)
-
-
-def is_by_holder(state: State, name: str, fence: Fence) -> bool:
-    """True if a command with this fence may change the sync's copies."""
-    record = state.syncs.records.get(name)
-    return record is not None and record.admits(fence)
 
 
 def fits_its_sync(command: Register) -> bool:
@@ -174,43 +133,24 @@ def fits_its_sync(command: Register) -> bool:
     )
 
 
-def advance(state: State, name: str, fence: Fence) -> None:
-    """Make the commands of earlier requests void."""
-    state.syncs.records[name] = replace(state.syncs.records[name], step=fence[1])
-
-
-def obstacle(
-    state: State, sync: str, service_id: ServiceId, copy: InstanceDescription
-) -> Code | None:
-    """Return why a sync cannot have this copy."""
-    waits, syncs = must_wait(state, service_id, copy), state.syncs
+def obstacle(state: Stores, copy: Register) -> Code | None:
+    """Return why another registration keeps this copy out."""
+    assert copy.copy is not None
+    sync, service_id = copy.copy.sync, copy.service_id
+    waits = state.copies.must_wait(service_id, copy)
     if waits and not state.rules.waiting_copies:
         return Code.SELF_REGISTERED
-    waiting = syncs.waiting.leases.get(service_id)
-    for owner in (state.leases.get(service_id), state.gone.get(service_id), waiting):
-        if owner is None:
+    for ids in (state.instances.leases, state.tombstones.gone, state.copies.waiting):
+        if (owner := ids.get(service_id)) is None:
             continue
         if (other := owner.registration).copy is not None:
             may_share = other.copy.sync == sync
         else:
             may_share = waits and other.name == copy.name
         if not may_share:
-            is_needless = _is_registered(state, copy)
+            is_needless = state.copies.is_registered(copy)
             return Code.SELF_REGISTERED if is_needless else Code.SERVICE_ID_TAKEN
     return None
-
-
-def must_wait(state: State, service_id: ServiceId, copy: InstanceDescription) -> bool:
-    """True if its instance has registered itself: at its address, or with its id."""
-    has_lent_id = (
-        service_id in state.syncs.waiting.leases and service_id in state.leases
-    )
-    return has_lent_id or _is_registered(state, copy)
-
-
-def _is_registered(state: State, copy: InstanceDescription) -> bool:
-    keys = state.addresses.at(copy.host, copy.port)
-    return any(key[0] == copy.name and key not in state.syncs.at for key in keys)
 
 
 def first_status(
@@ -234,3 +174,6 @@ def first_status(
 
 def _checks(instance: InstanceDescription) -> object:
     return instance.health_endpoint, instance.check, instance.checks
+
+
+HANDLERS = {ReportSync: report_sync, EndCopies: end_copies, EndSync: end_sync}

@@ -22,9 +22,11 @@ import zlib
 from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
+from msgspec.structs import replace
 
-from registry.catalog.commands import Fence, Key, SyncReport
-from registry.catalog.records import Lease, key_of
+from registry.catalog.commands import SYNCS, Fence, Key, SyncReport
+from registry.catalog.records import key_of
+from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Registration, ServiceId, ServiceName
 
 REPORT_EACH_S = 5.0
@@ -95,8 +97,6 @@ def checksum_of(service_id: str, digest: str) -> int:
 class CopyIndex:
     """Finds copies by sync, address and service. It is derived from them (I8)."""
 
-    __slots__ = ("at", "checksums", "ids", "services")
-
     def __init__(self) -> None:
         # The copies by sync and by address. No entry is empty, and none has an order.
         self.ids: dict[str, set[ServiceId]] = {}
@@ -148,31 +148,14 @@ class CopyIndex:
                 del self.at[key]
 
 
-class WaitingCopies(CopyIndex):
-    """The copies that wait. No reader sees them, and nothing probes them."""
-
-    __slots__ = ("leases",)
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.leases: dict[ServiceId, Lease] = {}
-
-
-class Syncs(CopyIndex):
-    """All syncs, and the index of the copies that do not wait.
-
-    Snapshots hold ``records`` and ``waiting.leases``.
-    """
-
-    __slots__ = ("records", "waiting")
+class Syncs(CopyIndex, Store):
+    """All syncs, and the index of the copies that do not wait."""
 
     def __init__(self) -> None:
         super().__init__()
         self.records: dict[str, SyncRecord] = {}
-        self.waiting = WaitingCopies()
-
-    def __len__(self) -> int:
-        return len(self.at) + len(self.records) + len(self.waiting.leases)
+        # The index of the copies that wait. ``Copies`` has their leases.
+        self.waiting = CopyIndex()
 
     def names(self) -> list[str]:
         """Return the names of all syncs."""
@@ -198,8 +181,17 @@ class Syncs(CopyIndex):
         waiting = self.waiting.services.get(name, ())
         return service in self.services.get(name, ()) or service in waiting
 
-    def discard(self, count: int) -> None:
-        """Free about ``count`` entries of a state that is no longer used."""
-        for entries in (self.at, self.records, self.waiting.at, self.waiting.leases):
-            for _ in range(min(count, len(entries))):
-                entries.popitem()
+    def is_by_holder(self, name: str, fence: Fence) -> bool:
+        """True if a command with this fence may change the sync's copies."""
+        record = self.records.get(name)
+        return record is not None and record.admits(fence)
+
+    def advance(self, name: str, fence: Fence) -> None:
+        """Make the commands of earlier requests void."""
+        self.records[name] = replace(self.records[name], step=fence[1])
+
+    def sections(self) -> Iterator[Section]:
+        yield of_map("syncs", tuple[str, SyncRecord], SYNCS, self.records)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.at, self.records, self.waiting.at)

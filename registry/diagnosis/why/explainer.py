@@ -110,7 +110,7 @@ class Why:
         if there were no others. ``is_exact``: do not search the ids of clients.
         """
         twins: list[Finding] = []
-        if self.catalog.datacenters() and not self.catalog.counts(query)[0]:
+        if self.catalog.failovers.datacenters() and not self.catalog.counts(query)[0]:
             twins = await why_links.twins_of(self.catalog, query, sees, self._lane)
         match = await self._matcher.match(query, sees, is_exact=is_exact)
         if twins and match.kind == "nothing":
@@ -148,7 +148,9 @@ class Why:
         records = (record.shown for one in known.machines for record in one.records)
         checked = (each.registration.service_id for each in (*listed, *records))
         known.with_body = frozenset(
-            (i, check_id) for i in checked for check_id, _ in self.catalog.bodies(i)
+            (i, check_id)
+            for i in checked
+            for check_id, _ in self.catalog.results.bodies_of(i)
         )
 
     def _add_routing(self, known: Explanation, match: Match, sees: Sees) -> None:
@@ -165,7 +167,7 @@ class Why:
         """Add the history, and the registrations that have ended."""
         lines = self._lines(known.query, match.kind, known.names, match.registrations())
         if match.is_former_service and match.kind != "service":
-            lines += self.catalog.history(known.query)
+            lines += self.catalog.history.of(known.query)
             lines.sort(key=lambda line: line.position, reverse=True)
         known.history = tuple(
             line_for(line, sees, may_set_policy=may_set_policy)
@@ -194,7 +196,7 @@ class Why:
         ):
             links = why_links.links_of(catalog, query)
             found = why_links.of_service(catalog, query, sees)
-        known.links = tuple(d for d in catalog.datacenters() if d in links)
+        known.links = tuple(d for d in catalog.failovers.datacenters() if d in links)
         known.of_links = (*found, *twins)
 
     def _add_origins(self, known: Explanation, match: Match, sees: Sees) -> None:
@@ -257,14 +259,14 @@ class Why:
         catalog = self.catalog
         keys: Iterable[Key] = ()
         if address is not None:
-            keys = catalog.keys_of(name, *address)
+            keys = catalog.instances.keys_of(name, *address)
         elif (view := catalog.service(name)) is not None:
             keys = (key_of(each.registration) for each in view.instances)
         ids: list[ServiceId] = []
         total = 0
         async for part in self._lane.slices(keys):
             for key in part:
-                here = [i for slot in catalog.slots_at(key) for i in slot.ids]
+                here = [i for slot in catalog.instances.slots_at(key) for i in slot.ids]
                 if len(here) > 1 or not shared:
                     total += len(here)
                     ids += [service_id for service_id in here if service_id > after]
@@ -276,12 +278,12 @@ class Why:
         """Find what a host has lost in the last hour, or what is still down."""
         catalog, since_ms = self.catalog, self._clock.wall_ms() - LOST_FOR_MS
         last: dict[Key, Gone] = {}
-        for gone in seen_of(catalog.gone_from(host), sees):
+        for gone in seen_of(catalog.tombstones.at(host), sees):
             last.setdefault(key_of(gone.registration), gone)
         lost: dict[str, Finding] = {}
         for key, gone in last.items():
             r = gone.registration
-            if r.is_machine or r.name in lost or catalog.slots_at(key):
+            if r.is_machine or r.name in lost or catalog.instances.slots_at(key):
                 continue
             is_recent_loss = gone.at_ms > since_ms and kind_of(gone.cause) in LOSSES
             if is_recent_loss or r.name in catalog.outages.down:
@@ -298,7 +300,7 @@ class Why:
         """Add the machines that are in trouble under these instances."""
         machines = {one.name.lower(): one for one in named if one.records}
         for instance in instances:
-            for record in self.catalog.machine_records_over(instance.registration):
+            for record in self.catalog.machines.over(instance.registration):
                 name = record.registration.machine[0]
                 is_new = name.lower() not in machines and len(machines) < MAX_MACHINES
                 if is_new and record.status is not Status.HEALTHY:
@@ -345,7 +347,7 @@ class Why:
 
     def _is_unrouted(self, instance: Instance) -> bool:
         registration = instance.registration
-        routes = self.catalog.policy_in_force(registration.name).routes
+        routes = self.catalog.policies.in_force(registration.name).routes
         return instance.status is Status.HEALTHY and not is_routed(registration, routes)
 
     def _held_back(self, shown: Sequence[Instance]) -> Iterator[tuple[str, list[str]]]:
@@ -353,7 +355,7 @@ class Why:
         for name in _names(healthy):
             own, catalog = [r for r in healthy if r.name == name], self.catalog
             if (view := catalog.service(name)) and (
-                versions := held_back(view, catalog.policy_in_force(name), own)
+                versions := held_back(view, catalog.policies.in_force(name), own)
             ):
                 yield name, versions
 
@@ -374,7 +376,9 @@ class Why:
     def _is_by_choice(self, address: str, sees: Sees) -> bool:
         place = place_of(address)
         here = (
-            instances_at(self.catalog, self.catalog.keys_at(*place), sees)
+            instances_at(
+                self.catalog, tuple(self.catalog.instances.addresses.at(*place)), sees
+            )
             if place
             else []
         )
@@ -384,7 +388,7 @@ class Why:
         self, query: str, matched: str, names: Iterable[str], claims: list[Registration]
     ) -> list[Transition]:
         """Return the history of the matching instances, newest first."""
-        lines = [t for name in names for t in self.catalog.history(name)]
+        lines = [t for name in names for t in self.catalog.history.of(name)]
         if matched != "service":
             ids = {claim.service_id for claim in claims} | {query}
             places = {_at(claim.host, claim.port) for claim in claims}
@@ -443,7 +447,7 @@ class Why:
     ) -> tuple[tuple[ServiceId, Drain], ...]:
         found = []
         for registration in (i.registration for i in instances):
-            drain = self.catalog.drain(key_of(registration))
+            drain = self.catalog.drains.get(key_of(registration))
             drain = drain or self.catalog.maintenance(registration.service_id)
             if drain is not None:
                 found.append((registration.service_id, drain))
@@ -451,7 +455,7 @@ class Why:
 
     def _in_maintenance(self, instances: tuple[Instance, ...]) -> Iterator[ServiceId]:
         for r in (i.registration for i in instances):
-            is_drained = self.catalog.drain(key_of(r)) is not None
+            is_drained = self.catalog.drains.get(key_of(r)) is not None
             if not is_drained and self.catalog.maintenance(r.service_id):
                 yield r.service_id
 
@@ -459,7 +463,7 @@ class Why:
         self, instances: tuple[Instance, ...]
     ) -> dict[ServiceId, tuple[ServiceId, ...]]:
         shared = (i.registration for i in instances if i.registrations > 1)
-        return {r.service_id: self.catalog.slot_of(r).ids for r in shared}
+        return {r.service_id: self.catalog.instances.slot_of(r).ids for r in shared}
 
     def _shared(
         self, instances: tuple[Instance, ...], sees: Sees
@@ -468,7 +472,10 @@ class Why:
             (i.registration.host, i.registration.port) for i in instances
         )
         used = (
-            (host_port(h, p), tuple(filter(sees, self.catalog.services_at(h, p))))
+            (
+                host_port(h, p),
+                tuple(filter(sees, self.catalog.instances.addresses.services_at(h, p))),
+            )
             for h, p in places
             if p  # Services without a port share only their host.
         )

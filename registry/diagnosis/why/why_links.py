@@ -44,12 +44,12 @@ def link_states(catalog: Catalog, links: Iterable[str], now_ms: int) -> list[Lin
 
 def links_of(catalog: Catalog, name: str) -> list[str]:
     """Return the datacenters that matter to a service; first those that have it."""
-    linked = catalog.datacenters()
+    linked = catalog.failovers.datacenters()
     if there := datacenter_of(name):
         return [there] if there in linked else []
-    failover = catalog.failover(name)
+    failover = catalog.failovers.get(name)
     used = [failover.datacenter] if failover else []
-    having = [d for d in linked if catalog.service_record(remote_name(name, d))]
+    having = [d for d in linked if catalog.instances.service(remote_name(name, d))]
     allowed = [there for there in linked if _may_fail_over(catalog, name, there)]
     found = dict.fromkeys((*used, *having, *allowed))
     return [there for there in found if there in linked][:MAX_NAMED]
@@ -57,13 +57,13 @@ def links_of(catalog: Catalog, name: str) -> list[str]:
 
 def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
     """Say that a service is failed over, or why it is not although it lists nothing."""
-    own = catalog.service_record(name)
+    own = catalog.instances.service(name)
     if there := datacenter_of(name):
-        if not catalog.has_link(there):
+        if not catalog.failovers.has_link(there):
             yield finding("not_linked", f"there is no link to the datacenter {there}")
         elif own is None:
             yield _not_copied(catalog, f"{name} has no instance", there)
-    elif (failover := catalog.failover(name)) is not None:
+    elif (failover := catalog.failovers.get(name)) is not None:
         since = time_of(failover.since_ms)
         text = f"{name} is failed over to {failover.datacenter} since {since}"
         yield Finding("failed_over", f"{text}: it lists no instance of its own")
@@ -77,7 +77,7 @@ def _not_failed_over(catalog: Catalog, name: str, there: str, sees: Sees) -> Fin
     remote = remote_name(name, there)
     start = f"{name} does not fail over to {there}"
     names = {"service": shlex.quote(name), "remote": shlex.quote(remote)}
-    if (source := catalog.service_record(remote)) is None:
+    if (source := catalog.instances.service(remote)) is None:
         return _not_copied(catalog, start, there)
     if not _may_fail_over(catalog, name, there):
         has = f"{remote} has {source.healthy} of {len(source.shown)} instances healthy"
@@ -87,7 +87,7 @@ def _not_failed_over(catalog: Catalog, name: str, there: str, sees: Sees) -> Fin
         text = f"{start}: none of the instances of {remote} is healthy"
         return finding("none_healthy_there", text, **names)
     for other in catalog.claims.spellings_of(name):
-        if (rival := catalog.service_record(other)) is not None and rival.lists_any:
+        if (rival := catalog.instances.service(other)) is not None and rival.lists_any:
             shown = other if sees(other) else "a service"
             text = f"{start}: {shown} lists instances here under the same name"
             return Finding("listed_in_other_case", f"{text}, in another letter case")
@@ -118,7 +118,7 @@ def of_link(catalog: Catalog, there: str) -> Iterator[Finding]:
         return
     text = f"it has a failover for {listed(report.failover, MAX_NAMED)}"
     yield Finding("link_failover", f"{text}, with the order {report.order}")
-    each = filter(None, map(catalog.failover, catalog.failed_over()))
+    each = filter(None, map(catalog.failovers.get, catalog.failovers.entries))
     if names := sorted(one.empty.name for one in each if one.datacenter == there):
         text = f"failed over to {there}: {listed(names, MAX_NAMED)}"
         yield Finding("link_in_use", text)
@@ -128,7 +128,7 @@ async def twins_of(
     catalog: Catalog, query: str, sees: Sees, lane: Lane
 ) -> list[Finding]:
     """Find the remote instances that have this id, address or host at their source."""
-    ids = (remote_name(query, there) for there in catalog.datacenters())
+    ids = (remote_name(query, there) for there in catalog.failovers.datacenters())
     found = [r for r in map(catalog.registration, ids) if r and sees(r.name)]
     host, port = place_of(query) or (canonical_host(query), None)
     async for keys in lane.slices(catalog.remote_keys()):

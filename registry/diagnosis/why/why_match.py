@@ -8,11 +8,7 @@ from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
 from registry.catalog.views import Catalog
 from registry.machines.records import Machine, machines_known_as
-from registry.model import (
-    Instance,
-    Registration,
-    ServiceId,
-)
+from registry.model import Instance, Registration, ServiceId
 from registry.names.addresses import canonical_host, split_host_port
 from registry.names.hidden_names import Sees
 from registry.names.nearest import nearest_names
@@ -66,10 +62,11 @@ class Matcher:
         namesakes = [] if is_exact else await self._namesakes(query, sees)
         # A mistyped name has a history once a policy was set for it.
         is_unknown = match.kind == "nothing" or (
-            is_former_service and not any(t.host for t in self._catalog.history(query))
+            is_former_service
+            and not any(t.host for t in self._catalog.history.of(query))
         )
         if is_unknown and not namesakes:
-            known = chain(self._catalog.names(), self._catalog.historic_names())
+            known = chain(self._catalog.names(), self._catalog.history.names())
             alike = (name for name in known if is_remote(name) == is_remote(query))
             others = (name for name in alike if name != query and sees(name))
             nearest = await nearest_names(query, others, MAX_NEAREST, self._lane)
@@ -85,28 +82,32 @@ class Matcher:
         """``namesakes``: the registrations whose clients know them by this query."""
         catalog = self._catalog
         service = catalog.service(query)
-        if (service is not None or catalog.history(query)) and sees(query):
+        if (service is not None or catalog.history.of(query)) and sees(query):
             return Match("service", list(service.every() if service else ()))
         by_id = self._by_id(query, sees, namesakes)
         if by_id.found or by_id.left:
             return by_id
         place = place_of(query)
         if place is not None:
-            if found := instances_at(catalog, catalog.keys_at(*place), sees):
+            if found := instances_at(
+                catalog, tuple(catalog.instances.addresses.at(*place)), sees
+            ):
                 return Match("address", found)
-            if left := seen_of(catalog.gone_from(*place), sees):
+            if left := seen_of(catalog.tombstones.at(*place), sees):
                 return Match("address", (), left)
         machines = machines_known_as(catalog, query, sees)
         on_it = chain(
-            instances_at(catalog, catalog.keys_of_host(query), sees),
+            instances_at(catalog, catalog.instances.keys_of_host(query), sees),
             *(machine.instances for machine in machines),
         )
         found = list({each.registration.service_id: each for each in on_it}.values())
         found.sort(key=lambda each: each.registration.generation)
-        left = [] if found else seen_of(catalog.gone_from(query), sees)
+        left = [] if found else seen_of(catalog.tombstones.at(query), sees)
         if found or left or machines:
             return Match("host", found, left, machines)
-        is_link = linked_datacenter(query) in catalog.datacenters() and sees("")
+        is_link = linked_datacenter(query) in catalog.failovers.datacenters() and sees(
+            ""
+        )
         return Match("link" if is_link else "nothing")
 
     def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> Match:
@@ -117,15 +118,19 @@ class Matcher:
             for each in map(self._catalog.instance, ids)
             if each is not None and sees(each.registration.name)
         }
-        left = seen_of(filter(None, map(self._catalog.gone, ids)), sees)
+        left = seen_of(filter(None, map(self._catalog.tombstones.get, ids)), sees)
         return Match("registration", list(instances.values()), left)
 
     async def _namesakes(self, query: str, sees: Sees) -> list[ServiceId]:
         """Search for present and ended registrations whose client has this id."""
         catalog = self._catalog
-        slots = (slot for key in catalog.keys() for slot in catalog.slots_at(key))  # noqa: SIM118
+        slots = (
+            slot
+            for key in catalog.instances.own_keys()
+            for slot in catalog.instances.slots_at(key)
+        )
         present = (catalog.registration(i) for slot in slots for i in slot.ids)
-        ended = (gone.registration for gone in catalog.gone_lately())
+        ended = (gone.registration for gone in catalog.tombstones.latest())
         found: list[ServiceId] = []
         async for part in self._lane.slices(chain(present, ended)):
             found += [

@@ -226,7 +226,8 @@ class CachedAnswers:
     def _follow_catalog_size(self) -> None:
         catalog = self._context.catalog
         share = max(
-            catalog.services / FULL_SERVICES, catalog.instances / FULL_INSTANCES
+            catalog.instances.service_count / FULL_SERVICES,
+            catalog.instances.count / FULL_INSTANCES,
         )
         for cache, max_bytes, least in (
             (self._reads, MAX_READS_BYTES, LEAST_READS_SHARE),

@@ -45,8 +45,8 @@ def is_intact(catalog: Catalog, tie: Tie) -> bool:
     lease = catalog.lease(tie.service_id)
     if lease is None or lease.expired or is_remote(tie.service_id):
         return False
-    registration, results = lease.registration, catalog.results(tie.service_id)
-    slot = catalog.slot_of(registration)
+    registration, results = lease.registration, catalog.results.of(tie.service_id)
+    slot = catalog.instances.slot_of(registration)
     status = shown_status(slot, registration, results)[0] if results else slot.status
     if not tie.check_id:
         return status is Status.HEALTHY

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from registry.catalog import outcomes
+from registry.catalog.instances import leads
 from registry.catalog.instances.elections import LockEnd
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
@@ -96,7 +97,7 @@ class LocksMachine(KeysMachine):
 
     def end_moved_leads(self) -> None:
         """Call this after a command of the catalog that has moved a leader."""
-        moved = self._state().moved_leads
+        moved = self._state().elections.moved
         while moved:
             service, when = moved.pop()
             if held := self.store.sessions.get(ELECTION_PREFIX + service):
@@ -126,7 +127,7 @@ class LocksMachine(KeysMachine):
         store.open(Session(name, terms, position, position, command.at_ms))
         self.observe(store.sessions[name], None, when)
         for tie in terms.ties:
-            self._state().elect(tie.service_id, command.rights, when)
+            leads.elect(self._state(), tie.service_id, command.rights, when)
         return Code.OK
 
     def _release(self, when: When, command: ReleaseLock) -> Code:
@@ -184,7 +185,7 @@ class LocksMachine(KeysMachine):
         self.store.close(name, when.position)
         self.observe(held, end, when)
         if service := elected_service(name):
-            self._state().end_lead(service, end, when)
+            leads.end_lead(self._state(), service, end, when)
 
     def _end_delay(self, name: str, when: When) -> None:
         self.store.end_delay(name)

@@ -78,7 +78,7 @@ def other_datacenter(request: Request, own: str) -> tuple[str, str]:
 def no_path(option: str, asked: str, own: str, catalog: Catalog) -> InvalidField:
     """Return the error for a request that another datacenter would have to answer."""
     why = f"this registry is {own} (SERVICE_REGISTRY_DATACENTER), and has no such link"
-    if catalog.has_link(asked.lower()):
+    if catalog.failovers.has_link(asked.lower()):
         why = NOT_COPIED
     return InvalidField(f"No path to datacenter {shown(asked)}: {why}", field=option)
 
@@ -96,7 +96,9 @@ def in_datacenter(
         if _PLACES.isdisjoint(query := request.query):
             return route.handler(request)
         option, asked = other_datacenter(request, own)
-        is_allowed = reads_links or (is_own_agent and catalog.has_link(asked.lower()))
+        is_allowed = reads_links or (
+            is_own_agent and catalog.failovers.has_link(asked.lower())
+        )
         if asked and not is_allowed:
             raise no_path(option, asked, own, catalog)
         for option in _PARTS:

@@ -26,19 +26,23 @@ BY_AGENT = "/agent"
 
 def registrations_at(catalog: Catalog, key: Key) -> Iterator[Registration]:
     """Yield all registrations of a service at an address."""
-    ids = (service_id for slot in catalog.slots_at(key) for service_id in slot.ids)
+    ids = (
+        service_id
+        for slot in catalog.instances.slots_at(key)
+        for service_id in slot.ids
+    )
     return filter(None, map(catalog.registration, ids))
 
 
 def at_host(catalog: Catalog, host: str) -> Iterator[Registration]:
     """Yield the registrations of all services at a host."""
-    for key in catalog.keys_of_host(host):
+    for key in catalog.instances.keys_of_host(host):
         yield from registrations_at(catalog, key)
 
 
 def annotated(catalog: Catalog, key: str, value: str) -> Iterator[Registration]:
     """Yield the registrations of services that have an annotation."""
-    found = map(catalog.registration, catalog.annotated(key, value))
+    found = map(catalog.registration, catalog.instances.annotated.of(key, value))
     return (each for each in found if each is not None and each.name)
 
 
@@ -53,7 +57,7 @@ def services_on(catalog: Catalog, node: str) -> Iterator[Registration]:
 
 def is_known(catalog: Catalog, node: str) -> bool:
     """True if a node has a record or a service."""
-    return bool(catalog.machine_records(node)) or any(services_on(catalog, node))
+    return bool(catalog.machines.find(node)) or any(services_on(catalog, node))
 
 
 def overlaps(record: Registration, services: Collection[str]) -> bool:

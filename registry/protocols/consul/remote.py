@@ -56,10 +56,10 @@ def _stand_ins(
 ) -> Iterator[Registration]:
     """Yield those that may have an id or a node with this name, ``as_seen``."""
     base, _, there = name.rpartition(".")
-    if not (base and catalog.has_link(there)):
+    if not (base and catalog.failovers.has_link(there)):
         return
     base = base.lower()
-    for service in filter(may_see, catalog.failed_over()):
+    for service in filter(may_see, catalog.failovers.entries):
         view = catalog.service(service)
         for instance in () if view is None else view.every():
             each = instance.registration

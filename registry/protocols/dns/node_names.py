@@ -93,10 +93,15 @@ class NodeNames:
     def restored(self) -> None:
         """Follow a new catalog."""
         catalog = self._catalog
-        records = [instance_key(r.registration) for r in catalog.machine_records()]
+        records = [instance_key(r.registration) for r in catalog.machines.find()]
         # The scan begins at the end, so hosts that stay keep their addresses.
         self.scan.begin(
-            [*self._by_key, *catalog.keys(), *catalog.remote_keys(), *records]
+            [
+                *self._by_key,
+                *catalog.instances.own_keys(),
+                *catalog.remote_keys(),
+                *records,
+            ]
         )
 
     def follow(self, key: InstanceKey) -> None:
@@ -157,7 +162,7 @@ class NodeNames:
     def _visit(self, key: InstanceKey) -> None:
         self.follow(key)
         if len(key) == 3:
-            for slot in self._catalog.slots_at(key):
+            for slot in self._catalog.instances.slots_at(key):
                 self.follow(slot.instance_key)
 
 

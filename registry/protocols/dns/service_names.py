@@ -29,10 +29,13 @@ class ServiceNames:
         self._second = 0
         self._similar: dict[str, tuple[str, ...]] = {}
         self._catalog = catalog
-        self.has_link = catalog.has_link
         self._spellings = Spellings(catalog)
         self.dotted = DottedNames()
         self.scan = CatalogScan(self.follow, pacer.lane("DNS names"))
+
+    def has_link(self, datacenter: str) -> bool:
+        """True if a link copies the services of this datacenter."""
+        return self._catalog.failovers.has_link(datacenter)
 
     def spellings(self, name: str, link: str = "") -> tuple[str, ...]:
         """Return the services that this name in lower case reaches.
@@ -56,7 +59,7 @@ class ServiceNames:
             return True
         if any(claims.is_registered(name, tag) for name in names):
             return True
-        failed_over = list(filter(catalog.failover, names))
+        failed_over = list(filter(catalog.failovers.get, names))
         if failed_over:
             sources.update(possible_rivals(names[0], tag))
         return any(claims.is_free_for(name, tag) for name in failed_over)
@@ -94,7 +97,9 @@ class ServiceNames:
         """Begin again with a new catalog."""
         self._spellings = Spellings(self._catalog)
         self.dotted = DottedNames()
-        self.scan.begin([*self._catalog.names(), *self._catalog.remote_names()])
+        self.scan.begin(
+            [*self._catalog.names(), *self._catalog.instances.remote_names.all()]
+        )
 
     def follow(self, name: str) -> None:
         """Note that this service may have come or gone."""

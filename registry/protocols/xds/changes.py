@@ -64,7 +64,7 @@ class Changes(Listener):
     def stamp(self, service: str) -> Hashable:
         """Return a value that differs after each change of the service itself."""
         catalog = self._catalog
-        record = catalog.policy(service)
+        record = catalog.policies.get(service)
         return (
             catalog.service_index(service) if catalog.counts(service)[0] else 0,
             0 if record is None else record.position,
@@ -76,7 +76,7 @@ class Changes(Listener):
         """Return the service that a target means, with a port or in any letter case."""
         bare = PORT.sub("", target)
         for name in (target, bare):
-            if self._catalog.counts(name)[0] or self._catalog.policy(name):
+            if self._catalog.counts(name)[0] or self._catalog.policies.get(name):
                 return self.holder_of(name)
         lower = bare.lower()
         first = next(iter(self._spellings.of(lower)), lower)
@@ -97,7 +97,7 @@ class Changes(Listener):
 
     def _is_ours(self, name: str) -> bool:
         catalog = self._catalog
-        return bool(catalog.service_record(name) or catalog.policy(name))
+        return bool(catalog.instances.service(name) or catalog.policies.get(name))
 
     def policy_changed(self, name: ServiceName) -> None:
         if self._is_used:
@@ -121,14 +121,14 @@ class Changes(Listener):
     def _read_catalog(self) -> None:
         self.outline += 1
         self._names = self._catalog.names()
-        self._remote_names = self._catalog.remote_names()
+        self._remote_names = self._catalog.instances.remote_names.all()
         self._spellings = Spellings(self._catalog)
         self._holders.clear()
         self._with_port.clear()
         self._scan.begin(self._names)
         counts = self._catalog.counts
         self._moved = {name: at for name, at in self._moved.items() if counts(name)[0]}
-        for name in {*self._policies, *self._catalog.policies()}:
+        for name in {*self._policies, *self._catalog.policies.names()}:
             self._follow_policy(name)
 
     def _read_name(self, name: str) -> None:
@@ -173,7 +173,10 @@ class Changes(Listener):
             self._notify(None)
             return
         has_new_policy = [self._follow_policy(name) for name in services]
-        names, remote = self._catalog.names(), self._catalog.remote_names()
+        names, remote = (
+            self._catalog.names(),
+            self._catalog.instances.remote_names.all(),
+        )
         has_other_names = names is not self._names or remote is not self._remote_names
         concerned = services.union(*[self._dependents.get(s, ()) for s in services])
         holders = set(map(self._follow_holder, services | self._with_port)) - {""}
@@ -196,7 +199,7 @@ class Changes(Listener):
 
     def _follow_policy(self, name: str) -> bool:
         """Return True if the service's policy has changed."""
-        record, former = self._catalog.policy(name), self._policies.get(name)
+        record, former = self._catalog.policies.get(name), self._policies.get(name)
         if record is former:
             return False
         if former is not None:
@@ -213,4 +216,4 @@ class Changes(Listener):
 
 
 def _may_yield(catalog: Catalog, name: str) -> bool:
-    return catalog.failover(name) is not None and PORT.search(name) is not None
+    return catalog.failovers.get(name) is not None and PORT.search(name) is not None

@@ -72,7 +72,7 @@ class Endpoints:
         this cluster, the recent policies that had the cluster decide.
         """
         service = service_in(cluster)
-        present = self._catalog.policy_in_force(service)
+        present = self._catalog.policies.in_force(service)
         meanings = [
             (policy, subsets)
             for policy in (present, *[f.policy for f in self._former.recent(service)])
@@ -84,7 +84,7 @@ class Endpoints:
             for other in policy.failover:
                 if not may_fail_over(other, tags):
                     continue
-                its_policy = self._catalog.policy_in_force(other)
+                its_policy = self._catalog.policies.in_force(other)
                 groups += await self._of_service(other, its_policy, [Subset()], zone)
             if groups:
                 return groups
@@ -97,7 +97,7 @@ class Endpoints:
 
         ``strategy`` is the registry's default policy.
         """
-        balancing = self._catalog.policy_in_force(service_in(cluster)).balancing
+        balancing = self._catalog.policies.in_force(service_in(cluster)).balancing
         locality_of = _by_zone
         if client is Client.GRPC:
             is_ring = (balancing.policy or strategy) == "consistent_hash"

@@ -46,8 +46,8 @@ class FormerPolicies(Listener):
         # The policies in force that have routes.
         self._present: dict[str, Policy] = {
             name: policy
-            for name in catalog.policies()
-            if (policy := catalog.policy_in_force(name)).routes
+            for name in catalog.policies.names()
+            if (policy := catalog.policies.in_force(name)).routes
         }
         # In both queues, the oldest policy comes first.
         self._all: deque[FormerPolicy] = deque()
@@ -80,7 +80,7 @@ class FormerPolicies(Listener):
 
     def policy_changed(self, name: ServiceName) -> None:
         former = self._present.pop(name, DEFAULT)
-        policy = self._catalog.policy_in_force(name)
+        policy = self._catalog.policies.in_force(name)
         if policy.routes:
             self._present[name] = policy
         if policy.routes != former.routes:
@@ -95,7 +95,7 @@ class FormerPolicies(Listener):
 
     def restored(self) -> None:
         self._known_since = self._catalog.index
-        for name in {*self._present, *self._catalog.policies()}:
+        for name in {*self._present, *self._catalog.policies.names()}:
             self.policy_changed(ServiceName(name))
         # The catalog learns the snapshot's schema after this call.
         asyncio.get_running_loop().call_soon(self.applied, self._catalog.index, [])

@@ -145,8 +145,8 @@ class ResourceCache:
         known, is_stable = self._clusters.get(listing), listing.has_stable_names
         if known is None or known[0] != outline:
             names: list[str] = self._services(listing)
-            async for service in self.lane.paced(self._catalog.policies()):
-                policy = self._catalog.policy_in_force(service)
+            async for service in self.lane.paced(self._catalog.policies.names()):
+                policy = self._catalog.policies.in_force(service)
                 names += subset_clusters(service, policy, is_stable=is_stable)
             known = self._clusters[listing] = (outline, tuple(names))
         return known[1]
@@ -202,8 +202,12 @@ class ResourceCache:
 
     def _services(self, listing: Listing) -> list[str]:
         catalog = self._catalog
-        away = [name for name in catalog.policies() if not catalog.counts(name)[0]]
-        remote = catalog.remote_names() if listing.has_remote_services else ()
+        away = [
+            name for name in catalog.policies.names() if not catalog.counts(name)[0]
+        ]
+        remote = (
+            catalog.instances.remote_names.all() if listing.has_remote_services else ()
+        )
         return sorted([*catalog.names(), *away, *remote])
 
     def _stamp(self, kind: ResourceType, name: str) -> Hashable:
@@ -213,7 +217,7 @@ class ResourceCache:
         if service == EVERY:
             return self._changes.outline
         if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
-            failover = self._catalog.policy_in_force(service).failover
+            failover = self._catalog.policies.in_force(service).failover
             return tuple(map(self._changes.stamp, (service, *failover)))
         return self._changes.stamp(service)
 
@@ -242,7 +246,7 @@ class ResourceCache:
             return await self._build_endpoints(name, client, caller, is_first=is_first)
         if kind is ResourceType.LISTENER:
             return Resource.of(name, routes.listener(name, service))
-        policy = self._catalog.policy_in_force(service)
+        policy = self._catalog.policies.in_force(service)
         if isinstance(detail, Listing):
             if service == EVERY:
                 return await self._build_all_routes(client, detail)
@@ -298,7 +302,7 @@ class ResourceCache:
                     taken.add(domain)
                     domains = [domain, f"{domain}:*"]
                     holder = self._changes.holder_of(service)
-                    policy = self._catalog.policy_in_force(holder)
+                    policy = self._catalog.policies.in_force(holder)
                     host = routes.virtual_host(
                         holder, domains, policy, strategy, client, is_stable=is_stable
                     )

@@ -153,7 +153,7 @@ class BreakerControl:
         page: list[Key] = []
         # Each step sorts the page again, so it takes more keys than a page has.
         size = wanted.limit + SLICE
-        async for part in self._lane.slices(self._catalog.breakers(), size):
+        async for part in self._lane.slices(list(self._catalog.breakers), size):
             found = [key for key in part if self._is_wanted(key, wanted)]
             page = nsmallest(wanted.limit + 1, [*page, *found])
         return page
@@ -168,7 +168,9 @@ class BreakerControl:
         if registration is not None and registration.name == name:
             return key_of(registration)
         place = split_host_port(instance)
-        if place is not None and (keys := self._catalog.keys_of(name, *place)):
+        if place is not None and (
+            keys := self._catalog.instances.keys_of(name, *place)
+        ):
             return keys[0]
         if not self._catalog.counts(name)[0]:
             raise UnknownService(f"no instance of {name} is registered")

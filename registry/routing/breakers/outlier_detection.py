@@ -245,7 +245,7 @@ class _Leadership:
 
     def changed(self, keys: Iterable[Key]) -> None:
         # Otherwise there is nothing to follow: ``_add`` reads the catalog itself.
-        if self._instances or self._catalog.has_breakers:
+        if self._instances or self._catalog.breakers:
             self._changed.update(dict.fromkeys(keys))
             self._wake.set()
 
@@ -263,7 +263,7 @@ class _Leadership:
         """Start with the breakers that are not closed; then follow news and time."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._transitions.run(self._propose, in_flight=IN_FLIGHT))
-            async for key in self._lane.paced(self._catalog.breakers()):
+            async for key in self._lane.paced(list(self._catalog.breakers)):
                 self._follow(key)
             while True:
                 self._wake.clear()
@@ -352,7 +352,7 @@ class _Leadership:
         self._transitions.discard(key)
 
     def _settings(self, key: Key) -> BreakerSettings:
-        settings = self._catalog.policy_in_force(key[0]).breaker
+        settings = self._catalog.policies.in_force(key[0]).breaker
         if settings.mode is not None or self._detection.is_enabled:
             return settings
         return msgspec.structs.replace(settings, mode=BreakerMode.DISABLED)

@@ -74,7 +74,7 @@ class Attribution:
         return self._ended.get((service, canonical_host(place[0]), place[1]))
 
     def _index_tombstones(self) -> None:
-        for gone in self._catalog.gone_after(self._index, MAX_AT_ONCE):
+        for gone in self._catalog.tombstones.after(self._index, MAX_AT_ONCE):
             one = gone.registration
             if one.datacenter:
                 continue

@@ -108,7 +108,7 @@ class OutcomeGatherer(Listener):
 
     def settings(self, name: str) -> BreakerSettings:
         """Return the breaker settings of a service's policy."""
-        return self._catalog.policy_in_force(name).breaker
+        return self._catalog.policies.in_force(name).breaker
 
     def add(self, key: Key, epoch: int, reporter: str, counts: Counts) -> None:
         """Count calls that have just ended.

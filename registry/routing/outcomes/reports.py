@@ -303,7 +303,7 @@ class Reports(Listener):
         service = self.service_of(report)
         if service is None:
             service = report.service
-        is_known = self._catalog.counts(service)[0] or self._catalog.history(service)
+        is_known = self._catalog.counts(service)[0] or self._catalog.history.of(service)
         if not is_known or report.pick in self._in_traffic:
             return
         if report.pick:
@@ -401,7 +401,7 @@ class Reports(Listener):
             took_ms = report.took_ms if report else 0.0
             if stand_in := self._stand_ins.called_at(address, took_ms):
                 return stand_in
-        keys = self._catalog.keys_of(service, *place)
+        keys = self._catalog.instances.keys_of(service, *place)
         return self._catalog.shown(keys[0]) if keys else None
 
     @staticmethod

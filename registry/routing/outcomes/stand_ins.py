@@ -44,15 +44,19 @@ class StandIns(Listener):
 
     def restored(self) -> None:
         failovers = filter(
-            None, map(self._catalog.failover, self._catalog.failed_over())
+            None, map(self._catalog.failovers.get, self._catalog.failovers.entries)
         )
         self.changed([*self._present, *(k for one in failovers for k in one.addresses)])
 
     def changed(self, keys: list[Key]) -> None:
-        if not self._present and not self._catalog.failed_over():
+        if not self._present and not self._catalog.failovers.entries:
             return  # The usual case. This runs for each registration.
         for key in keys:
-            shown = self._catalog.shown(key) if self._catalog.failover(key[0]) else None
+            shown = (
+                self._catalog.shown(key)
+                if self._catalog.failovers.get(key[0])
+                else None
+            )
             if shown is not None and shown.registration.datacenter:
                 self._present[key] = shown
                 self._former.pop(key, None)

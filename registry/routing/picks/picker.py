@@ -132,7 +132,7 @@ class Picker:
     def picked_plainly(self, name: str, index: int, instance: Instance) -> Picked:
         """Return the pick of an instance from ``plain``."""
         weight = float(instance.registration.weight or 1)
-        retry = self._catalog.policy_in_force(name).retry
+        retry = self._catalog.policies.in_force(name).retry
         return Picked(name, index, ROUND_ROBIN, instance, weight, retry)
 
     def permit_ahead(self, name: str, instances: Collection[str]) -> PickLease | None:
@@ -232,7 +232,7 @@ class Picker:
 
     def _fail_over(self, wanted: PickRequest) -> Choice:
         """Choose from another service, or raise why there is no instance."""
-        for other in self._catalog.policy_in_force(wanted.name).failover:
+        for other in self._catalog.policies.in_force(wanted.name).failover:
             if not may_fail_over(other, wanted.filters.tags):
                 continue
             choice = self._choose(other, wanted, is_failover=True)
@@ -257,7 +257,7 @@ class Picker:
 
     def _parts(self, service: ServicePools, wanted: PickRequest) -> Parts:
         tags = wanted.filters.tags
-        if tags and asks_for_leader(tags) and self._catalog.election(service.name):
+        if tags and asks_for_leader(tags) and self._catalog.elections.get(service.name):
             return UNROUTED
         known = {attribute_name(n): value for n, value in wanted.attributes.items()}
         return service.routes.parts(known, wanted.key)
@@ -280,7 +280,7 @@ class Picker:
             if place is not None:
                 # A stand-in is not stored, and has the canonical text of its host.
                 stand_in = ServiceName(name), canonical_host(place[0]), place[1]
-                keys = self._catalog.keys_of(name, *place) or [stand_in]
+                keys = self._catalog.instances.keys_of(name, *place) or [stand_in]
                 addresses.update(map(address_of, keys))
         return frozenset(addresses)
 

@@ -60,7 +60,7 @@ class Pools:
             if not service.is_stale:
                 return service
             is_resting = now_s < service.rest_until_s and not is_fresh
-            if is_resting and service.policy is self._catalog.policy_in_force(name):
+            if is_resting and service.policy is self._catalog.policies.in_force(name):
                 return service
         view = self._catalog.service(name)
         if view is None:
@@ -77,7 +77,7 @@ class Pools:
                 shown=self._catalog.instance_at,
                 resized=self._resize,
             )
-        service.update(view, self._catalog.policy_in_force(name), now_s)
+        service.update(view, self._catalog.policies.in_force(name), now_s)
         return service
 
     @property

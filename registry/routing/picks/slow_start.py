@@ -38,7 +38,7 @@ class SlowStart(Listener):
         """Follow the catalog of a snapshot; none of its instances is starting."""
         self._since.clear()
         self._available.clear()
-        for name in self._catalog.policies():
+        for name in self._catalog.policies.names():
             self.policy_changed(name)
 
     def since_s(self, key: Key) -> float | None:
@@ -47,7 +47,7 @@ class SlowStart(Listener):
 
     def policy_changed(self, name: ServiceName) -> None:
         """Begin or stop following a service. Its present instances are not starting."""
-        if self._catalog.policy_in_force(name).balancing.slow_start_ms <= 0:
+        if self._catalog.policies.in_force(name).balancing.slow_start_ms <= 0:
             for key in self._available.pop(name, ()):
                 self._since.pop(key, None)
         elif name not in self._available:

@@ -150,7 +150,9 @@ class TrialPermits(Listener):
         if deal is None or counts.expired:
             return
         deal.passed += counts.ok
-        needed = self._catalog.policy_in_force(deal.key[0]).breaker.half_open_successes
+        needed = self._catalog.policies.in_force(
+            deal.key[0]
+        ).breaker.half_open_successes
         if not counts.ok or deal.passed >= needed:
             self._drop(deal.key)  # The leader can decide now.
             return
@@ -181,7 +183,7 @@ class TrialPermits(Listener):
 
     def changed(self, keys: list[Key]) -> None:
         """Take the permits that a transition deals, and drop those that are void."""
-        if not self._deals and not self._catalog.has_breakers:
+        if not self._deals and not self._catalog.breakers:
             return  # The usual case. This runs for each registration.
         for key in keys:
             instance = self._catalog.shown(key)

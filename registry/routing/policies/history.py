@@ -21,7 +21,7 @@ def history_of(
     catalog: Catalog, name: str, author: Callable[[str], str]
 ) -> PolicyChanges:
     """Return the answer. ``author`` shows a token's name as the client may see it."""
-    kept = catalog.policy_changes(name)
+    kept = catalog.policies.changes(name)
     changes = [
         ChangeOfPolicy(
             position=one.position,

@@ -65,7 +65,7 @@ class Policies:
 
     def get(self, name: ServiceName) -> PolicyRecord | None:
         """Return a service's policy in this replica's catalog; None: the default."""
-        return self._catalog.policy(name)
+        return self._catalog.policies.get(name)
 
     async def put(
         self,
@@ -137,7 +137,7 @@ class Policies:
 
         Raises PolicyChanged if that is not kept, or ``latest`` is not the last one.
         """
-        kept = self._catalog.policy_changes(name)
+        kept = self._catalog.policies.changes(name)
         if kept and latest not in (None, kept[-1].position):
             raise PolicyChanged(f"the policy of {name} has changed since it was read")
         for change in kept:
@@ -170,6 +170,6 @@ class Policies:
 
     def has_restored(self, name: ServiceName, position: int) -> bool:
         """True if the last change by a person has brought this policy back."""
-        newest_first = reversed(self._catalog.policy_changes(name))
+        newest_first = reversed(self._catalog.policies.changes(name))
         last = next((one for one in newest_first if not one.is_automatic), None)
         return last is not None and last.restores == position

@@ -32,7 +32,7 @@ class Previewer:
         """``strategy`` balances the calls if the policy names none."""
         self._catalog, self._lane = context.catalog, context.pacer.lane("previews")
         self._name, self._policy, self._strategy = name, policy, strategy
-        self._present = self._catalog.policy_in_force(name)
+        self._present = self._catalog.policies.in_force(name)
         self._view = view = self._catalog.service(name)
         instances = view.every() if view else ()
         self._known = sorted({one.registration.version for one in instances} - {""})
@@ -80,7 +80,7 @@ class Previewer:
 
     async def _failover(self, call: Conditions) -> str | None:
         for other in self._policy.failover:
-            policy = self._catalog.policy_in_force(other)
+            policy = self._catalog.policies.in_force(other)
             if (await self._shares(other, policy, call)).by_version():
                 return other
         return None
@@ -122,7 +122,7 @@ class Previewer:
             if self._catalog.counts(other)[0]:
                 continue
             there = datacenter_of(other)
-            if there and there not in self._catalog.datacenters():
+            if there and there not in self._catalog.failovers.datacenters():
                 yield f"The failover service {other} is empty: {there} has no link."
             else:
                 yield f"No instance of the failover service {other} is registered."

@@ -194,12 +194,14 @@ class LastHour(Listener):
 
     def _canary(self, name: str) -> str | None:
         catalog = self._catalog
-        return canary_of(catalog.policy_in_force(name), catalog.release(name))
+        return canary_of(
+            catalog.policies.in_force(name), catalog.policies.release(name)
+        )
 
     async def _present(self, name: str) -> dict[str, _Present]:
         """Count the instances of a service, without building its view."""
         found: dict[str, _Present] = {}
-        service = self._catalog.service_record(name)
+        service = self._catalog.instances.service(name)
         if service is None or is_remote(name):
             return found
         # An instance that registers again has a new time, also with the same version.

@@ -43,7 +43,7 @@ def policy_marks(
 ) -> Iterator[ChartMark]:
     """Yield the changes of a policy that people made, as far as they are kept."""
     before = None
-    for change in catalog.policy_history.entries.get(ServiceName(name), ()):
+    for change in catalog.policies.history.entries.get(ServiceName(name), ()):
         if change.at_ms >= since_ms and not change.is_automatic:
             by = f" by {author(change.by)}" if change.by else ""
             yield ChartMark(time_of(change.at_ms), "policy", _did(change, before) + by)
@@ -100,7 +100,7 @@ class PastOutages(Listener):
         if self.down:
             for name in self.down.intersection([key[0] for key in keys]):
                 is_stored = self._outages[name][-1].code in _STORED
-                service = self._catalog.service_record(name)
+                service = self._catalog.instances.service(name)
                 if is_stored and service is not None and service.lists_any:
                     self._end(name, self._changed_ms(name))
 
@@ -108,7 +108,7 @@ class PastOutages(Listener):
         """True if the catalog's record alone says that a service is down."""
         catalog = self._catalog
         is_down = name in catalog.outages.down and not catalog.may_be_empty(name)
-        return is_down and catalog.failover(name) is None
+        return is_down and catalog.failovers.get(name) is None
 
     def judge(self, name: str, now_ms: int) -> None:
         """Begin or end the outage of a service by its verdict."""
@@ -137,7 +137,9 @@ class PastOutages(Listener):
         last.until_ms = max(at_ms, last.since_ms, 1)
 
     def _changed_ms(self, name: str) -> int:
-        return max([line.at_ms for line in self._catalog.history(name)[-1:]], default=0)
+        return max(
+            [line.at_ms for line in self._catalog.history.of(name)[-1:]], default=0
+        )
 
     def names(self) -> list[str]:
         """Return the services that have had an outage; a copy."""
@@ -177,7 +179,7 @@ def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
         setbacks.relapses.entries,
         setbacks.crashes.entries,
     )
-    has_routes = bool(catalog.policy_in_force(name).routes)
+    has_routes = bool(catalog.policies.in_force(name).routes)
     return has_routes or any(name in each for each in records)
 
 

@@ -297,5 +297,5 @@ class CallJudge(LeaseJudge):
 
 def _settings_of(machine: CatalogMachine, name: ServiceName) -> BreakerSettings:
     """Return what is in force now."""
-    record = machine.catalog.policy(name)
+    record = machine.catalog.policies.get(name)
     return BreakerSettings() if record is None else record.policy.breaker

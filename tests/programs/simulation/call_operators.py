@@ -69,7 +69,7 @@ class Operators:
         name = self._random.choice(self._names)
 
         async def read(replica: CallReplica, deadline_s: float) -> Kept:
-            return replica.catalog.policy_changes(name)
+            return replica.catalog.policies.changes(name)
 
         kept = await self._ways.ask(node, read) or ()
         # The defaults have waits that are too long for a simulation.

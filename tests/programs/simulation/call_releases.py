@@ -105,7 +105,7 @@ class Releases:
         """Plan by a catalog that may be behind: only the expected position guards."""
 
         async def ask(replica: CallReplica, deadline_s: float) -> Code | None:
-            context, record = replica.context, replica.catalog.policy(RELEASED)
+            context, record = replica.context, replica.catalog.policies.get(RELEASED)
             if not replica.catalog.rules.policy_history:
                 return None
             planner = planner_of(context, RELEASED, STRATEGY)
@@ -129,7 +129,10 @@ class Releases:
             wanted, catalog = PickRequest(name=RELEASED, lease_ms=0), replica.catalog
             picks = [replica.routing.picker.pick(wanted) for _ in range(PICKS)]
             picked = {one.instance.registration.version for one in picks}
-            pcts, view = pcts_of(catalog.policy(RELEASED)), catalog.service(RELEASED)
+            pcts, view = (
+                pcts_of(catalog.policies.get(RELEASED)),
+                catalog.service(RELEASED),
+            )
             listed = {one.registration.version for one in view.listed} if view else ()
             retired = {version for version in picked if pcts.get(version) == 0}
             if retired and any(map(pcts.get, listed)):

@@ -25,21 +25,22 @@ from cluster.raft.read_index import ReadIndex
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
 from cluster.transport.addresses import AddressBook
+from registry.callers import reporter
 from registry.callers.reporter import CallerReporter
-from registry.catalog import handlers, machine, records, views
+from registry.catalog import handlers, machine, records
 from registry.catalog.commands import EndSync, Key, Outcomes
 from registry.catalog.failovers import failing_over
 from registry.catalog.failovers.failovers import Failovers
 from registry.catalog.instances.elections import LockEnd
 from registry.catalog.instances.history import History as CatalogHistory
 from registry.catalog.instances.name_claims import NameClaims
-from registry.catalog.outages import caller_handlers, state_handlers
+from registry.catalog.outages import caller_handlers, following, state_handlers
 from registry.catalog.outages.setbacks import Setbacks
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import BreakerSettings
 from registry.catalog.records import Lease
 from registry.catalog.state import State
-from registry.catalog.syncs import sync_handlers
+from registry.catalog.syncs.syncs import Syncs
 from registry.discovery.watch import Watch
 from registry.health.check_writes import CheckRenewals
 from registry.health.running_check import RunningCheck
@@ -67,6 +68,7 @@ from registry.replication.state_machine import ReplicatedCatalog
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
+from registry.service_states import dependencies
 from registry.syncs.coordinator import silence_s
 from registry.telemetry.catalog_events import CatalogEventLogger
 from registry.wire.locks import Lock
@@ -329,14 +331,14 @@ def _batches_forget_history() -> None:
     """A catalog that leaves the history out when it applies a batch."""
 
     def register_new(state: State, *arguments: object) -> list[bytes]:
-        history, state.history = (
-            state.history,
+        history, state.history.own = (
+            state.history.own,
             CatalogHistory(max_in_all=9, max_of_service=9),
         )
         try:
             return right(state, *arguments)
         finally:
-            state.history = history
+            state.history.own = history
 
     right = machine.register_new
     _replace(machine, "register_new", register_new)
@@ -366,7 +368,7 @@ def _lets_the_newest_speak() -> None:
 
 def _admits_late_writes() -> None:
     """A catalog that fences former holders, but not the holder's earlier requests."""
-    _replace(sync_handlers, "advance", lambda *_: None)
+    _replace(Syncs, "advance", lambda *_: None)
 
 
 def _ends_syncs_by_wall_time() -> None:
@@ -387,19 +389,19 @@ def _ends_syncs_by_wall_time() -> None:
 def _counts_former_misses() -> None:
     """A catalog that takes a look-up from before an outage for a miss."""
     right = caller_handlers.missed_outage
-    for module in (caller_handlers, state_handlers, views):
+    for module in (caller_handlers, state_handlers, reporter, dependencies):
         _replace(module, "missed_outage", lambda s, name, _: right(s, name, s.index))
 
 
 def _pages_for_maintenance() -> None:
     """A catalog that forgets, when an instance ends, that it was drained."""
-    right = State.follow_outage
+    right = following.follow_outage
 
     def follow(own, service, line, before=None, alive_ms=0) -> None:
         is_drained = before is not None and before.status is Status.DRAINING
         right(own, service, line, None if is_drained else before, alive_ms)
 
-    _replace(State, "follow_outage", follow)
+    _replace(following, "follow_outage", follow)
 
 
 def _pages_for_one_look() -> None:

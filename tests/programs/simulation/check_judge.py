@@ -142,7 +142,7 @@ class CheckJudge(LeaseJudge):
             if (instance, accounts) != (None, None):
                 self._judge.violated(f"{service_id} is {instance}, not {accounts}")
             return
-        if instance.results != machine.catalog.results(service_id):
+        if instance.results != machine.catalog.results.of(service_id):
             self._judge.violated(f"{instance} does not show its last reports")
         states = {i: account.state for i, account in accounts.items()}
         allowed = {Status.HEALTHY}

@@ -267,10 +267,10 @@ class InstanceWorkload(LeaseWorkload):
                     continue
                 if stored.annotations and not stored.is_separate:
                     yield f"the upgrade is finalized, and {service_id} is not split"
-                slot = catalog.slot_of(stored)
+                slot = catalog.instances.slot_of(stored)
                 found = {
                     result.check_id: result.state is not CheckState.FAILING
-                    for result in catalog.results(service_id)
+                    for result in catalog.results.of(service_id)
                 }
                 is_healthy = slot.status is Status.HEALTHY
                 if (found, is_healthy) != (member.passes, member.is_well):

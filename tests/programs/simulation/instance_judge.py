@@ -212,7 +212,9 @@ class InstanceJudge(LeaseJudge):
         is_result_only = account.was_healthy and not account.is_expired
         if command.status is Status.HEALTHY and not is_result_only:
             account.is_expired, account.proof_s = False, self._now_s()
-        self._judge.counts["bodies"] += len(catalog.bodies(command.service_id))
+        self._judge.counts["bodies"] += len(
+            catalog.results.bodies_of(command.service_id)
+        )
 
     def _lease_ended(
         self, catalog: Catalog, service_id: ServiceId, decision: Decision
@@ -240,7 +242,7 @@ class InstanceJudge(LeaseJudge):
         account = self._accounts[service_id]
         account.sent = replace(account.sent, is_separate=True, machine=machine)
         account.passes = _passes(catalog, service_id)
-        slot = catalog.slot_of(catalog.registration(service_id))
+        slot = catalog.instances.slot_of(catalog.registration(service_id))
         account.says_healthy = bool(account.passes) or slot.status is Status.HEALTHY
 
     # -- what must be
@@ -252,7 +254,9 @@ class InstanceJudge(LeaseJudge):
             if stored is None or stored.generation != account.generation:
                 self._judge.violated(f"LOST: {service_id} is {stored} after {command}")
                 return
-            account.was_healthy = catalog.slot_of(stored).status is Status.HEALTHY
+            account.was_healthy = (
+                catalog.instances.slot_of(stored).status is Status.HEALTHY
+            )
             if stored.is_separate:
                 self._demand_own_status(catalog, account, command)
             if not stored.name:
@@ -266,7 +270,7 @@ class InstanceJudge(LeaseJudge):
                     self._judge.violated(f"OUTAGE HIDDEN: {instance} after {command}")
             account.was_off = stored.is_separate and not is_healthy
             if instance.registration.service_id == service_id:
-                is_well = catalog.slot_of(stored).status is Status.HEALTHY
+                is_well = catalog.instances.slot_of(stored).status is Status.HEALTHY
                 if is_healthy != (is_well and not self._is_taken_off(account)):
                     self._judge.violated(f"WRONGLY LISTED OR NOT: {instance}")
         if catalog.registrations != sum(
@@ -282,14 +286,17 @@ class InstanceJudge(LeaseJudge):
         self, catalog: Catalog, account: Account, command: AnyCommand
     ) -> None:
         service_id = account.sent.service_id
-        slot = catalog.slot_of(catalog.registration(service_id))
+        slot = catalog.instances.slot_of(catalog.registration(service_id))
         shown = slot.ids, slot.status is Status.HEALTHY, _passes(catalog, service_id)
         if shown != ((service_id,), account.is_well, account.passes):
             self._judge.violated(
                 f"NOT ITS OWN STATUS: {slot} with {shown[2]} after {command}; {account}"
             )
         failing = {check for check, passes in account.passes.items() if not passes}
-        if BODY in slot.cause or dict(catalog.bodies(service_id)).keys() - failing:
+        if (
+            BODY in slot.cause
+            or dict(catalog.results.bodies_of(service_id)).keys() - failing
+        ):
             self._judge.violated(f"a body is out of place after {command}: {slot}")
         former, account.failure = account.failure, None
         if slot.cause.startswith("check_failed"):
@@ -313,5 +320,5 @@ class InstanceJudge(LeaseJudge):
 
 
 def _passes(catalog: Catalog, service_id: ServiceId) -> dict[str, bool]:
-    results = catalog.results(service_id)
+    results = catalog.results.of(service_id)
     return {each.check_id: each.state is not CheckState.FAILING for each in results}

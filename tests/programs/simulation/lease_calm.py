@@ -116,7 +116,7 @@ class Calm:
         for service in services:
             yield from self._wrongs_of(service)
         for node in self._nodes:
-            for key, drain in replica_of(node).catalog.drains():
+            for key, drain in replica_of(node).catalog.drains.all():
                 if drain.limit_seconds:
                     yield (
                         f"{node.node_id}: the drain of {key} is not over, its limit "
@@ -148,7 +148,7 @@ def leaves(service: SimService) -> bool:
 def stays(replica: DutyReplica, service: SimService) -> bool:
     """Whether it is to be listed while it is up."""
     traits = service.traits
-    if replica.catalog.drain(traits.key) is not None or not service.acknowledged:
+    if replica.catalog.drains.get(traits.key) is not None or not service.acknowledged:
         return False
     # One that never sends a heartbeat and has been dead for long is forgotten.
     return traits.beats or replica.catalog.registration(service.service_id) is not None

@@ -261,7 +261,7 @@ class LeaseJudge:
         self._judge.counts["kept when expired" if is_kept else "gone by lease"] += 1
         self._demand_time(expiry.service_id, claim, service, decision)
         self._demand_unseen(expiry.service_id, service, decision)
-        gone = machine.catalog.gone(expiry.service_id)
+        gone = machine.catalog.tombstones.get(expiry.service_id)
         if not is_kept and (gone is None or not gone.cause):
             self._judge.violated(f"{expiry.service_id} is gone without a cause")
 

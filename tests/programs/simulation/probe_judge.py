@@ -150,7 +150,7 @@ class CheckProber:
         return result
 
     def _stored(self, service_id: str, check: NamedCheck) -> bool | None:
-        for result in self._catalog.results(service_id):
+        for result in self._catalog.results.of(service_id):
             if result.check_id == check.id and result.output != NOT_PROBED:
                 if result.state is CheckState.FAILING:
                     return False

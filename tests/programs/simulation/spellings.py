@@ -28,12 +28,12 @@ def spelled(host: str, random: Random) -> str:
 
 def stored(catalog: Catalog, key: Key) -> Key:
     """Return the key that an instance has there; the same one if it is absent."""
-    return next(iter(catalog.keys_of(*key)), key)
+    return next(iter(catalog.instances.keys_of(*key)), key)
 
 
 def others(catalog: Catalog) -> list[Key]:
     """Return what is stored under another spelling than the canonical one."""
-    keys = chain((key for key, _ in catalog.drains()), catalog.keys())
+    keys = chain((key for key, _ in catalog.drains.all()), catalog.instances.own_keys())
     return [key for key in dict.fromkeys(keys) if canonical(key) is not key]
 
 

@@ -109,7 +109,7 @@ class SyncJudge(LeaseJudge):
         for one in after.values():
             if one.copy and key_of(one) in own:
                 violated(f"a copy stands beside a self-registration: {one}")
-            status = machine.catalog.slot_of(one).status
+            status = machine.catalog.instances.slot_of(one).status
             if one.copy and one.copy.trouble and status is not Status.UNHEALTHY:
                 violated(f"{command} overrules the source of {one}")
 
@@ -136,7 +136,7 @@ class SyncJudge(LeaseJudge):
         after: dict[str, Registration],
     ) -> None:
         """A waiting copy from `--once` ends only by its sync, or by its id."""
-        leases, waited = machine.state.syncs.waiting.leases, self._waiting
+        leases, waited = machine.state.copies.waiting, self._waiting
         self._waiting = {i: lease.registration for i, lease in leases.items()}
         copies = {i: one for i, one in before.items() if one.copy} | waited
         for service_id, old in copies.items():

@@ -179,7 +179,7 @@ async def _copies(client: Client, _: bytes, replica: DutyReplica, deadline_s: fl
             machine=r.machine,
             waiting=False,
         )
-        for r in map(replica.catalog.copy, ids)
+        for r in map(replica.catalog.copies.get, ids)
     ]
     return {"copies": found}
 

@@ -63,7 +63,7 @@ class Platform(Bed):
     # What the leader does to the oldest instance.
 
     def _lease(self):
-        instance = next(iter(self.catalog.service_record("web").shown.values()))
+        instance = next(iter(self.catalog.instances.service("web").shown.values()))
         return self.catalog.lease(instance.registration.service_id)
 
     async def _lead(self, kind, **fields):
@@ -79,7 +79,7 @@ class Platform(Bed):
     async def check_expires(self):
         """The first time it fails, and the second time it ends the registration."""
         service_id = self._lease().registration.service_id
-        (result,) = self.catalog.results(service_id)
+        (result,) = self.catalog.results.of(service_id)
         item = CheckExpiry(service_id, result.check_id, result.position)
         await self._lead(ExpireChecks, items=(item,))
 

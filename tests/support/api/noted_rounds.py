@@ -36,7 +36,7 @@ async def note_round(harness: Harness, service: str, *called: Called) -> None:
         add_counts(versions.setdefault(version, VersionCounts(version)), counts)
         row = packed(version, [(address, counts)])
         rows.append(InstanceCounts(service, span_ms, row))
-    release = harness.cases.context.catalog.release(service)
+    release = harness.cases.context.catalog.policies.release(service)
     step_ms = release.step_ms if release else 0
     noted = NoteVersions(
         versions=(ServiceCounts(service, span_ms, step_ms, tuple(versions.values())),),

@@ -57,8 +57,8 @@ class CatalogCopy(Listener):
     def _everything(self) -> dict[Key | ServiceName, object]:
         state = self._machine.state
         found: dict[Key | ServiceName, object] = {}
-        found.update(state.policies.items())
-        keys = (*state.slots, *state.drains, *self._stand_ins())
+        found.update(state.policies.entries.items())
+        keys = (*state.slots, *state.drains.entries, *self._stand_ins())
         found.update({key: self._facts(key) for key in keys})
         return found
 
@@ -93,7 +93,7 @@ class CatalogCopy(Listener):
     def _instance(self, key: InstanceKey) -> object:
         """Return one instance or record, with its own status; None if it is absent."""
         state = self._machine.state
-        slot = state.slot(key)
+        slot = state.instances.slot(key)
         if slot is None:
             found = self._stand_ins(key[0]).get(key[:3], ())
             return next((i for i in found if instance_key(i.registration) == key), None)

@@ -64,8 +64,8 @@ def check(state: State) -> None:
     _check_gone(state)
     _check_substitutes(state)
     _check_annotated(state)
-    _check_history(state, state.history, state.limits.history)
-    _check_history(state, state.remote_history, state.limits.remote_history)
+    _check_history(state, state.history.own, state.limits.history)
+    _check_history(state, state.history.remote, state.limits.remote_history)
     _check_addresses(state)
     _check_events(state)
 
@@ -99,10 +99,10 @@ def _check_results(state: State) -> None:
     for check_id, ids in owners.items():
         newest_first = list(state.results.owners(check_id))
         _demand(newest_first == ids[::-1], "other owners", check_id)
-    for service_id in state.maintenance:
+    for service_id in state.drains.maintenance:
         _demand(service_id in state.leases, "maintenance of no registration")
-    _demand(len(state.bodies) <= state.limits.bodies, "too many bodies")
-    for service_id, bodies in state.bodies.items():
+    _demand(len(state.results.bodies) <= state.limits.bodies, "too many bodies")
+    for service_id, bodies in state.results.bodies.items():
         _demand(service_id in state.leases, "bodies of no registration", service_id)
         _demand(bool(bodies), "an empty entry of bodies", service_id)
 
@@ -149,12 +149,12 @@ def _check_slots(state: State) -> None:
 
 
 def _with_waiting(state: State) -> list[Lease]:
-    return [*state.leases.values(), *state.syncs.waiting.leases.values()]
+    return [*state.leases.values(), *state.copies.waiting.values()]
 
 
 def _check_syncs(state: State) -> None:
     syncs, present = state.syncs, [one.registration for one in state.leases.values()]
-    waiting = [one.registration for one in syncs.waiting.leases.values()]
+    waiting = [one.registration for one in state.copies.waiting.values()]
     _check_copy_index(state, syncs, [r for r in present if r.copy])
     _check_copy_index(state, syncs.waiting, waiting)
     own = {(r.name, canonical_host(r.host), r.port) for r in present if not r.copy}
@@ -164,7 +164,9 @@ def _check_syncs(state: State) -> None:
     for r in waiting:
         has_lent_id = r.service_id in state.leases
         _demand(has_lent_id or _key_of(r)[:3] in own, "a copy waits for nothing", r)
-        if owner := state.leases.get(r.service_id) or state.gone.get(r.service_id):
+        if owner := state.leases.get(r.service_id) or state.tombstones.gone.get(
+            r.service_id
+        ):
             other = owner.registration
             _demand(other.name == r.name and not other.copy, "a copy lost its id", r)
     _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")
@@ -396,8 +398,16 @@ def _check_services(state: State) -> None:
         _check_view(state, service, (*representatives, *more), crowds | more_crowds)
     remote = {name for name in state.services if "@" in name}
     names = tuple(sorted({*state.services, *state.failovers.entries} - remote))
-    _demand(state.names.all() == names, "names differ", state.names.all(), names)
-    _demand(state.remote_names.all() == tuple(sorted(remote)), "remote names differ")
+    _demand(
+        state.instances.names.all() == names,
+        "names differ",
+        state.instances.names.all(),
+        names,
+    )
+    _demand(
+        state.instances.remote_names.all() == tuple(sorted(remote)),
+        "remote names differ",
+    )
     _demand(len(state.services) <= state.limits.services, "too many services")
 
 
@@ -413,14 +423,14 @@ def _check_remote(state: State) -> None:
             _demand(is_bare and r.is_separate, "a remote copy is judged here", r)
     setbacks = [name for each in state.setbacks.maps for name in each.entries]
     for what, names in {
-        "drain": [key[0] for key in state.drains],
+        "drain": [key[0] for key in state.drains.entries],
         "breaker": [key[0] for key in state.breakers],
-        "maintenance": state.maintenance,
-        "revival": state.gone.entries,
-        "tombstone": state.ended.entries,
-        "line in our history": state.history.names(),
+        "maintenance": state.drains.maintenance,
+        "revival": state.tombstones.gone.entries,
+        "tombstone": state.tombstones.ended.entries,
+        "line in our history": state.history.own.names(),
         "declaration": state.expectations.by_operator,
-        "wait": state.syncs.waiting.leases,
+        "wait": state.copies.waiting,
         "claim": state.claims.counts,
         "outage": [name for name, _ in state.outages.items()],
         "setback": setbacks,
@@ -460,7 +470,7 @@ def _check_failovers(state: State) -> None:
             representatives, crowds = _stand_ins(state, name)
             _check_view(state, failover.empty, tuple(representatives), crowds)
     sources: dict[str, set[ServiceName]] = {}
-    for name in state.remote_names.all():
+    for name in state.instances.remote_names.all():
         sources.setdefault(name.partition("@")[0].lower(), set()).add(name)
     _demand(state.failovers.sources == sources, "other sources of failovers")
 
@@ -487,7 +497,7 @@ def _check_index(state: State, service: Service) -> None:
     newest = max(
         lease.registration.generation >> POSITION_BITS
         for key in service.shown
-        for slot in state.slots_at(key)
+        for slot in state.instances.slots_at(key)
         for lease in map(state.leases.__getitem__, slot.ids)
     )
     _demand(service.index >= newest, "index behind a registration", service.name)
@@ -546,7 +556,7 @@ def _shown(state: State, slot: Slot) -> Instance:
     if key[0] and (record := _taken_off_by(state, leases[-1].registration, status)):
         cause = of_machine(record.registration.machine[0], record.cause)
         status, since_ms = record.status, record.since_ms
-    if (own := state.maintenance.get(slot.ids[-1])) is not None:
+    if (own := state.drains.maintenance.get(slot.ids[-1])) is not None:
         status, cause, since_ms = Status.DRAINING, in_maintenance(own), own.at_ms
     drain = state.drains.get(key)
     if drain is not None:
@@ -572,24 +582,32 @@ def _check_counters(state: State) -> None:
     own = [one for name, one in state.services.items() if "@" not in name]
     remote = [one for name, one in state.services.items() if "@" in name]
     for found, services in (
-        ((catalog.instances, catalog.healthy), own),
-        (catalog.remote_instances, remote),
+        ((catalog.instances.count, catalog.instances.healthy), own),
+        (catalog.instances.remote_counts, remote),
     ):
         right = sum(len(s.shown) for s in services), sum(s.healthy for s in services)
         _demand(found == right, "healthy miscounted", found, right)
-    _demand(catalog.services == len(own), "services miscounted")
+    _demand(catalog.instances.service_count == len(own), "services miscounted")
     copies = sum("@" in service_id for service_id in state.leases)
     _demand(catalog.remote_copies == copies, "remote copies miscounted")
     for service in state.services.values():
         count = sum(i.status is Status.HEALTHY for i in service.shown.values())
         _demand(service.healthy == count, "healthy miscounted", service.name)
     size_bytes = sum(lease.size_bytes for lease in _with_waiting(state))
-    _demand(state.bytes == size_bytes, "bytes miscounted", state.bytes, size_bytes)
+    _demand(
+        state.instances.bytes == size_bytes,
+        "bytes miscounted",
+        state.instances.bytes,
+        size_bytes,
+    )
 
 
 def _check_policy_history(state: State) -> None:
-    history = state.policy_history
-    _demand(state.rules.policy_history or not history, "a history before its schema")
+    history = state.policies.history
+    _demand(
+        state.rules.policy_history or not any(history.maps()),
+        "a history before its schema",
+    )
     releases, removed, past_bytes = {}, [], []
     for name, changes in history.entries.items():
         last, record = changes[-1], state.policies.get(name)
@@ -615,7 +633,7 @@ def _check_policy_history(state: State) -> None:
 
 def _check_breakers(state: State) -> None:
     limit = state.limits.policies
-    _demand(len(state.policies) <= limit, "too many policies")
+    _demand(len(state.policies.entries) <= limit, "too many policies")
     by_state: dict[BreakerState, int] = {}
     for key, breaker in state.breakers.items():
         _demand(key in state.slots, "a breaker without its instance", key)
@@ -632,7 +650,7 @@ def _check_breakers(state: State) -> None:
 
 
 def _check_gone(state: State) -> None:
-    for remembered in (state.gone, state.ended):
+    for remembered in (state.tombstones.gone, state.tombstones.ended):
         size_bytes = sum(gone.size_bytes for gone in remembered.entries.values())
         _demand(remembered.size_bytes == size_bytes, "bytes of the gone miscounted")
         _demand(size_bytes <= remembered.max_bytes, "too many bytes of the gone")
@@ -643,12 +661,14 @@ def _check_gone(state: State) -> None:
             is_right = gone.registration.service_id == service_id
             _demand(is_right, "gone under a wrong id", gone)
             _demand(bool(gone.registration.name), "a tombstone of a record", gone)
-    is_kept = state.gone.maintenance.keys() <= state.gone.entries.keys()
+    is_kept = (
+        state.tombstones.gone.maintenance.keys() <= state.tombstones.gone.entries.keys()
+    )
     _demand(is_kept, "maintenance of no tombstone")
-    both = state.gone.entries.keys() & state.ended.entries.keys()
+    both = state.tombstones.gone.entries.keys() & state.tombstones.ended.entries.keys()
     _demand(not both, "expired and ended at once", both)
-    _demand(len(state.drains) <= state.limits.drains, "too many drains")
-    for key, drain in state.drains.items():
+    _demand(len(state.drains.entries) <= state.limits.drains, "too many drains")
+    for key, drain in state.drains.entries.items():
         is_there = key in state.slots
         _demand(not (is_there and drain.left_at), "left, and is there", key, drain)
 
@@ -659,22 +679,25 @@ def _check_annotated(state: State) -> None:
         for key, value in lease.registration.annotations:
             if key in INDEXED and "@" not in service_id:
                 expected.setdefault((key, value.lower()), set()).add(service_id)
-    _demand(len(state.annotated) == len(expected), "annotations miscounted")
+    indexed = sum(map(len, state.instances.annotated.by_key.values()))
+    _demand(indexed == len(expected), "annotations miscounted")
     for pair, ids in expected.items():
-        _demand(set(state.annotated.of(*pair)) == ids, "other annotated", pair)
+        _demand(
+            set(state.instances.annotated.of(*pair)) == ids, "other annotated", pair
+        )
 
 
 def _check_substitutes(state: State) -> None:
     for index, entries in (
-        (state.substitutes, state.leases),
-        (state.gone.substitutes, state.gone.entries),
-        (state.ended.substitutes, state.ended.entries),
+        (state.instances.substitutes, state.leases),
+        (state.tombstones.gone.substitutes, state.tombstones.gone.entries),
+        (state.tombstones.ended.substitutes, state.tombstones.ended.entries),
     ):
         expected: dict[str, set[ServiceId]] = {}
         for service_id, entry in entries.items():
             if "@" not in service_id and (wanted := stands_for(entry.registration)):
                 expected.setdefault(wanted, set()).add(service_id)
-        _demand(len(index) == len(expected), "substitutes miscounted")
+        _demand(len(index.ids) == len(expected), "substitutes miscounted")
         for wanted, ids in expected.items():
             _demand(set(index.ids.get(wanted, ())) == ids, "other substitutes", wanted)
 
@@ -699,17 +722,19 @@ def _check_addresses(state: State) -> None:
         if "@" not in key[0]:
             at.setdefault((_value(key[1]), key[2]), []).append(key)
     for (host, port), keys in at.items():
-        found = state.addresses.at(host, port)
+        found = state.instances.addresses.at(host, port)
         _demand(list(found) == keys, "other instances at an address", host, port)
     of_host: dict[str, list[Key]] = {}
     for (host, _), keys in at.items():
         of_host.setdefault(host, []).extend(keys)
     for host, keys in of_host.items():
-        found = sorted(state.addresses.of_host(host))
+        found = sorted(state.instances.addresses.of_host(host))
         _demand(found == sorted(keys), "other addresses of a host", host)
-    _demand(len(state.addresses) == len(of_host), "a host without an instance")
+    _demand(
+        len(state.instances.addresses) == len(of_host), "a host without an instance"
+    )
     shared = sum(len(keys) > 1 for keys in at.values())
-    _demand(state.addresses.shared == shared, "shared addresses miscounted")
+    _demand(state.instances.addresses.shared == shared, "shared addresses miscounted")
 
 
 def _check_events(state: State) -> None:

@@ -25,7 +25,7 @@ def check(machine: ReplicatedCatalog) -> None:
         holders |= {tie.listed_in: tie.service_id for tie in held.terms.ties}
     elections = state.elections.entries.items()
     assert holders == {n: e.service_id for n, e in elections if e.end is None}
-    assert not state.moved_leads
+    assert not state.elections.moved
     for name, service_id in holders.items():
         # No test moves a leader under schema 12 and then upgrades.
         found = machine.catalog.registration(service_id)

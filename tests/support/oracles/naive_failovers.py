@@ -110,7 +110,7 @@ def misread(catalog: Catalog, state: State) -> list[object]:
     """Return the keys at which a look-up differs from the stand-ins."""
     wrong: list[object] = []
     expected = failovers(state)
-    for source in catalog.remote_names():
+    for source in catalog.instances.remote_names.all():
         name = source.partition("@")[0]
         right = stand_ins(state, name, expected[name]) if name in expected else {}
         for copy in _instances(state, source):

@@ -52,7 +52,7 @@ class Past:
 
     def __init__(self, position: int, machine: CatalogMachine) -> None:
         self.position = position
-        self.drains: dict[Key, Drain] = dict(machine.state.drains)
+        self.drains: dict[Key, Drain] = dict(machine.state.drains.entries)
         self.leases = {
             i: (lease.registration.generation, lease.renewed_at)
             for i, lease in machine.state.leases.items()
@@ -63,7 +63,8 @@ class Past:
             for key, i in service.shown.items()
         }
         self.policies: dict[ServiceName, int] = {
-            name: record.position for name, record in machine.state.policies.items()
+            name: record.position
+            for name, record in machine.state.policies.entries.items()
         }
 
 
@@ -121,24 +122,26 @@ class Pair:
                 _same(view.instances, instances)
                 _same(view.healthy, [i for i in instances if i.status == "healthy"])
                 _same(view.listed, listed(instances))
-            _same(catalog.history(name), naive.history(name))
+            _same(catalog.history.of(name), naive.history(name))
             assert catalog.service_index(name) == naive.index_of(name), name
         for entry in naive.entries():
             self._compare_entry(entry)
-        assert catalog.registrations + catalog.machine_count == len(naive.entries())
-        assert catalog.removal_index("none") == naive.last_removal
+        assert catalog.registrations + len(catalog.machines.slots) == len(
+            naive.entries()
+        )
+        assert catalog.instances.removal_index == naive.last_removal
         assert catalog.breaker_states() == naive.breaker_states()
-        _same(*map(_without_heartbeats, (catalog.machine_records(), naive.machines())))
+        _same(*map(_without_heartbeats, (catalog.machines.find(), naive.machines())))
         _same(catalog.syncs.records.items(), naive.syncs.items())
         reserved = catalog.reservations
         assert reserved.items() == [(*k, *v) for k, v in naive.reserved.items()]
-        waiting = catalog.syncs.waiting.leases.values()
+        waiting = catalog.copies.waiting.values()
         _same([(w.registration, w.size_bytes) for w in waiting], naive.waiting.values())
-        _same(catalog.drains(), naive.drains())
-        _same(state.gone.entries.values(), naive.gone())
-        _same(state.ended.entries.values(), naive.ended())
-        _same(state.policies.items(), naive.policies())
-        histories = state.policy_history.entries.items()
+        _same(catalog.drains.all(), naive.drains())
+        _same(state.tombstones.gone.entries.values(), naive.gone())
+        _same(state.tombstones.ended.entries.values(), naive.ended())
+        _same(state.policies.entries.items(), naive.policies())
+        histories = state.policies.history.entries.items()
         _same([(n, one) for n, kept in histories for one in kept], naive.policy_changes)
         events = self.machine.events.entries
         _same([(e.what, e.name, e.transition) for e in events], naive.unshipped())
@@ -149,8 +152,8 @@ class Pair:
         for field in ("registration", "renewed_at", "heartbeat_ms", "expired"):
             assert getattr(lease, field) == getattr(entry, field), (lease, entry)
         assert catalog.maintenance(service_id) == entry.maintenance, entry
-        _same(catalog.results(service_id), entry.results)
-        _same(catalog.bodies(service_id), entry.bodies)
+        _same(catalog.results.of(service_id), entry.results)
+        _same(catalog.results.bodies_of(service_id), entry.bodies)
 
     def remember(self) -> None:
         """Note what a replica could see now."""

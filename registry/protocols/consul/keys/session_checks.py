@@ -45,7 +45,7 @@ def _ties(
 ) -> Iterator[Tie]:
     if owner := _own(ids.find_check(scope, check_id, client), client):
         yield Tie(owner.service_id, check_id)
-    for record in scope.catalog.machine_records(client.machine):
+    for record in scope.catalog.machines.find(client.machine):
         owner = record.registration
         if has_check(owner, check_id) and nodes.overlaps(owner, known):
             yield Tie(owner.service_id, check_id)

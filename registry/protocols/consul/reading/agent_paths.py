@@ -102,7 +102,7 @@ class AgentPaths:
         """Return the checks of the client's machine; of two with one id, the worse."""
         readable, services = options.readable(request), Rights(request).services()
         found: list[Document] = []
-        for record in self._catalog.machine_records(client.machine):
+        for record in self._catalog.machines.find(client.machine):
             registration = record.registration
             if readable is None or nodes.overlaps(registration, readable):
                 entry = machine_entry(self._catalog, record)
@@ -257,7 +257,9 @@ class AgentPaths:
         catalog, client = self._catalog, client_of(request, self._context.config)
         ids: Iterable[str]
         if client.has_own_agent:
-            ids = sorted(catalog.annotated(annotations.ORIGIN, client.origin))
+            ids = sorted(
+                catalog.instances.annotated.of(annotations.ORIGIN, client.origin)
+            )
         else:
             ids = (
                 service_id
@@ -278,7 +280,7 @@ class AgentPaths:
     def _ids(self, name: str) -> Iterator[str]:
         view = self._catalog.service(name)
         for instance in () if view is None else view.every():
-            slot = self._catalog.slot(instance_key(instance.registration))
+            slot = self._catalog.instances.slot(instance_key(instance.registration))
             yield from () if slot is None else slot.ids
 
     @asynccontextmanager

@@ -16,14 +16,7 @@ from registry.discovery.reads import Consistency
 from registry.errors import IndexUnknownHistory, InvalidField
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN, Rule
-from registry.http.answers import (
-    JSON_TYPE,
-    Answer,
-    Held,
-    Reply,
-    Source,
-    body_of,
-)
+from registry.http.answers import JSON_TYPE, Answer, Held, Reply, Source, body_of
 from registry.http.connections.request_queue import Priority
 from registry.http.mounts import Route
 from registry.http.request import Request
@@ -117,13 +110,15 @@ class CatalogPaths:
     async def _datacenters(self, request: Request) -> Answer:
         """Clients test their connection with it, so it does not wait to catch up."""
         self._require_link(request)
-        names = dict.fromkeys((self._datacenter, *self._catalog.datacenters()))
+        names = dict.fromkeys(
+            (self._datacenter, *self._catalog.failovers.datacenters())
+        )
         return conventions.json_response(request, list(names))
 
     def _require_link(self, request: Request) -> None:
         """Refuse a datacenter that is neither ours nor linked."""
         option, asked = conventions.other_datacenter(request, self._datacenter)
-        if asked and not self._catalog.has_link(asked.lower()):
+        if asked and not self._catalog.failovers.has_link(asked.lower()):
             raise conventions.no_path(option, asked, self._datacenter, self._catalog)
 
     async def _read(self, listing: AnswerShape, request: Request) -> Answer:
@@ -162,10 +157,16 @@ class CatalogPaths:
 
     def _remote_version(self, live: LiveQuery) -> object:
         """An empty answer ends with its link, though no instance changes."""
-        return live.version() if self._catalog.has_link(live.query.datacenter) else None
+        return (
+            live.version()
+            if self._catalog.failovers.has_link(live.query.datacenter)
+            else None
+        )
 
     def _reply_now(self, live: LiveQuery) -> Reply | None:
-        if live.query.is_remote and not self._catalog.has_link(live.query.datacenter):
+        if live.query.is_remote and not self._catalog.failovers.has_link(
+            live.query.datacenter
+        ):
             return None
         answer = self._cache.answer_now(live)
         return None if answer is None else self._reply(answer, "stale")

@@ -50,7 +50,7 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
 def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
     """Return an instance as readers see it now; None if there is none."""
     if is_machine(key):
-        record = catalog.machine_record(key)
+        record = catalog.machines.shown.get(key)
         return None if record is None else machine_entry(catalog, record)
     instance = catalog.instance_at(key)
     return None if instance is None else _entry(catalog, instance)
@@ -59,16 +59,16 @@ def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
 def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
     """Return a present registration as if it were the newest one of its instance."""
     key, service_id = instance_key(registration), registration.service_id
-    instance, slot = catalog.instance_at(key), catalog.slot_of(registration)
+    instance, slot = catalog.instance_at(key), catalog.instances.slot_of(registration)
     assert instance is not None
-    registration = catalog.as_shown(registration)
+    registration = catalog.elections.as_shown(registration)
     if instance.registration.service_id == service_id:
         own = msgspec.structs.replace(instance, registration=registration)
         return _entry(catalog, own)
     status, cause = slot.status, slot.cause
-    if results := catalog.results(service_id):
+    if results := catalog.results.of(service_id):
         status, cause, _ = named_checks.shown_status(slot, registration, results)
-    if (drain := catalog.drain(slot.key)) is not None:
+    if (drain := catalog.drains.get(slot.key)) is not None:
         status, cause = Status.DRAINING, cause_texts.drained(drain)
     elif (maintenance := catalog.maintenance(service_id)) is not None:
         status, cause = Status.DRAINING, cause_texts.in_maintenance(maintenance)
@@ -109,14 +109,14 @@ def agent_entry(name: str, address: str) -> ServiceEntry:
 
 def keys_on(catalog: Catalog, node: str) -> list[InstanceKey]:
     """Return the instances and records that may be shown on a node."""
-    records = (record.registration for record in catalog.machine_records(node))
+    records = (record.registration for record in catalog.machines.find(node))
     found = (*nodes.services_on(catalog, node), *records)
     return list(dict.fromkeys(map(instance_key, found)))
 
 
 def _entry(catalog: Catalog, instance: Instance) -> ServiceEntry:
     registration = instance.registration
-    records = catalog.machine_records_over(registration)
+    records = catalog.machines.over(registration)
     if registration.datacenter:
         seen = remote.as_seen(registration)
         instance = msgspec.structs.replace(instance, registration=seen)

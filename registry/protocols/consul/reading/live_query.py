@@ -223,13 +223,13 @@ class LiveQuery:
             yield from self._load_keys(instance_key(i.registration) for i in instances)
             yield None
         if self.query.listing.has_machines and not self.query.is_remote:
-            records = catalog.machine_records()
+            records = catalog.machines.find()
             yield from self._load_keys(instance_key(r.registration) for r in records)
 
     def _all_names(self) -> Iterable[str]:
         if not self.query.is_remote:
             return self._catalog.names()
-        names, there = self._catalog.remote_names(), self.query.datacenter
+        names, there = self._catalog.instances.remote_names.all(), self.query.datacenter
         return (name for name in names if datacenter_of(name) == there)
 
     def _load_keys(self, keys: Iterable[InstanceKey]) -> Steps:
@@ -246,7 +246,7 @@ class LiveQuery:
                 else self._last_change()
             )
         elif catalog.rules.consul_merged_reads:
-            own = max(own, catalog.removal_index(name))
+            own = max(own, catalog.instances.removal_index)
         self._ceiling = max(self._ceiling, own)
         return self._ceiling
 

@@ -219,8 +219,8 @@ class QueryCache(Listener):
         catalog, showing = self._catalog, set(keys)
         # The checks of a machine are shown with each of its instances.
         for key in set(filter(is_machine, keys)):
-            if (record := catalog.machine_record(key)) is not None:
-                guests = catalog.instances_on(record.registration)
+            if (record := catalog.machines.shown.get(key)) is not None:
+                guests = catalog.instances.on_machine(record.registration)
                 showing.update(instance_key(guest.registration) for guest in guests)
         for scope in {scope for key in showing for scope in self._scopes_of(key)}:
             for live in self._scopes[scope].values():

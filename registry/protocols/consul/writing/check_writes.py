@@ -104,7 +104,7 @@ async def take_from_node(writer: Writer, checks: Sequence[NamedCheck]) -> None:
             if (record := look_ups.record_with(writer, check.id)) is not None:
                 await _remove_from(writer, record, check.id)
 
-    if checks and writer.catalog.machine_count:
+    if checks and writer.catalog.machines.slots:
         await repeated(attempt)
 
 
@@ -152,7 +152,7 @@ def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> boo
     That also holds for a check that waits for its first report. But a check that an
     entry has made waits for nothing: the entry is its report.
     """
-    results = writer.catalog.results(owner.service_id)
+    results = writer.catalog.results.of(owner.service_id)
     is_native = not (owner.annotations or owner.is_machine)
     for check, result in zip(owner.checks, results, strict=False):
         if finding == CheckFinding(result.check_id, result.state, result.output):

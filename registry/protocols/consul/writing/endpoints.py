@@ -276,7 +276,7 @@ class Writes:
         own = self._context.config.consul.datacenter
         if (asked := body.free_text("Datacenter")).lower() not in ("", own):
             rule = f"is {shown(asked)}, but this registry is {own}"
-            if self._context.catalog.has_link(asked.lower()):
+            if self._context.catalog.failovers.has_link(asked.lower()):
                 rule = f"is {shown(asked)}: {NOT_COPIED}"
             raise body.invalid("Datacenter", rule)
         return body

@@ -127,7 +127,7 @@ def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
         return Chosen(known.service_id, wanted_id(known))
     plain, private = plain_id(consul_id), private_id(consul_id, client)
     holder = scope.last_holder(plain)
-    gone = None if holder is None else scope.catalog.gone(holder.service_id)
+    gone = None if holder is None else scope.catalog.tombstones.get(holder.service_id)
     # Keep the tombstone of another client that did not deregister: that client may come
     # back, and must learn that its registration has ended.
     if gone and (
@@ -145,7 +145,7 @@ def _at_its_address(
 ) -> Registration | None:
     """Find the node's registration by its address, as it may have a private id."""
     catalog, request = scope.catalog, service.request
-    for key in catalog.keys_of(request.name, request.host, request.port):
+    for key in catalog.instances.keys_of(request.name, request.host, request.port):
         is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
         # A new id must not cost a look at each of thousands of monitoring targets.
         limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
@@ -189,7 +189,7 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
         return Found(own[0], is_certain=True)
     plain = scope.exact(plain_id(consul_id))
     if client.node:
-        is_derived = scope.catalog.annotated(annotations.ID, consul_id)
+        is_derived = scope.catalog.instances.annotated.of(annotations.ID, consul_id)
         return _only(
             each
             for each in (client.registrations(scope.catalog) if is_derived else ())
@@ -209,7 +209,7 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
 
 def find_check(scope: Scope, check_id: str, client: Client) -> Found:
     """Return the registration that has the check which a client means."""
-    owners = iter(scope.catalog.check_owners(check_id))
+    owners = iter(scope.catalog.results.owners(check_id))
     only = scope.exact(next(owners, ""))
     # Nearly every report ends here, and needs no private id.
     if only and only.name and client.owns(only) and next(owners, None) is None:
@@ -255,7 +255,7 @@ def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration 
 
 def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
     """Yield a check's owners, newest first; None for machines and hidden services."""
-    for owner in map(scope.exact, scope.catalog.check_owners(check_id)):
+    for owner in map(scope.exact, scope.catalog.results.owners(check_id)):
         yield owner if owner is not None and not owner.is_machine else None
 
 
@@ -269,7 +269,11 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
 
     It is certain if it is the client's own.
     """
-    owners = [r for r in scope.catalog.replaced_with(check_id) if scope.covers(r.name)]
+    owners = [
+        r
+        for r in scope.catalog.tombstones.replaced_with(check_id)
+        if scope.covers(r.name)
+    ]
     if owned := [owner for owner in owners if client.owns(owner)]:
         return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
     if client.is_alone:

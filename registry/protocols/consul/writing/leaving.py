@@ -42,7 +42,7 @@ async def leave(writer: Writer) -> str:
             f"{count} of the machine's services may still run, and stay registered:"
             " to end them now, use agent/service/deregister"
         )
-    left = (each.registration for each in writer.catalog.machine_records(machine))
+    left = (each.registration for each in writer.catalog.machines.find(machine))
     for record in filter(is_maintenance, left):
         if LEFT in record.annotations:
             writer.warn("the maintenance ends when the machine's last instance is gone")
@@ -64,7 +64,7 @@ def _doubt(writer: Writer) -> str:
     ):
         return "its services have other addresses, so a proxy may hide other machines"
     if client.node:
-        records = (each.registration for each in catalog.machine_records(machine))
+        records = (each.registration for each in catalog.machines.find(machine))
         for r in (*sent, *client.registrations(catalog), *records):
             # The checks of `catalog/register` are never run, so they prove nothing.
             if not annotations.is_of_catalog(r) and _passes(writer, r):
@@ -73,7 +73,7 @@ def _doubt(writer: Writer) -> str:
 
 
 def _passes(writer: Writer, r: Registration) -> bool:
-    states = {result.state for result in writer.catalog.results(r.service_id)}
+    states = {result.state for result in writer.catalog.results.of(r.service_id)}
     return bool(states) and CheckState.FAILING not in states
 
 
@@ -114,7 +114,7 @@ def _waits_for_checks(
     ids = {record.service_id for record in records}
     return bool(service.checks) and any(
         over.status is not Status.HEALTHY and over.registration.service_id in ids
-        for over in writer.catalog.machine_records_over(service)
+        for over in writer.catalog.machines.over(service)
     )
 
 

@@ -84,7 +84,7 @@ async def check_owner(
 
 def _is_elsewhere(writer: Writer, check_id: str) -> bool:
     """True if the client could change this check, but only from another machine."""
-    some = islice(writer.catalog.check_owners(check_id), MAX_EXPLAINED)
+    some = islice(writer.catalog.results.owners(check_id), MAX_EXPLAINED)
     owners = map(writer.catalog.registration, some)
     return any(
         owner.is_machine
@@ -143,7 +143,7 @@ def _why_not(writer: Writer, found: Found) -> str:
 
 def _records(writer: Writer) -> list[Registration]:
     """Return the records of the client's machine that apply to its services."""
-    found = writer.catalog.machine_records(writer.client.machine)
+    found = writer.catalog.machines.find(writer.client.machine)
     return [
         each.registration
         for each in found
@@ -181,7 +181,7 @@ def record_with(writer: Writer, check_id: str) -> Registration | None:
 
     Prefer the record that this token wrote.
     """
-    if not writer.catalog.machine_count:
+    if not writer.catalog.machines.slots:
         return None
     found = [
         record

@@ -31,7 +31,7 @@ async def register(
     """Write the record of an entry's node, with the node's own ``checks``."""
     writer.rights.permit_any()
     is_optional = entry.service is not None and not checks
-    is_full = writer.catalog.machine_count >= MAX_DESCRIBED_NODES
+    is_full = len(writer.catalog.machines.slots) >= MAX_DESCRIBED_NODES
     if is_optional and is_full and look_ups.own_record(writer) is None:
         writer.warn(
             f"the Node is stored with its service only, as {MAX_DESCRIBED_NODES:,}"

@@ -87,7 +87,7 @@ def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
     """Return the other services at an address, if the client may end them."""
     if not (writer.registrar.settings.exclusive and writer.rights.covers_all()):
         return set()
-    names = writer.catalog.services_at(request.host, request.port)
+    names = writer.catalog.instances.addresses.services_at(request.host, request.port)
     return {name for name in names if name != request.name}
 
 
@@ -96,7 +96,7 @@ def _warn_of_ended(writer: Writer, left: set[str]) -> None:
     ended = [
         name
         for name in sorted(left)
-        for line in writer.catalog.history(name)[-1:]
+        for line in writer.catalog.history.of(name)[-1:]
         if kind_of(line.cause) is CauseKind.REPLACED
     ]
     if ended:

@@ -33,8 +33,10 @@ class Writer(BaseWriter):
         self.client = client
 
     def former(self, registration: Registration) -> Former:
-        has_election = self.catalog.election(registration.name) is not None
-        return Former(registration, self.catalog.slot_of(registration), has_election)
+        has_election = self.catalog.elections.get(registration.name) is not None
+        return Former(
+            registration, self.catalog.instances.slot_of(registration), has_election
+        )
 
     async def write_record(
         self, request: RegistrationRequest, before: Registration | None

@@ -182,7 +182,7 @@ class Mirror(Listener):
         """Read the whole catalog again. What happened in between is unknown."""
         if self._is_used:
             self._known_since_s = self._clock.now_s()
-            self._version = self._catalog.removal_index("")
+            self._version = self._catalog.instances.removal_index
             self._revision += 1
             self._waiting.clear()
             self._scan = self._read_catalog()
@@ -217,7 +217,7 @@ class Mirror(Listener):
         return not (is_machine(key) or is_remote(key[0]))
 
     def _keys(self) -> Iterator[InstanceKey]:
-        yield from self._catalog.instance_keys()
+        yield from self._catalog.instances.instance_keys()
         yield from self._remote_keys()
 
     def _remote_keys(self) -> Iterator[InstanceKey]:
@@ -241,18 +241,18 @@ class Mirror(Listener):
     def _recall_deletions(self) -> Iterator[None]:
         """Only eureka-js-client needs these: it never reads everything again."""
         catalog, after_ms = self._catalog, self._clock.wall_ms() - RECALLED_MS
-        failed_over = set(catalog.failed_over())
+        failed_over = set(catalog.failovers.entries)
         # Our own services come first, as their history tells of their failovers.
-        for name in sorted(catalog.historic_names(), key=is_remote):
+        for name in sorted(catalog.history.names(), key=is_remote):
             if is_remote(name) and plain_name(name) not in failed_over:
                 continue
-            for line in catalog.history(name):
+            for line in catalog.history.of(name):
                 if line.at_ms > after_ms and line.before == FAILED_OVER:
                     failed_over.add(name)
                 elif line.at_ms > after_ms and line.port and not line.after:
                     self._recall(self._departed(name, line))
                 yield
-        for name in catalog.remote_names():
+        for name in catalog.instances.remote_names.all():
             view = catalog.service(name) if plain_name(name) in failed_over else None
             for copy in view.every() if view else ():
                 self._recall(copy)
@@ -273,7 +273,7 @@ class Mirror(Listener):
         return self._clock.now_s() - max(0, age_ms) / 1000
 
     def _departed(self, name: ServiceName, line: Transition) -> Instance:
-        gone = self._catalog.gone(line.service_id)
+        gone = self._catalog.tombstones.get(line.service_id)
         if gone and key_of(gone.registration) == (name, line.host, line.port):
             registration = gone.registration
         else:

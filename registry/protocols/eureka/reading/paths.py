@@ -153,7 +153,9 @@ class Reads:
         """Drop the regions without a link. A cached read must do so each time."""
         if not query.regions:
             return query
-        known = query.regions.intersection(self._context.catalog.datacenters())
+        known = query.regions.intersection(
+            self._context.catalog.failovers.datacenters()
+        )
         return replace(query, regions=known)
 
     def _version(self, query: Query) -> Hashable:

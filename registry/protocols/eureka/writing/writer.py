@@ -256,7 +256,7 @@ class Writer(BaseWriter):
             await self._change("value", lambda sent: _with_status(sent, status))
         if self._override(found.service_id) is not None:
             await self._set_maintenance(found.service_id, found.name, None)
-        drain = self.catalog.drain(key_of(found))
+        drain = self.catalog.drains.get(key_of(found))
         if drain or self.catalog.maintenance(found.service_id):
             self.warn("the instance stays drained: `registry undrain` ends the drain")
 
@@ -339,7 +339,7 @@ class Writer(BaseWriter):
 
     def _replaced(self) -> Registration | None:
         """Return the registration if it lost its address, and can be revived."""
-        gone = self.catalog.gone(self._service_id)
+        gone = self.catalog.tombstones.get(self._service_id)
         if gone is None or kind_of(gone.cause) is not CauseKind.REPLACED:
             return None
         holder = self.catalog.holder(self._service_id)
@@ -357,7 +357,7 @@ class Writer(BaseWriter):
         if status in (EurekaStatus.UP, EurekaStatus.STARTING):
             return ""
         (check,) = status_checks(status)
-        results = self.catalog.results(self._service_id)
+        results = self.catalog.results.of(self._service_id)
         waits = any(r.check_id == check.id and awaits_report(r) for r in results)
         return check.id if waits else ""
 

@@ -20,10 +20,7 @@ from registry.http.warnings import warn
 from registry.names.nearest import nearest_names
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policies import own_name
-from registry.protocols.native.endpoints.policy_conditions import (
-    author_of,
-    expected_of,
-)
+from registry.protocols.native.endpoints.policy_conditions import author_of, expected_of
 from registry.protocols.native.endpoints.traffic import traffic_answer
 from registry.protocols.native.messages import orders
 from registry.routing.policies.policies import NONE, WHATEVER
@@ -69,10 +66,13 @@ class CanaryApi(Endpoints):
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not catalog.rules.policy_history:
             raise UpgradePending("canaries work after `registry upgrade finalize`")
-        if catalog.service_record(name) is None and catalog.policy(name) is None:
+        if (
+            catalog.instances.service(name) is None
+            and catalog.policies.get(name) is None
+        ):
             raise await self._unknown(request, name)
         for left in reversed(range(MAX_TRIES)):
-            record = catalog.policy(name)
+            record = catalog.policies.get(name)
             position = NONE if record is None else record.position
             if expected not in (WHATEVER, position):
                 raise PolicyChanged(

@@ -70,7 +70,7 @@ class ExplainApi(Endpoints):
         added = options.datacenters(request.query, partial(warn, request), names)
         linked = datacenters.asked_for(self._context, request, names, added)
         headers |= datacenters.oldest_link(self._context, linked)
-        lines = self._context.catalog.latest(limit, names, added)
+        lines = self._context.catalog.history.latest(limit, names, added)
         shown = [
             wire.Change(name, **asdict(_line_for(request, name, line)))
             for name, line in lines
@@ -83,7 +83,7 @@ class ExplainApi(Endpoints):
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
         headers |= datacenters.headers_for(self._context, request, name)
-        lines = self._context.catalog.history(name)[::-1][:MAX_HISTORY]
+        lines = self._context.catalog.history.of(name)[::-1][:MAX_HISTORY]
         shown = [_line_for(request, name, line) for line in lines]
         return struct_response(wire.History(name, shown), headers)
 
@@ -127,7 +127,7 @@ class ExplainApi(Endpoints):
                 # Released versions send a check that was not registered near the end.
                 fields |= {name: fields.pop(name) for name in ("check", "drain")}
             return json_response(orjson.dumps(fields), headers)
-        gone = catalog.gone(service_id)
+        gone = catalog.tombstones.get(service_id)
         if gone is None:
             error = UnknownServiceId("no present or recent registration has this id")
             return problem_response(error, headers)

@@ -88,7 +88,7 @@ class OutagesApi(Endpoints):
         body, until_s = self._failures.get(rights, (b"", 0.0))
         if context.clock.now_s() >= until_s:
             body = _encode(await failures_of(context, _sees(request)))
-            kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances)
+            kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances.count)
             self._failures.put(rights, (body, context.clock.now_s() + kept_s), 1)
         return json_response(body, headers)
 

@@ -25,12 +25,7 @@ from registry.errors import (
     UpgradePending,
 )
 from registry.http.access.grants import Right
-from registry.http.answers import (
-    INDEX_HEADER,
-    age_headers,
-    is_unchanged,
-    json_response,
-)
+from registry.http.answers import INDEX_HEADER, age_headers, is_unchanged, json_response
 from registry.http.guard import may, permit
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
@@ -175,7 +170,7 @@ class PolicyApi(Endpoints):
     def _guard_name(self, request: web.Request, name: str) -> None:
         """A policy makes a name exist for xDS, so it could take a service's calls."""
         catalog = self._context.catalog
-        if catalog.policy(name) is not None:
+        if catalog.policies.get(name) is not None:
             return
         seniors_of = catalog.claims.seniors_of
         for senior in (*seniors_of(name), *seniors_of(name, WITH_PORT)):

@@ -29,12 +29,7 @@ from registry.http.answers import (
     struct_response,
 )
 from registry.http.callers import note, sender_of
-from registry.http.guard import (
-    judged_grant,
-    judged_service,
-    permit,
-    permit_found,
-)
+from registry.http.guard import judged_grant, judged_service, permit, permit_found
 from registry.http.reading.parse import SUBJECT
 from registry.http.request import Request
 from registry.http.warnings import warn
@@ -112,7 +107,7 @@ class ServicesApi(Endpoints):
         if rights is not None and context.catalog.claims.barred:
             for text in barred_warnings(context.catalog.registration(service_id)):
                 warn(request, text)
-        if context.catalog.has_troubled_machines:
+        if context.catalog.machines.has_trouble:
             made = context.catalog.registration(service_id)
             for text in maintenance_warnings(context.catalog, made):
                 warn(request, text)
@@ -188,7 +183,7 @@ class ServicesApi(Endpoints):
         if (
             follows
             and way == READ
-            and self._context.catalog.policy_in_force(name).failover
+            and self._context.catalog.policies.in_force(name).failover
         ):
             way = FOUND + READ
         note(self._context.lookups, request, way, name)

@@ -26,11 +26,7 @@ from registry.errors import (
 )
 from registry.fields import invalid
 from registry.http.access.grants import Right
-from registry.http.answers import (
-    INDEX_HEADER,
-    read_headers,
-    struct_response,
-)
+from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.guard import judged_grant, permit
 from registry.http.warnings import Warn, warn
 from registry.machines.records import maintenance_warnings
@@ -152,10 +148,10 @@ class SyncsApi(Endpoints):
                 digest=r.copy.digest,
                 trouble=r.copy.trouble,
                 machine=r.machine,
-                waiting=r.service_id in catalog.syncs.waiting.leases,
+                waiting=r.service_id in catalog.copies.waiting,
                 leader=export.leader_fields(r),
             )
-            for r in map(catalog.copy, ids)
+            for r in map(catalog.copies.get, ids)
             if r and r.copy
         ]
         answer = wire.Copies(found, next=after)
@@ -213,14 +209,14 @@ class SyncsApi(Endpoints):
                         copy, context, rights, warnings.append, deadline_s
                     )
                 warnings += self._copied_twice(name, copy)
-                is_new = context.catalog.copy(item.service_id) is None
+                is_new = context.catalog.copies.get(item.service_id) is None
                 waits = await context.registrar.register_copy(
                     rights.confined(copy),
                     fence,
                     deadline_s=deadline_s,
                     rights=rights.if_narrow(),
                 )
-                made = context.catalog.copy(item.service_id)
+                made = context.catalog.copies.get(item.service_id)
                 warnings += barred_warnings(made)
                 warnings += maintenance_warnings(context.catalog, made)
             except _OF_ONE as error:
@@ -258,7 +254,7 @@ class SyncsApi(Endpoints):
         if not context.catalog.rules.links:
             raise UpgradePending("links work after `registry upgrade finalize`")
         is_new = name not in context.catalog.syncs.records
-        if is_new and len(context.catalog.datacenters()) >= limits.MAX_LINKS:
+        if is_new and len(context.catalog.failovers.datacenters()) >= limits.MAX_LINKS:
             raise TooManySyncs(
                 f"there are {limits.MAX_LINKS} links already:"
                 " `registry sync remove` makes room"
@@ -266,7 +262,9 @@ class SyncsApi(Endpoints):
 
     def _copied_twice(self, name: str, copy: RegistrationRequest) -> list[str]:
         catalog = self._context.catalog
-        shown = map(catalog.shown, catalog.keys_of(copy.name, copy.host, copy.port))
+        shown = map(
+            catalog.shown, catalog.instances.keys_of(copy.name, copy.host, copy.port)
+        )
         return [
             f"the sync {other.sync} also lists {host_port(copy.host, copy.port)}. If"
             f" this one replaces it, run `registry sync remove {other.sync}`"

@@ -64,7 +64,7 @@ def _refuse_ignored_link(catalog: Catalog, request: web.Request) -> None:
     for option in _DATACENTER:
         is_taken = options and option in options.known and "service" not in query
         for there in () if is_taken else query.getall(option, ()):
-            if catalog.has_link(there := there.lower()):
+            if catalog.failovers.has_link(there := there.lower()):
                 raise invalid(
                     option,
                     f"is no option of this request. Read a service of {there} as"

@@ -42,16 +42,16 @@ def asked_for(
     named = datacenters.union(filter(None, map(datacenter_of, names or ())))
     if not named:
         return []
-    found = [there for there in sorted(named) if catalog.has_link(there)]
+    found = [there for there in sorted(named) if catalog.failovers.has_link(there)]
     for there in sorted(named.difference(found, (ALL_DATACENTERS,))):
         if there == context.config.consul.datacenter:
             rest = "it is our own, whose services need no datacenter"
-        elif linked := catalog.datacenters():
+        elif linked := catalog.failovers.datacenters():
             rest = f"there is one to {listed(linked, MAX_NAMED)}"
         else:
             rest = "`registry sync datacenter` makes one"
         warn(request, f"there is no link to the datacenter {there[:63]}; {rest}")
-    return catalog.datacenters() if ALL_DATACENTERS in named else found
+    return catalog.failovers.datacenters() if ALL_DATACENTERS in named else found
 
 
 def headers_for(context: Context, request: Request, name: str) -> dict[str, str]:

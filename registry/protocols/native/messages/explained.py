@@ -40,13 +40,13 @@ def registered_as(service_id: str, why: Why) -> Instance | None:
     instance, lease = catalog.instance(service_id), catalog.lease(service_id)
     if instance is None or lease is None:
         return None
-    registration = catalog.as_shown(lease.registration)
+    registration = catalog.elections.as_shown(lease.registration)
     return replace(
         instance,
         registration=registration,
         is_elected=instance.is_elected and LEADER in registration.tags,
         last_heartbeat_ms=lease.heartbeat_ms,
-        results=catalog.results(service_id),
+        results=catalog.results.of(service_id),
     )
 
 
@@ -68,7 +68,7 @@ def explained(kind: type[E], instance: Instance, why: Why, **more: Any) -> E:
 
 def probes_of(r: Registration, why: Why, *, with_bodies: bool = True) -> list[Probe]:
     """Say how each check of a registration is probed."""
-    bodies = dict(why.catalog.bodies(r.service_id) if with_bodies else ())
+    bodies = dict(why.catalog.results.bodies_of(r.service_id) if with_bodies else ())
     probes = {
         plan.check_id: Probe(
             check_id=plan.check_id,

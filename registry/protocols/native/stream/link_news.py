@@ -18,7 +18,7 @@ class LinkNews:
 
     def is_any_late(self) -> bool:
         """True if some link is not current."""
-        return bool(self._ages(self._catalog.datacenters()))
+        return bool(self._ages(self._catalog.failovers.datacenters()))
 
     def tell(self, stream: Stream, *, again: bool = False) -> None:
         """Send what the stream does not know yet; ``again``: also the present ages."""
@@ -32,8 +32,8 @@ class LinkNews:
     def _sources(self, stream: Stream) -> Iterable[str]:
         catalog = self._catalog
         if ALL_DATACENTERS in stream.datacenters:
-            return catalog.datacenters()
-        names = catalog.failed_over() if stream.names is None else stream.names
+            return catalog.failovers.datacenters()
+        names = catalog.failovers.entries if stream.names is None else stream.names
         return stream.datacenters | {source_of(catalog, name) for name in names} - {""}
 
     def _ages(self, datacenters: Iterable[str]) -> dict[str, int]:

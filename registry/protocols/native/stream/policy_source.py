@@ -47,10 +47,12 @@ class PolicySource:
     ) -> PolicyMap:
         """Return the present policies of the services that a ``Stream`` wants."""
         if names is None:
-            wanted = [n for n in self._catalog.policies() if is_among(n, datacenters)]
+            wanted = [
+                n for n in self._catalog.policies.names() if is_among(n, datacenters)
+            ]
         else:
             wanted = sorted(map(ServiceName, names))
-        return {name: self._catalog.policy_in_force(name) for name in wanted}
+        return {name: self._catalog.policies.in_force(name) for name in wanted}
 
     def changed(self, changes: list[Change]) -> PolicyMap:
         """Return the present policies of the services whose policy has changed."""

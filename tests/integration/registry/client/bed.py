@@ -47,7 +47,7 @@ class Bed:
         """Set a policy, and wait until it has arrived if the service is followed."""
         view = self.client.calls.known(name)
         await self.send("PUT", f"/services/{name}/policy", policy)
-        wanted = for_callers(self.catalog.policy_in_force(name))
+        wanted = for_callers(self.catalog.policies.in_force(name))
         await until(lambda: view is None or view.policy == wanted)
 
     async def cut_off(self, name, port, state=BreakerState.OPEN):

@@ -193,6 +193,6 @@ async def test_import_does_not_send_the_token_to_the_earlier_registry(
             run, harness.url, "import", url, "--health-endpoint", ""
         )
 
-        assert harness.cases.machine.catalog.instances == 1
+        assert harness.cases.machine.catalog.instances.count == 1
     assert result.exit_code == 0, result.output
     assert heard == {None}

@@ -175,7 +175,7 @@ async def test_a_machine_has_no_port() -> None:
                 True,
                 True,
             )
-        assert not api.context.catalog.machine_records()
+        assert not api.context.catalog.machines.find()
         empty = await run(api, "machine", "maintenance", "fd00::1")
 
     assert (empty.exit_code, "no instance" in empty.stderr) == (0, True)

@@ -321,7 +321,7 @@ async def test_an_address_with_two_names_reaches_everything_there() -> None:
         await harness.request("DELETE", at, headers=by("guest"))
         assert held(harness) == ["shop"]
         await harness.request("DELETE", at, headers=ops)
-        assert harness.context.catalog.machine_records() == []
+        assert harness.context.catalog.machines.find() == []
 
 
 async def test_a_narrow_token_cannot_pull_another_machine_to_an_address() -> None:

@@ -125,7 +125,7 @@ async def test_a_long_stack_trace_keeps_its_last_line():
 
         await api.request("DELETE", f"/deregister/{service_id}?crashed={quote(trace)}")
 
-        cause = api.context.catalog.gone(service_id).cause
+        cause = api.context.catalog.tombstones.get(service_id).cause
         assert cause.startswith("crashed: Traceback")
         assert cause.endswith("KeyError: 'price'")
 

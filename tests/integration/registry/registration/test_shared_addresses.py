@@ -117,7 +117,7 @@ async def test_library_keeps_two_names_at_one_port_listed() -> None:
         registry.registered("web", **where),
         registry.registered("admin", **where),
     ):
-        await until(lambda: api.cases.machine.catalog.healthy == 2)
+        await until(lambda: api.cases.machine.catalog.instances.healthy == 2)
 
 
 async def test_library_reports_a_check_also_to_a_registry_that_lost_it() -> None:

@@ -74,7 +74,7 @@ async def test_another_sync_is_told_that_the_fields_of_links_do_not_count():
         answer = await api.request("POST", "/syncs/west/copies", body=body)
 
         assert "no effect" in answer.json["remarks"][0]["warnings"][0]
-        assert api.context.catalog.copy("a").annotations == ()
+        assert api.context.catalog.copies.get("a").annotations == ()
         assert "failover" not in (await api.get("/syncs")).json["syncs"][0]
 
 
@@ -150,7 +150,9 @@ async def test_small_pages_between_writes_add_up_to_the_catalog(remembered):
                 got[one["name"], one["host"], one["port"]] = one
             if page.is_complete:
                 completed += 1
-                keys = filter(lambda key: key[0] != "c", context.catalog.keys())
+                keys = filter(
+                    lambda key: key[0] != "c", context.catalog.instances.own_keys()
+                )
                 wanted = {key: orjson.loads(render(key)) for key in keys}
                 assert {k: v for k, v in got.items() if v["instances"]} == wanted
     assert completed > 8

@@ -98,7 +98,7 @@ async def test_a_request_for_a_linked_datacenter_never_gets_our_own_data():
         ]
         assert {one.code for one in answers} == {"invalid_field"}
         assert all("NAME@west" in one.json["detail"] for one in answers)
-        assert api.context.catalog.instances == 0
+        assert api.context.catalog.instances.count == 0
         assert (await api.get("/?datacenter=west")).status == 200
 
 

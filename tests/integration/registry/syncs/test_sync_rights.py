@@ -73,7 +73,10 @@ async def test_only_the_lost_copies_end_with_the_last_lease_that_covered_them():
         await end_lease(bed, last, only_unrenewed=True)
 
         assert (bed.listed(), bed.listed("cafe")) == ([], [2])
-        assert "lease_expired: the token of the sync" in bed.catalog.gone("db").cause
+        assert (
+            "lease_expired: the token of the sync"
+            in bed.catalog.tombstones.get("db").cause
+        )
         await east.round()
         assert 'register = ["cafe", "shop"]' in (await shown(bed))[0]["problems"][0]
 
@@ -240,7 +243,7 @@ async def test_a_waiting_copy_is_within_the_rights_like_any_copy():
 
         await east.reconciler.reconcile()
         await east.round()
-        assert list(bed.catalog.syncs.waiting.leases) == ["db"]
+        assert list(bed.catalog.copies.waiting) == ["db"]
 
         await end_lease(bed, last, only_unrenewed=True)
-        assert not bed.catalog.syncs.waiting.leases
+        assert not bed.catalog.copies.waiting

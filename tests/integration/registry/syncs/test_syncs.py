@@ -305,7 +305,7 @@ async def test_only_a_stopped_sync_is_removed_and_then_all_its_copies_end():
 
         answer = await bed.api.request("DELETE", "/syncs/east")
 
-        assert (answer.json["removed"], bed.catalog.instances) == (600, 0)
+        assert (answer.json["removed"], bed.catalog.instances.count) == (600, 0)
         assert (await bed.api.get("/syncs")).json == {"syncs": []}
 
 

@@ -152,7 +152,7 @@ async def test_a_copy_that_was_dropped_meanwhile_does_not_return(is_removed):
 
         await deregister(bed)
 
-        assert bed.catalog.instances == 0
+        assert bed.catalog.instances.count == 0
 
 
 @pytest.mark.parametrize("end", [deregister, expire])
@@ -265,4 +265,4 @@ async def test_another_service_gets_neither_the_id_of_a_waiting_copy_nor_a_refus
         )
 
         assert (native.status, consul.status, bed.listed()) == (409, 200, [2, 9])
-        assert bed.catalog.copy("db").name == "cafe"
+        assert bed.catalog.copies.get("db").name == "cafe"

@@ -55,7 +55,7 @@ class Shop:
 
     @property
     def policy(self):
-        return self.catalog.policy_in_force(SHOP)
+        return self.catalog.policies.in_force(SHOP)
 
     @property
     def shares(self):

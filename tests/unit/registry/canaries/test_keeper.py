@@ -52,9 +52,12 @@ async def test_a_split_ends_ten_minutes_after_one_of_its_sides(gone):
     await shop.stop(gone)
 
     await shop.wait(599)
-    assert shop.catalog.policy(SHOP) is not None
+    assert shop.catalog.policies.get(SHOP) is not None
     await shop.wait(1)
-    assert (shop.catalog.policy(SHOP), shop.catalog.release(SHOP)) == (None, None)
+    assert (shop.catalog.policies.get(SHOP), shop.catalog.policies.release(SHOP)) == (
+        None,
+        None,
+    )
 
 
 async def test_a_release_that_was_never_promoted_ends_once_only_its_version_is_left():
@@ -64,7 +67,7 @@ async def test_a_release_that_was_never_promoted_ends_once_only_its_version_is_l
 
     await shop.wait(600)
 
-    assert shop.catalog.policy(SHOP) is None
+    assert shop.catalog.policies.get(SHOP) is None
 
 
 async def test_a_retired_version_that_keeps_coming_back_stays_out():
@@ -83,11 +86,11 @@ async def test_a_retired_version_that_keeps_coming_back_stays_out():
 async def test_a_split_that_people_wrote_is_left_alone():
     shop = await shop_with("v1", "v3")
     await shop.write(split(**{"v1": 100, "v2": 0, "": 0}))
-    position = shop.catalog.policy(SHOP).position
+    position = shop.catalog.policies.get(SHOP).position
 
     await shop.wait(3_600)
 
-    assert shop.catalog.policy(SHOP).position == position
+    assert shop.catalog.policies.get(SHOP).position == position
 
 
 async def test_a_large_roll_out_changes_the_policy_seldom():
@@ -99,7 +102,7 @@ async def test_a_large_roll_out_changes_the_policy_seldom():
         await shop.start("v3")
         await shop.stop("v2", 1)
         await shop.cases.routing.splits.look()
-        positions.add(shop.catalog.policy(SHOP).position)
+        positions.add(shop.catalog.policies.get(SHOP).position)
 
     assert (len(positions) < 60, shop.shares) == (True, {"v3": 100})
 

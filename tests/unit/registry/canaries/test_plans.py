@@ -80,10 +80,10 @@ async def test_a_step_that_is_repeated_changes_nothing():
     shop = await shop_with("v1", "v2")
     for step in (lambda: shop.share("v2", 10), shop.promote, shop.roll_back):
         await step()
-        position = shop.catalog.policy(SHOP).position
+        position = shop.catalog.policies.get(SHOP).position
         shop.clock.advance(1)
         await step()
-        assert shop.catalog.policy(SHOP).position == position
+        assert shop.catalog.policies.get(SHOP).position == position
 
 
 async def test_a_promotion_can_be_rolled_back_but_revives_no_older_failure():
@@ -144,12 +144,12 @@ async def test_an_edit_that_keeps_the_split_keeps_the_release():
 async def test_each_step_is_later_than_the_last_even_if_the_clock_is_not():
     shop = await shop_with("v1", "v2")
     await shop.share("v2", 5)
-    first = shop.catalog.release(SHOP)
+    first = shop.catalog.policies.release(SHOP)
 
     shop.clock.advance(-5)
     await shop.share("v2", 25)
 
-    second = shop.catalog.release(SHOP)
+    second = shop.catalog.policies.release(SHOP)
     assert (second.began_ms, second.step_ms) == (first.began_ms, first.step_ms + 1)
 
 
@@ -217,14 +217,17 @@ async def test_any_order_of_steps_and_deployments_keeps_the_promises(seed):
                     await shop.share(version, random.choice([0.1, 5, 50, 99.9]))
                 case 5:
                     await shop.promote()
-                    assert shop.catalog.release(SHOP).phase is ReleasePhase.PROMOTED
+                    assert (
+                        shop.catalog.policies.release(SHOP).phase
+                        is ReleasePhase.PROMOTED
+                    )
                 case 6:
                     await shop.roll_back()
         await shop.wait(random.choice([1, 1, 1, 700]))
 
         present = {version for version, ids in shop.ids.items() if ids}
         assert round(sum(shop.shares.values()), 1) == 100 * bool(present)
-        if (release := shop.catalog.release(SHOP)) is None:
+        if (release := shop.catalog.policies.release(SHOP)) is None:
             assert shop.shares.keys() == present
             continue
         pcts = {s.subset.version: s.pct for s in shop.policy.routes[-1].split}

@@ -57,7 +57,7 @@ def missing_lease(state: State) -> None:
 
 @damage
 def wrong_count_of_healthy(state: State) -> None:
-    state.healthy += 1
+    state.instances.healthy += 1
 
 
 @damage
@@ -67,12 +67,12 @@ def wrong_count_of_a_service(state: State) -> None:
 
 @damage
 def wrong_size(state: State) -> None:
-    state.bytes += 1
+    state.instances.bytes += 1
 
 
 @damage
 def wrong_size_of_expired(state: State) -> None:
-    state.gone.size_bytes -= 1
+    state.tombstones.gone.size_bytes -= 1
 
 
 @damage
@@ -137,19 +137,19 @@ def breaker_without_epoch(state: State) -> None:
 
 @damage
 def too_many_policies(state: State) -> None:
-    (record,) = state.policies.values()
+    (record,) = state.policies.entries.values()
     names = (ServiceName(f"s-{n}") for n in range(state.limits.policies))
-    state.policies |= dict.fromkeys(names, record)
+    state.policies.entries |= dict.fromkeys(names, record)
 
 
 @damage
 def history_of_a_policy_that_is_gone(state: State) -> None:
-    state.policies.clear()
+    state.policies.entries.clear()
 
 
 @damage
 def wrong_size_of_past_policies(state: State) -> None:
-    state.policy_history.bytes += 1
+    state.policies.history.bytes += 1
 
 
 @damage
@@ -167,54 +167,56 @@ def wrong_order_of_registrations(state: State) -> None:
 
 @damage
 def registered_and_expired(state: State) -> None:
-    gone = next(iter(state.gone.entries.values()))
+    gone = next(iter(state.tombstones.gone.entries.values()))
     lease = next(iter(state.leases.values()))
-    state.gone.entries[lease.registration.service_id] = msgspec.structs.replace(
-        gone, registration=lease.registration
+    state.tombstones.gone.entries[lease.registration.service_id] = (
+        msgspec.structs.replace(gone, registration=lease.registration)
     )
 
 
 @damage
 def registered_and_ended(state: State) -> None:
-    gone = next(iter(state.ended.entries.values()))
+    gone = next(iter(state.tombstones.ended.entries.values()))
     lease = next(iter(state.leases.values()))
-    state.ended.add(msgspec.structs.replace(gone, registration=lease.registration))
+    state.tombstones.ended.add(
+        msgspec.structs.replace(gone, registration=lease.registration)
+    )
 
 
 @damage
 def expired_and_ended(state: State) -> None:
-    state.ended.add(next(iter(state.gone.entries.values())))
+    state.tombstones.ended.add(next(iter(state.tombstones.gone.entries.values())))
 
 
 @damage
 def wrong_size_of_ended(state: State) -> None:
-    state.ended.size_bytes += 1
+    state.tombstones.ended.size_bytes += 1
 
 
 @damage
 def missing_drain(state: State) -> None:
-    state.drains.clear()
+    state.drains.entries.clear()
 
 
 @damage
 def wrong_count_of_shared_addresses(state: State) -> None:
-    state.addresses.shared -= 1
+    state.instances.addresses.shared -= 1
 
 
 @damage
 def missing_address(state: State) -> None:
-    state.addresses.remove((ServiceName("web"), "web-2", 8500))
+    state.instances.addresses.remove((ServiceName("web"), "web-2", 8500))
 
 
 @damage
 def address_without_instance(state: State) -> None:
-    state.addresses.add_all([(ServiceName("db"), "web-9", 8500)])
+    state.instances.addresses.add_all([(ServiceName("db"), "web-9", 8500)])
 
 
 @damage
 def drain_marked_as_absent(state: State) -> None:
-    key, drain = next(iter(state.drains.items()))
-    state.drains[key] = msgspec.structs.replace(drain, left_at=1)
+    key, drain = next(iter(state.drains.entries.items()))
+    state.drains.entries[key] = msgspec.structs.replace(drain, left_at=1)
 
 
 @damage
@@ -225,14 +227,14 @@ def expired_without_check(state: State) -> None:
 
 @damage
 def transition_of_another_service(state: State) -> None:
-    number, (_name, transition) = next(iter(state.history.entries.items()))
-    state.history.entries[number] = (ServiceName("db"), transition)
+    number, (_name, transition) = next(iter(state.history.own.entries.items()))
+    state.history.own.entries[number] = (ServiceName("db"), transition)
 
 
 @damage
 def wrong_order_of_history(state: State) -> None:
-    number = next(iter(state.history.entries))
-    state.history.entries[number] = state.history.entries.pop(number)
+    number = next(iter(state.history.own.entries))
+    state.history.own.entries[number] = state.history.own.entries.pop(number)
 
 
 @damage
@@ -260,13 +262,13 @@ def record_that_does_not_block(state: State) -> None:
 
 @damage
 def verdict_of_a_removed_record(state: State) -> None:
-    state.bytes -= state.leases.pop("machine/1").size_bytes
+    state.instances.bytes -= state.leases.pop("machine/1").size_bytes
     state.machines.remove(next(iter(state.machines.slots)))
 
 
 @damage
 def bodies_without_registration(state: State) -> None:
-    state.bodies["absent"] = (("", "text"),)
+    state.results.bodies["absent"] = (("", "text"),)
 
 
 def test_a_sound_state_passes() -> None:

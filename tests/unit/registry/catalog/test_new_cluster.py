@@ -37,7 +37,7 @@ def test_clients_of_the_former_cluster_see_a_change() -> None:
 
     for index in (0, 5, FIRST - 1):
         assert watch.has_changed(KEY[0], index)
-        assert log.catalog.removal_index("gone") > index
+        assert log.catalog.instances.removal_index > index
     assert not watch.has_changed(KEY[0], FIRST)
 
 

@@ -29,7 +29,9 @@ ENTRIES = 150
 
 def seen(catalog):
     """Return each service's index, and all that may only change with it."""
-    views = map(catalog.service, (*catalog.names(), *catalog.remote_names()))
+    views = map(
+        catalog.service, (*catalog.names(), *catalog.instances.remote_names.all())
+    )
     return {v.name: (v.index, list(map(announced, v.every()))) for v in views}
 
 
@@ -66,7 +68,9 @@ def assert_others_stay(command, before, after):
 
 def assert_readers_agree(catalog, state):
     for name in catalog.names():
-        is_up = catalog.state_of(name) == "up" or catalog.failover(name) is not None
+        is_up = (
+            catalog.state_of(name) == "up" or catalog.failovers.get(name) is not None
+        )
         assert is_up == bool(catalog.service(name).listed)
     assert misread(catalog, state) == []
     for key, slot in catalog_invariants.all_slots(state).items():

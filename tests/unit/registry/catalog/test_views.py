@@ -71,7 +71,7 @@ def test_unknown_names_and_ids_give_none() -> None:
     assert catalog.registration("a") is None
     assert catalog.instance("a") is None
     assert catalog.lease("a") is None
-    assert catalog.service_index("web") == catalog.removal_index("web") == 0
+    assert catalog.service_index("web") == catalog.instances.removal_index == 0
 
 
 def test_counting_instances_does_not_build_a_view() -> None:

@@ -98,7 +98,7 @@ class VariedCommands(EveryCommand):
         return replace(record, tags=RIGHTS[record.service_id])
 
     def _revive(self) -> AnyCommand:
-        gone = [*self._machine.state.gone.entries, self._id()]
+        gone = [*self._machine.state.tombstones.gone.entries, self._id()]
         return commands.Renew(service_ids=(self._pick(gone),), at_ms=0)
 
     def _some_finding(self, *, is_reported: bool) -> tuple[str, CheckFinding]:
@@ -140,7 +140,7 @@ class VariedCommands(EveryCommand):
                 "unknown" if self._chance(0.1) else result.check_id,
                 result.position - self._chance(0.2),
             )
-            for result in self._machine.catalog.results(service_id)
+            for result in self._machine.catalog.results.of(service_id)
         )
         return commands.ExpireChecks(items=items, at_ms=0)
 
@@ -152,7 +152,7 @@ class VariedCommands(EveryCommand):
         command, catalog = super()._drain(), self._machine.catalog
         if isinstance(command, commands.Drain):
             return command
-        keys = catalog.keys()
+        keys = catalog.instances.own_keys()
         draining = [
             key
             for key in keys
@@ -161,12 +161,12 @@ class VariedCommands(EveryCommand):
         command = replace(command, keys=(self._pick([*draining, *command.keys]),))
         present = catalog.instances_at(command.keys[0])
         ids = [instance.registration.service_id for instance in present]
-        positions = [drain.position for _, drain in catalog.drains()]
+        positions = [drain.position for _, drain in catalog.drains.all()]
         command = replace(command, service_id=self._pick(["", self._id(), *ids]))
         return self._sometimes(command, drained_at=self._pick([1, *positions]))
 
     def _respell(self) -> AnyCommand:
-        keys = self._machine.catalog.keys()
+        keys = self._machine.catalog.instances.own_keys()
         if odd := [key for key in keys if key[1] != key[1].lower()]:
             return commands.Respell(keys=(self._pick(odd), self._key()), at_ms=0)
         return super()._respell() if self._chance(0.2) else self._deregister()
@@ -193,11 +193,11 @@ class VariedCommands(EveryCommand):
         )
         if not ids:
             return self._copy()
-        copy = catalog.copy(self._pick(ids))
+        copy = catalog.copies.get(self._pick(ids))
         if self._chance(0.05):
             return replace(self._deregister_own(), service_id=copy.service_id)
-        slots = catalog.slots_at((copy.name, copy.host, copy.port))
-        if copy.service_id in catalog.syncs.waiting.leases and self._chance(0.7):
+        slots = catalog.instances.slots_at((copy.name, copy.host, copy.port))
+        if copy.service_id in catalog.copies.waiting and self._chance(0.7):
             own = catalog.lease(self._pick(slots).ids[0] if slots else copy.service_id)
             service_id, generation = (
                 own.registration.service_id,

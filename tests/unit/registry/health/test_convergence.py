@@ -96,7 +96,7 @@ def test_status_converges_to_what_most_replicas_see(end: str) -> None:
     async def live() -> None:
         life = await _settled(Life(random), random, end)
         catalog = life.world.machine.catalog
-        slot = catalog.slot(KEY)
+        slot = catalog.instances.slot(KEY)
         newest = None if slot is None else catalog.registration(slot.ids[-1])
         if slot is not None and newest is not None:
             is_down = end == "all fail" and newest.probed is not None

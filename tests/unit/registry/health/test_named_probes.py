@@ -5,12 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from registry.catalog.commands import (
-    Register,
-    Suspect,
-    Suspicion,
-    decode,
-)
+from registry.catalog.commands import Register, Suspect, Suspicion, decode
 from registry.model import REPORTED_KIND, Check, NamedCheck, Status
 from registry.ports import ProbeResult
 from tests.support.simulation.virtual import virtually
@@ -300,7 +295,7 @@ async def test_separate_registrations_at_one_address_are_each_checked():
 @virtually
 async def test_the_body_of_a_failure_is_kept_and_replaced_once_a_minute(check):
     world = World()
-    bodies, check_id = world.machine.catalog.bodies, "" if check else "at-80"
+    bodies, check_id = world.machine.catalog.results.bodies_of, "" if check else "at-80"
     async with world.leading():
         await world.register(
             checks=() if check else (every(1.0, failures=1),), check=check, **STARTING
@@ -311,7 +306,7 @@ async def test_the_body_of_a_failure_is_kept_and_replaced_once_a_minute(check):
             assert bodies("id-80")[0][0] == check_id
         assert bodies("id-80")[0][1].startswith("pool 6")
         assert "pool" not in repr(
-            [world.instance(), world.machine.catalog.history("web")]
+            [world.instance(), world.machine.catalog.history.of("web")]
         )
         assert world.commands("set_status") <= 3
         world.prober.answers = {}

@@ -131,7 +131,7 @@ class Platform(World):
         self.close(*ports)
 
     def listed(self):
-        service = self.machine.catalog.service_record("web")
+        service = self.machine.catalog.instances.service("web")
         return {k[2] for k, i in service.shown.items() if i.status is Status.HEALTHY}
 
 

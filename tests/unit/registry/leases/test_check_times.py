@@ -85,7 +85,7 @@ async def test_reports_that_all_stop_together_are_held_back_for_one_more_ttl():
         for port in range(80, 90):
             await world.register(port, checks=(reported("ttl", 10.0),), ttl_s=0.0)
         await asyncio.sleep(19.0)
-        assert world.catalog.healthy == 10
+        assert world.catalog.instances.healthy == 10
         await asyncio.sleep(1.5)
 
-    assert (world.catalog.healthy, world.observer.holds) == (0, 1)
+    assert (world.catalog.instances.healthy, world.observer.holds) == (0, 1)

@@ -187,6 +187,6 @@ async def test_lead_ends_when_its_instance_leaves_the_list(way):
     duty.cancel()
     await asyncio.wait([duty])
 
-    assert d.catalog.election("db").end is LockEnd.NOT_LISTED
+    assert d.catalog.elections.get("db").end is LockEnd.NOT_LISTED
     assert not any(one.is_elected for one in d.catalog.service("db").every())
     assert not observer.task_failures

@@ -38,7 +38,7 @@ async def test_lease_ends_at_its_ttl_and_not_before() -> None:
         assert world.lives()
         await asyncio.sleep(0.2)
         assert not world.lives()
-    gone = world.catalog.gone("id-80")
+    gone = world.catalog.tombstones.get("id-80")
     assert gone is not None
     assert gone.cause == "lease_expired: no heartbeat for 30 s"
     assert world.observer.evictions["lease_expired"] == 1
@@ -134,13 +134,13 @@ async def test_drain_ends_at_its_time_limit() -> None:
         await world.register(ttl_s=0.0)
         await world.drain(limit_s=60.0)
         await asyncio.sleep(59.5)
-        assert world.catalog.drain(KEY_80) is not None
+        assert world.catalog.drains.get(KEY_80) is not None
         await asyncio.sleep(1.0)
-        assert world.catalog.drain(KEY_80) is None
-        assert world.catalog.history("web")[-1].cause == TIME_IS_OVER
+        assert world.catalog.drains.get(KEY_80) is None
+        assert world.catalog.history.of("web")[-1].cause == TIME_IS_OVER
         await world.drain(limit_s=0.0)
         await asyncio.sleep(600.0)
-        assert world.catalog.drain(KEY_80) is not None
+        assert world.catalog.drains.get(KEY_80) is not None
 
 
 @virtually
@@ -216,14 +216,14 @@ async def test_ended_registration_is_forgotten_after_a_day() -> None:
         await world.register(ttl_s=30.0)
         await asyncio.sleep(31.0)
         await world.register(81, ttl_s=0.0)
-        assert world.catalog.gone_count == 1
+        assert len(world.catalog.tombstones.gone) == 1
         # A day passes at once: the clock is told of it span by span.
         now_s = world.clock.now_s()
         for _ in range(5 * 86_400 + 700):
             now_s += 0.2
             world.lease_clock.observe(now_s, able=True)
         await asyncio.sleep(61.0)
-        assert world.catalog.gone_count == 0
+        assert len(world.catalog.tombstones.gone) == 0
 
 
 @virtually
@@ -385,6 +385,6 @@ def test_new_drain_is_not_ended_by_the_limit_of_the_former_one(
             await asyncio.sleep(0.01)
             world.consensus.refuses = None
             await asyncio.sleep(1.0)
-            assert world.catalog.drain(KEY_80) is not None
+            assert world.catalog.drains.get(KEY_80) is not None
 
     replace_drain()

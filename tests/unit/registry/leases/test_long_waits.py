@@ -213,14 +213,14 @@ async def test_held_pass_does_not_undo_a_later_failure() -> None:
     async with busy() as world:
         held = await _begun(world.report())
         await asyncio.gather(world.report(FAIL), held)
-        assert world.catalog.results(ID)[0].state is CheckState.FAILING
+        assert world.catalog.results.of(ID)[0].state is CheckState.FAILING
 
 
 @virtually
 async def test_pass_does_not_get_ahead_of_a_failure_of_the_same_turn() -> None:
     async with busy() as world:
         await asyncio.gather(world.report(FAIL), world.report())
-        assert world.catalog.results(ID)[0].state is CheckState.PASSING
+        assert world.catalog.results.of(ID)[0].state is CheckState.PASSING
 
 
 @pytest.mark.parametrize("kind", ROUTINE)

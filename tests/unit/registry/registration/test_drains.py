@@ -41,7 +41,7 @@ async def test_a_drain_can_be_ended_by_the_id_of_what_is_gone() -> None:
 
     await cases.drains.undrain(service_id, deadline_s=cases.now_s)
 
-    assert cases.machine.catalog.drained == 0
+    assert len(cases.machine.catalog.drains.entries) == 0
 
 
 async def test_what_is_not_there_or_not_drained_is_told() -> None:
@@ -64,10 +64,10 @@ async def test_a_host_is_drained_whole_in_bounded_commands() -> None:
 
     assert done.count == KEYS_AT_ONCE + 1
     assert len(cases.consensus.proposed) == 2
-    assert cases.machine.catalog.healthy == 0
+    assert cases.machine.catalog.instances.healthy == 0
     undone = await cases.drains.undrain_host("10.0.0.1", deadline_s=cases.now_s)
     assert undone.count == KEYS_AT_ONCE + 1
-    assert cases.machine.catalog.healthy == KEYS_AT_ONCE + 1
+    assert cases.machine.catalog.instances.healthy == KEYS_AT_ONCE + 1
 
 
 async def test_more_drains_than_may_be_are_refused_by_their_own_code() -> None:

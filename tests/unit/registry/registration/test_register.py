@@ -55,7 +55,7 @@ async def test_registering_the_same_id_again_is_safe() -> None:
     await cases.register(service_id="mine")
 
     assert cases.machine.catalog.registrations == 1
-    assert cases.machine.catalog.instances == 1
+    assert cases.machine.catalog.instances.count == 1
 
 
 async def test_an_id_of_another_service_is_refused() -> None:
@@ -119,7 +119,7 @@ async def test_deregister_ends_that_registration_only() -> None:
 
     assert cases.machine.catalog.registration(first) is None
     assert cases.machine.catalog.registration(second) is not None
-    assert cases.machine.catalog.instances == 1
+    assert cases.machine.catalog.instances.count == 1
 
 
 async def test_deregistering_an_unknown_id_is_told() -> None:

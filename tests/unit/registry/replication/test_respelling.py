@@ -39,15 +39,15 @@ async def test_instances_converge_once_the_upgrade_is_finalized(
             await consensus.propose(msgspec.msgpack.encode(command), deadline_s=0.0)
     duty = asyncio.create_task(Respelling(context).run())
     await asyncio.sleep(0.01)
-    assert machine.catalog.instances == 2 * count
+    assert machine.catalog.instances.count == 2 * count
 
     # A command that fails is repeated.
     consensus.refuses = NoLeader
     machine.agreed(SCHEMA)
     await asyncio.sleep(0.01)
-    assert machine.catalog.instances == 2 * count
+    assert machine.catalog.instances.count == 2 * count
     consensus.refuses = None
-    await until(lambda: machine.catalog.instances == count)
+    await until(lambda: machine.catalog.instances.count == count)
 
     assert machine.catalog.registrations == 2 * count
     assert not duty.done()

@@ -57,7 +57,7 @@ class Shop:
         """Count 200 calls of each version; ``errors`` are those of v2."""
 
         async def note():
-            release = self._harness.context.catalog.release("shop")
+            release = self._harness.context.catalog.policies.release("shop")
             counts = [
                 VersionCounts(version, 200, failed, {13: 200.0}, 200.0)
                 for version, failed in (("v1", 0), ("v2", errors))

@@ -111,7 +111,7 @@ async def listed(api: Harness, name: str) -> list[str]:
 
 def registrations(api: Harness) -> int:
     catalog = api.cases.machine.catalog
-    slots = map(catalog.slots_at, catalog.keys())
+    slots = map(catalog.instances.slots_at, catalog.instances.own_keys())
     return sum(len(slot.ids) for of_address in slots for slot in of_address)
 
 

@@ -289,4 +289,4 @@ async def test_failing_node_leaves_nothing_behind(*, has_moved: bool) -> None:
             await rig.look(1)
 
         assert await listed(rig.here, "web") == [f"{A}:80"]
-        assert not list(rig.here.cases.machine.catalog.machine_records())
+        assert not list(rig.here.cases.machine.catalog.machines.find())

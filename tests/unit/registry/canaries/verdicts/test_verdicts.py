@@ -22,7 +22,7 @@ class CalledShop(Shop):
 
     async def round(self, times=1, *, step_ms=None, **versions):
         """Each version has its calls, its errors, and perhaps a sample of latencies."""
-        release, each = self.catalog.release(SHOP), []
+        release, each = self.catalog.policies.release(SHOP), []
         for version, (calls, errors, *sample_ms) in versions.items():
             each.append(VersionCounts(version, calls, errors))
             if sample_ms:
@@ -123,7 +123,7 @@ async def test_few_calls_add_up_over_a_long_step():
 
 async def test_each_step_needs_calls_of_its_own():
     shop = await called(5)
-    first_ms = shop.catalog.release(SHOP).step_ms
+    first_ms = shop.catalog.policies.release(SHOP).step_ms
     await shop.round(v1=(1_900, 0), v2=(100, 0))
 
     await shop.share("v2", 25)
@@ -136,7 +136,7 @@ async def test_each_step_needs_calls_of_its_own():
 
 async def test_a_rollback_ends_the_problem_and_a_new_attempt_forgets_the_verdict():
     shop = await called(20)
-    first_ms = shop.catalog.release(SHOP).step_ms
+    first_ms = shop.catalog.policies.release(SHOP).step_ms
     await shop.round(v1=(800, 0), v2=(200, 50))
     assert shop.problems() == [("worse_version", "v2")]
 

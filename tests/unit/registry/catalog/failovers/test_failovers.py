@@ -98,7 +98,7 @@ def test_a_link_fails_over_only_the_services_that_it_names(east):
     east.put("a@west")
     east.put("b@west", name="db")
 
-    assert list(east.catalog.failed_over()) == ["db"]
+    assert list(east.catalog.failovers.entries) == ["db"]
 
 
 def test_panic_is_no_reason_to_fail_over_but_a_forced_breaker_is(east):
@@ -160,7 +160,7 @@ def test_an_ended_link_gives_way_before_its_last_copy_is_gone(with_north):
 def test_no_stand_in_has_the_address_of_an_own_instance(east):
     east.register("own", initial_status=Status.STARTING)
     east.put("a@west", "web-1")
-    assert east.catalog.failover("web") is None
+    assert east.catalog.failovers.get("web") is None
 
     east.deregister("own")
     assert east.listed() == ["a@west"]
@@ -215,7 +215,7 @@ def test_a_copy_that_does_not_fit_its_link_is_refused(east, wrong):
 def test_our_ids_and_nodes_do_not_lead_to_a_copy(east):
     east.put("a@west", annotations=(("consul.node", "n1"), (STANDS_FOR, "own")))
 
-    assert not east.catalog.annotated("consul.node", "n1")
+    assert not east.catalog.instances.annotated.of("consul.node", "n1")
     assert not east.catalog.substitutes("own")
 
 
@@ -223,8 +223,12 @@ def test_copies_do_not_count_as_ours(east):
     east.put("a@west")
     catalog = east.catalog
 
-    assert (catalog.services, catalog.instances, catalog.registrations) == (0, 0, 0)
-    assert not catalog.has_had_instances()
+    assert (
+        catalog.instances.service_count,
+        catalog.instances.count,
+        catalog.registrations,
+    ) == (0, 0, 0)
+    assert not catalog.history.has_had_instances()
 
 
 def test_copies_that_flap_leave_our_history_and_tombstones():
@@ -236,9 +240,9 @@ def test_copies_that_flap_leave_our_history_and_tombstones():
         east.put("a@west")
         east.end_link("@west")
 
-    lines = east.catalog.latest(9, datacenters=["west"])
+    lines = east.catalog.history.latest(9, datacenters=["west"])
     assert [name for name, _ in lines] == ["web@west"] * 2 + ["db"] * 2
-    assert east.catalog.gone("own") is not None
+    assert east.catalog.tombstones.get("own") is not None
 
 
 @pytest.mark.parametrize(

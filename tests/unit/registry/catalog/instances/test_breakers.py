@@ -52,7 +52,7 @@ def test_a_cut_off_instance_is_counted_but_not_listed() -> None:
     assert view is not None
     assert hosts(log) == ["web-1", "web-3"]
     assert len(view.healthy) == len(view.instances) == 3
-    assert (log.catalog.healthy, _cut_off(log)) == (3, 1)
+    assert (log.catalog.instances.healthy, _cut_off(log)) == (3, 1)
     assert (view.index, view.is_panic) == (log.index, False)
 
 
@@ -77,7 +77,7 @@ def test_a_breaker_stores_all_fields_of_its_command() -> None:
     assert log.instance("i-1").breaker == Breaker(
         HALF_OPEN, CAUSE, T0_MS + 5, log.position, 2, 10_000, permits, 7
     )
-    assert log.catalog.breakers() == [key(1)]
+    assert list(log.catalog.breakers) == [key(1)]
 
 
 @pytest.mark.parametrize("state", [HALF_OPEN, FORCED])
@@ -132,7 +132,7 @@ def test_a_breaker_command_for_another_generation_is_stale() -> None:
     log.register("i-1", host="web-1")
 
     assert log.apply(old).code is Code.STALE_GENERATION
-    assert log.catalog.breakers() == []
+    assert list(log.catalog.breakers) == []
 
 
 def test_a_breaker_needs_an_instance() -> None:
@@ -156,7 +156,7 @@ def test_a_breaker_ends_with_its_instance() -> None:
     log = several(3)
     log.set_breaker(key(1), OPEN)
     log.deregister("i-1")
-    assert log.catalog.breakers() == []
+    assert list(log.catalog.breakers) == []
     assert _cut_off(log) == 0
     log.register("new", host="web-1")
 
@@ -207,7 +207,7 @@ def test_the_history_shows_changes_of_breakers() -> None:
     log.set_breaker(key(1), HALF_OPEN, "open for 5 s")
     log.set_breaker(key(1), HALF_OPEN, "open for 5 s", permits=(("a", 3),))
     log.set_breaker(key(1), CLOSED, "3 of 3 calls went well")
-    lines = log.catalog.history("web")[2:]
+    lines = log.catalog.history.of("web")[2:]
 
     assert [(t.before, t.after, t.cause) for t in lines] == [
         ("breaker:closed", "breaker:open", CAUSE),
@@ -235,7 +235,7 @@ def test_a_breaker_ends_if_its_registration_moves() -> None:
     log.set_breaker(KEY, OPEN)
     log.register("a", host="web-3")
 
-    assert log.catalog.breakers() == []
+    assert list(log.catalog.breakers) == []
     assert hosts(log) == ["web-2", "web-3"]
 
 

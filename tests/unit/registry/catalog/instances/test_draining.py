@@ -26,10 +26,14 @@ def test_a_drained_instance_is_known_but_not_listed() -> None:
     view = log.catalog.service("web")
 
     assert view is not None
-    assert (view.healthy, view.index, log.catalog.healthy) == ((), log.index, 0)
+    assert (view.healthy, view.index, log.catalog.instances.healthy) == (
+        (),
+        log.index,
+        0,
+    )
     assert shown(log) == (Status.DRAINING, "drained: upgrade")
     assert log.instance("a").since_ms == T0_MS + 5
-    assert log.catalog.drained == 1
+    assert len(log.catalog.drains.entries) == 1
 
 
 def test_a_drain_without_a_reason_has_a_cause() -> None:
@@ -57,7 +61,7 @@ def test_the_status_under_a_drain_shows_when_it_ends() -> None:
 
     assert shown(log) == (Status.UNHEALTHY, "check_failed: 503")
     assert log.instance("a").since_ms == T0_MS + 9
-    assert log.catalog.history("web")[-1].cause == "undrained"
+    assert log.catalog.history.of("web")[-1].cause == "undrained"
 
 
 def test_a_healthy_instance_is_listed_after_its_drain() -> None:
@@ -65,8 +69,8 @@ def test_a_healthy_instance_is_listed_after_its_drain() -> None:
     log.undrain()
 
     assert shown(log) == (Status.HEALTHY, "registered")
-    assert log.catalog.healthy == 1
-    assert log.catalog.drains() == []
+    assert log.catalog.instances.healthy == 1
+    assert log.catalog.drains.all() == []
 
 
 def test_a_drained_instance_can_expire() -> None:
@@ -76,7 +80,7 @@ def test_a_drained_instance_can_expire() -> None:
     log.expire("a")
 
     assert log.instances() == ()
-    assert log.catalog.drained == 1
+    assert len(log.catalog.drains.entries) == 1
 
 
 def test_a_drain_has_an_outcome_for_each_address() -> None:

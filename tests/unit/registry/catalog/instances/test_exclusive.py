@@ -16,19 +16,19 @@ BOTH_RULES = pytest.mark.parametrize("schema", [SCHEMAS["0.1.0"], SCHEMA])
 
 def names(log: CatalogDriver) -> tuple[str, ...]:
     """Return the services at the address of ``register``."""
-    return log.catalog.services_at("web-1", 8500)
+    return log.catalog.instances.addresses.services_at("web-1", 8500)
 
 
 def test_two_services_may_share_an_address_and_are_counted() -> None:
     log = CatalogDriver()
     log.register("a", name="web")
     log.register("b", name="web")
-    assert log.catalog.shared_addresses == 0
+    assert log.catalog.instances.addresses.shared == 0
     log.register("c", name="api")
-    assert (names(log), log.catalog.shared_addresses) == (("web", "api"), 1)
+    assert (names(log), log.catalog.instances.addresses.shared) == (("web", "api"), 1)
 
     log.deregister("c")
-    assert (names(log), log.catalog.shared_addresses) == (("web",), 0)
+    assert (names(log), log.catalog.instances.addresses.shared) == (("web",), 0)
     log.deregister("a")
     log.deregister("b")
     assert names(log) == ()
@@ -45,12 +45,12 @@ def test_an_exclusive_registration_takes_the_address_from_others() -> None:
     assert log.catalog.names() == (ServiceName("api"),)
     assert log.catalog.registrations == 1
     for service_id in ("a", "b", "c"):
-        gone = log.catalog.gone(service_id)
+        gone = log.catalog.tombstones.get(service_id)
         assert gone is not None
         assert gone.cause == "replaced: web-1:8500 belongs to api now"
         assert gone.position == log.position
-    assert log.catalog.history("db")[-1].before == "unhealthy"
-    assert log.catalog.removal_index("web") == log.index
+    assert log.catalog.history.of("db")[-1].before == "unhealthy"
+    assert log.catalog.instances.removal_index == log.index
 
 
 def test_before_schema_9_a_heartbeat_does_not_revive_a_replaced_registration() -> None:
@@ -60,7 +60,7 @@ def test_before_schema_9_a_heartbeat_does_not_revive_a_replaced_registration() -
 
     assert log.renew("a") == (Code.UNKNOWN_SERVICE_ID,)
     log.register("a", name="web", host="web-2")
-    assert log.catalog.gone("a") is None
+    assert log.catalog.tombstones.get("a") is None
 
 
 def test_a_heartbeat_revives_an_expired_registration_at_an_exclusive_address() -> None:
@@ -104,8 +104,8 @@ def test_addresses_are_equal_in_every_spelling(schema: int) -> None:
     log.register("d", name="api", host="web-1", exclusive=True)
 
     assert log.catalog.names() == ("api",)
-    assert log.catalog.services_at("WEB-1", 8500) == ("api",)
-    assert log.catalog.shared_addresses == 0
+    assert log.catalog.instances.addresses.services_at("WEB-1", 8500) == ("api",)
+    assert log.catalog.instances.addresses.shared == 0
 
 
 @BOTH_RULES

@@ -63,7 +63,7 @@ def expired_with_check() -> CatalogDriver:
 
 def gone_cause(log: CatalogDriver, service_id: str) -> str:
     """Return why a registration ended."""
-    gone = log.catalog.gone(service_id)
+    gone = log.catalog.tombstones.get(service_id)
     assert gone is not None, f"{service_id} is not gone"
     return gone.cause
 
@@ -76,7 +76,7 @@ def test_an_instance_with_a_check_stays_as_unhealthy_after_expiry() -> None:
     assert instance.cause == "lease_expired: no heartbeat or passing check for 300 s"
     assert lease is not None
     assert (lease.expired, lease.renewed_at) == (True, log.position)
-    assert log.catalog.gone_count == 0
+    assert len(log.catalog.tombstones.gone) == 0
     assert log.catalog.service_index("web") == log.index
 
 
@@ -237,7 +237,7 @@ def test_an_instance_with_only_expired_registrations_is_unhealthy() -> None:
         instance = log.instance("a")
         assert instance.status is Status.UNHEALTHY
         assert instance.cause == "lease_expired: only expired registrations are left"
-        assert log.catalog.healthy == 0
+        assert log.catalog.instances.healthy == 0
         assert log.checked("a", Status.HEALTHY, "check_passed") is Code.OK
 
 

@@ -10,7 +10,7 @@ Line = tuple[str, str, str]
 
 def lines(log: CatalogDriver, name: str = "web") -> list[Line]:
     """Return each transition's before, after and cause."""
-    return [(t.before, t.after, t.cause) for t in log.catalog.history(name)]
+    return [(t.before, t.after, t.cause) for t in log.catalog.history.of(name)]
 
 
 def test_the_history_shows_the_whole_life_of_an_instance() -> None:
@@ -39,12 +39,12 @@ def test_a_transition_has_the_time_and_the_registration() -> None:
     log.deregister("b")
     log.deregister("a", at_ms=T0_MS + 4)
 
-    of = [(t.service_id, t.position >> 8) for t in log.catalog.history("web")]
+    of = [(t.service_id, t.position >> 8) for t in log.catalog.history.of("web")]
     assert of == [("a", 1), ("b", 3), ("a", 5)]
-    assert log.catalog.history("web")[-1] == Transition(
+    assert log.catalog.history.of("web")[-1] == Transition(
         log.position,
         T0_MS + 4,
-        log.catalog.history("web")[0].service_id,
+        log.catalog.history.of("web")[0].service_id,
         "web-1",
         8500,
         "unhealthy",
@@ -88,7 +88,7 @@ def test_a_move_is_in_the_history_of_both_instances() -> None:
     log.register("a", host="web-1")
     log.register("a", host="web-2")
 
-    assert [(t.host, t.before, t.after) for t in log.catalog.history("web")] == [
+    assert [(t.host, t.before, t.after) for t in log.catalog.history.of("web")] == [
         ("web-1", "", "healthy"),
         ("web-2", "", "healthy"),
         ("web-1", "healthy", ""),
@@ -114,7 +114,7 @@ def test_the_history_of_all_services_is_limited() -> None:
     log.deregister("a")
 
     assert lines(log, "api") == []
-    assert log.catalog.historic_names() == ("db", "web")
+    assert log.catalog.history.names() == ("db", "web")
     assert len(lines(log, "db")) + len(lines(log)) == 3
 
 
@@ -152,7 +152,7 @@ def test_the_latest_changes_of_all_services_are_in_order() -> None:
     log.register("c", name="billing")
 
     def latest(count: int, names: tuple[str, ...] | None = None) -> list[str]:
-        return [name for name, _ in log.catalog.latest(count, names)]
+        return [name for name, _ in log.catalog.history.latest(count, names)]
 
     assert latest(10) == ["billing", "web", "shop", "web"]
     assert latest(2) == ["billing", "web"]

@@ -5,8 +5,8 @@ import pytest
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
 from registry.catalog.commands import Dismiss
+from registry.catalog.instances.instances import Instances
 from registry.catalog.limits import MAX_TAGS
-from registry.catalog.state import State
 from registry.discovery.reads import Discovery
 from registry.keys.state.records import Terms, Tie
 from registry.locks.state.commands import ReleaseLock, TakeLock
@@ -21,7 +21,7 @@ class Driver(CatalogDriver):
         terms = Terms(15.0, ties=(Tie(service_id, listed_in=name),), owner="me")
         lock = f"leader:{name}"
         self.apply(TakeLock(session_id=lock, terms=terms, at_ms=T0_MS, rights=rights))
-        assert self.catalog.election(name).is_led_by((service_id,))
+        assert self.catalog.elections.get(name).is_led_by((service_id,))
 
     def resign(self, name="db"):
         self.apply(ReleaseLock(name=f"leader:{name}", owner="me", at_ms=T0_MS))
@@ -88,7 +88,7 @@ def test_lead_ends_when_its_id_registers_at_another_address(leaves_first):
         d.deregister("a")
     d.add("a", 2)
 
-    assert (d.leaders(), d.catalog.election("db").address) == ([], "10.0.0.1:1")
+    assert (d.leaders(), d.catalog.elections.get("db").address) == ([], "10.0.0.1:1")
     assert d.machine.locks.delay_of("leader:db").cause == "not_listed"
     d.resign()
     d.elect("a")
@@ -106,7 +106,7 @@ def test_tag_follows_a_leader_that_registers_again_or_moves_under_schema_12():
         assert "leader" not in d.catalog.registration("a").tags
     d.resign()
 
-    assert d.catalog.election("db").address == "10.0.0.1:3"
+    assert d.catalog.elections.get("db").address == "10.0.0.1:3"
 
 
 def test_id_takes_no_tag_to_another_service():
@@ -149,13 +149,13 @@ def test_election_looks_at_no_other_instance(monkeypatch):
     d = Driver()
     for port in range(1, 50):
         d.add(f"id-{port}", port)
-    monkeypatch.setattr(State, "slots_at", lambda *_: pytest.fail("walked"))
+    monkeypatch.setattr(Instances, "slots_at", lambda *_: pytest.fail("walked"))
     for leader in ("id-1", "id-2"):
         d.elect(leader)
         d.resign()
     d.apply(Dismiss(name="db", expected=0, at_ms=T0_MS))
 
-    assert d.catalog.election("db") is None
+    assert d.catalog.elections.get("db") is None
 
 
 def test_history_says_who_has_led_and_still_says_why_an_instance_has_gone():
@@ -166,7 +166,7 @@ def test_history_says_who_has_led_and_still_says_why_an_instance_has_gone():
     d.deregister("a")
     d.resign()
 
-    assert [(line.after, line.cause) for line in d.catalog.history("db")[1:]] == [
+    assert [(line.after, line.cause) for line in d.catalog.history.of("db")[1:]] == [
         ("leader:elected", f"lead taken by 10.0.0.1:1 with fence {fence}: a"),
         ("", "deregistered"),
         ("leader:none", "lead ended: 10.0.0.1:1 has released it"),

@@ -3,10 +3,7 @@
 import pytest
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog.commands import (
-    ReportCheck,
-    SetMaintenance,
-)
+from registry.catalog.commands import ReportCheck, SetMaintenance
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
 from tests.support.catalog_driver import CatalogDriver
 
@@ -65,7 +62,7 @@ def test_a_maintenance_outranks_a_failure_and_ends_with_the_record(log):
 
     log.deregister("machine/7")
     assert off(log.catalog) == {"by-host": "503"}
-    assert log.catalog.gone("machine/7") is None
+    assert log.catalog.tombstones.get("machine/7") is None
 
 
 def test_a_record_reaches_only_the_services_of_its_writer(log):
@@ -80,9 +77,9 @@ def test_a_record_is_no_service(log):
     record(log)
 
     assert log.catalog.names() == ("db", "web")
-    assert (log.catalog.instances, log.catalog.registrations) == (4, 4)
+    assert (log.catalog.instances.count, log.catalog.registrations) == (4, 4)
     assert log.catalog.instance("machine/7") is None
-    assert log.catalog.historic_names() == ("web", "db")
+    assert log.catalog.history.names() == ("web", "db")
 
 
 def test_a_snapshot_keeps_records_and_their_effect(log):
@@ -92,7 +89,7 @@ def test_a_snapshot_keeps_records_and_their_effect(log):
     list(restored.restore(iter(log.machine.snapshot())))
 
     assert off(restored.catalog) == off(log.catalog) != {}
-    assert restored.catalog.machine_records() == log.catalog.machine_records()
+    assert restored.catalog.machines.find() == log.catalog.machines.find()
 
 
 def test_describing_a_machine_does_not_touch_others_at_its_address(log):
@@ -101,4 +98,4 @@ def test_describing_a_machine_does_not_touch_others_at_its_address(log):
     log.register("machine/9", "", "10.0.0.7", 0, tags=("*",), **described)
 
     assert log.catalog.service_index("web") == index
-    assert log.catalog.machine_records_over(log.catalog.registration("by-host")) == []
+    assert log.catalog.machines.over(log.catalog.registration("by-host")) == []

@@ -44,7 +44,9 @@ def agree(log: CatalogDriver) -> None:
 def merge(log: CatalogDriver) -> tuple[Code, ...]:
     """Finalize the upgrade, and do what the leader does then."""
     agree(log)
-    keys = [key for key, _ in log.catalog.drains()] + log.catalog.keys()
+    keys = [
+        key for key, _ in log.catalog.drains.all()
+    ] + log.catalog.instances.own_keys()
     keys = [key for key in keys if canonical(key) is not key]
     codes = log.apply(Respell(keys=tuple(dict.fromkeys(keys)), at_ms=T0_MS)).items
     catalog_invariants.check(log.machine.state)
@@ -52,7 +54,7 @@ def merge(log: CatalogDriver) -> tuple[Code, ...]:
 
 
 def keys_of(log: CatalogDriver) -> list[Key]:
-    return log.catalog.keys()
+    return log.catalog.instances.own_keys()
 
 
 def test_before_the_upgrade_two_spellings_are_two_instances() -> None:
@@ -62,8 +64,8 @@ def test_before_the_upgrade_two_spellings_are_two_instances() -> None:
 
     assert keys_of(log) == [ONE, OTHER]
     # Each is found by its own text first.
-    assert log.catalog.keys_of(*ONE) == [ONE, OTHER]
-    assert log.catalog.keys_of(*OTHER) == [OTHER, ONE]
+    assert log.catalog.instances.keys_of(*ONE) == [ONE, OTHER]
+    assert log.catalog.instances.keys_of(*OTHER) == [OTHER, ONE]
 
 
 def test_after_the_upgrade_every_spelling_is_the_same_instance() -> None:
@@ -107,7 +109,7 @@ def test_an_exclusive_registration_takes_the_address_in_any_spelling(
     log.register("c", name="api", host="[::ffff:a00:7]", exclusive=True)
 
     assert log.catalog.names() == ("api",)
-    gone = log.catalog.gone("b")
+    gone = log.catalog.tombstones.get("b")
     assert gone is not None
     assert gone.cause == "replaced: 10.0.0.7:8500 belongs to api now"
     assert log.renew("a") == (renewal,)
@@ -140,7 +142,7 @@ def test_registrations_of_both_spellings_keep_their_ids_and_leases() -> None:
     leases = {i: log.catalog.lease(i) for i in "abc"}
     merge(log)
 
-    slot = log.catalog.slot(ONE)
+    slot = log.catalog.instances.slot(ONE)
     assert slot is not None
     assert slot.ids == ("a", "b", "c")
     for service_id, before in leases.items():
@@ -220,13 +222,13 @@ def test_too_many_registrations_end_as_if_displaced() -> None:
     log.expire("b", "d")  # The last one is kept for its check.
     merge(log)
 
-    slot = log.catalog.slot(ONE)
+    slot = log.catalog.instances.slot(ONE)
     assert slot is not None
     assert slot.ids == ("a", "d")
 
     for service_id, host in (("e", ONE), ("f", ONE), ("g", ONE)):
         log.register(service_id, host=host[1])
-    gone = log.catalog.gone("a")
+    gone = log.catalog.tombstones.get("a")
     assert gone is not None
     assert gone.cause.startswith("displaced")
 
@@ -237,11 +239,11 @@ def test_the_limit_holds_when_two_full_instances_merge() -> None:
         log.register(service_id, host=host[1])
     merge(log)
 
-    slot = log.catalog.slot(ONE)
+    slot = log.catalog.instances.slot(ONE)
     assert slot is not None
     assert slot.ids == ("c", "d")
     for service_id in "ab":
-        gone = log.catalog.gone(service_id)
+        gone = log.catalog.tombstones.get(service_id)
         assert gone is not None
         assert gone.cause.startswith("displaced")
     # Its process is told at its next heartbeat, and registers again.
@@ -266,7 +268,7 @@ def test_readers_see_one_change() -> None:
     assert log.catalog.service_index("web") == log.index
     lines = [
         (line.host, line.before, line.after, line.cause)
-        for line in log.catalog.history("web")
+        for line in log.catalog.history.of("web")
     ]
     assert lines[1:] == [
         ("fd00::a", "", "healthy", "registered"),
@@ -334,7 +336,9 @@ def test_an_upgrade_at_any_time_leaves_one_instance_for_each_address(
     for machine in machines:
         machine.agreed(SCHEMA)
     # The leader moves one after the other, between the commands of clients.
-    moves = [k for k, _ in machines[0].catalog.drains()] + machines[0].catalog.keys()
+    moves = [k for k, _ in machines[0].catalog.drains.all()] + machines[
+        0
+    ].catalog.instances.own_keys()
     commands = [Respell(keys=(key,), at_ms=1) for key in moves]
     while future or commands:
         pair.position += 256
@@ -351,7 +355,9 @@ def test_an_upgrade_at_any_time_leaves_one_instance_for_each_address(
             catalog_invariants.check(machine.state)
         assert listed <= _listed(machines[0]) | _ordered_off(machines[0])
         pair.remember()
-    keys = machines[0].catalog.keys() + [k for k, _ in machines[0].catalog.drains()]
+    keys = machines[0].catalog.instances.own_keys() + [
+        k for k, _ in machines[0].catalog.drains.all()
+    ]
     assert [key for key in keys if canonical(key) is not key] == []
     assert list(machines[0].snapshot()) == list(twin.snapshot())
 
@@ -359,8 +365,8 @@ def test_an_upgrade_at_any_time_leaves_one_instance_for_each_address(
 def _ordered_off(machine: CatalogMachine) -> set[Key]:
     """Return the addresses that operators keep calls away from."""
     catalog = machine.catalog
-    drained = {canonical(key) for key, _ in catalog.drains()}
-    shown = ((key, catalog.shown(key)) for key in catalog.breakers())
+    drained = {canonical(key) for key, _ in catalog.drains.all()}
+    shown = ((key, catalog.shown(key)) for key in list(catalog.breakers))
     return drained | {key for key, i in shown if i is not None and is_forced_open(i)}
 
 

@@ -222,7 +222,7 @@ def test_a_tombstone_stays_when_another_tokens_service_takes_its_id():
     names.add("cart", service_id="x")
 
     (kept,) = names.catalog.substitutes("x")
-    gone = names.catalog.gone(kept)
+    gone = names.catalog.tombstones.get(kept)
     assert (gone.registration.name, gone.cause) == ("shop", "deregistered")
 
 
@@ -236,7 +236,7 @@ def test_a_token_replaces_the_tombstones_of_its_own_services(name, rights):
 
     names.add(name, service_id="x", rights=rights)
 
-    assert names.catalog.gone_lately() == []
+    assert names.catalog.tombstones.latest() == []
 
 
 def test_a_tombstone_that_loses_its_id_gets_one_that_is_free():
@@ -247,7 +247,7 @@ def test_a_tombstone_that_loses_its_id_gets_one_that_is_free():
     names.add("cart", service_id=first_choice)
     names.add("cart", service_id="x")
 
-    ((new_id, ended),) = names.driver.machine.state.ended.entries.items()
+    ((new_id, ended),) = names.driver.machine.state.tombstones.ended.entries.items()
     assert ended.registration.name == "shop"
     # Snapshots hold this id, so every version must choose the same.
     assert new_id == "x~19afbce06ae18de7"

@@ -64,7 +64,7 @@ class Log(CatalogDriver):
         return self.apply(command).code
 
     def due(self):
-        result = self.catalog.results("a")[0]
+        result = self.catalog.results.of("a")[0]
         item = CheckExpiry("a", result.check_id, result.position)
         return ExpireChecks(items=(item,), at_ms=T0_MS)
 
@@ -108,7 +108,7 @@ def test_the_note_no_report_yet_is_a_failure_since_schema_12(schema, status, sta
     log.named(TTL)
 
     assert log.shown()[0] is status
-    assert log.catalog.results("a")[0].output == "no report yet"
+    assert log.catalog.results.of("a")[0].output == "no report yet"
 
 
 def test_passing_again_shows_the_output_but_wakes_no_watcher():
@@ -162,9 +162,11 @@ def test_an_old_report_fails_and_later_ends_the_registration():
     log.report("ttl", FAILING, "still")
     log.apply(removal)
 
-    assert log.catalog.gone("a").cause == "deregistered: failing for 60 s: ttl"
+    assert (
+        log.catalog.tombstones.get("a").cause == "deregistered: failing for 60 s: ttl"
+    )
     assert log.renew("a") == (Code.UNKNOWN_SERVICE_ID,)
-    assert list(log.catalog.check_owners("ttl")) == []
+    assert list(log.catalog.results.owners("ttl")) == []
 
 
 @pytest.mark.parametrize("state", [PASSING, FAILING])
@@ -190,7 +192,7 @@ def test_registering_again_keeps_reports_and_maintenance():
     log.named()
 
     assert log.shown() == (Status.DRAINING, "drained: maintenance: deploy")
-    assert log.catalog.results("a") == ()
+    assert log.catalog.results.of("a") == ()
 
 
 def test_maintenance_ends_with_its_registration():
@@ -238,7 +240,7 @@ def test_a_displaced_registration_leaves_nothing_behind():
     log.maintain(True)
     log.named(DISK, service_id="b")
 
-    assert list(log.catalog.check_owners("ttl")) == []
+    assert list(log.catalog.results.owners("ttl")) == []
     assert log.catalog.maintenance("a") is None
 
 

@@ -98,7 +98,9 @@ class Replica(AgreedMachine):
         self.listen(OnEvents(self.heard.append))
 
     def all_of(self, index, answered):
-        changed = dict.fromkeys([*self.state.changed, *self.state.changed_separately])
+        changed = dict.fromkeys(
+            [*self.state.changes.addresses, *self.state.changes.separate]
+        )
         self.applied(index)
         return answered, list(changed), self.heard, list(self.snapshot())
 

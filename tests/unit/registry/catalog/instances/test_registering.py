@@ -66,7 +66,7 @@ def test_registering_again_gives_a_new_generation() -> None:
 
     assert second > first
     assert log.generation("a") == second
-    assert log.catalog.registrations == log.catalog.instances == 1
+    assert log.catalog.registrations == log.catalog.instances.count == 1
 
 
 def test_registering_again_makes_a_registration_the_newest() -> None:
@@ -87,7 +87,7 @@ def test_a_known_id_may_move_to_another_address() -> None:
     log.register("a", host="web-2")
 
     assert [i.registration.host for i in log.instances()] == ["web-2"]
-    assert log.catalog.removal_index("none") == 0
+    assert log.catalog.instances.removal_index == 0
 
 
 def test_a_moved_registration_leaves_the_others_at_the_old_address() -> None:
@@ -176,7 +176,7 @@ def test_an_expired_id_can_register_again_for_the_same_service() -> None:
     log.expire("a")
 
     assert log.register("a").code is Code.OK
-    assert len(log.machine.state.gone) == 0
+    assert len(log.machine.state.tombstones.gone) == 0
 
 
 def test_a_catalog_at_its_size_limit_accepts_replacements_of_equal_size() -> None:
@@ -222,7 +222,11 @@ def test_the_service_ends_with_its_last_registration() -> None:
     assert log.deregister("a") is Code.OK
     assert log.catalog.service("web") is None
     assert log.catalog.names() == ()
-    assert (log.catalog.instances, log.catalog.healthy, log.catalog.services) == (
+    assert (
+        log.catalog.instances.count,
+        log.catalog.instances.healthy,
+        log.catalog.instances.service_count,
+    ) == (
         0,
         0,
         0,
@@ -247,7 +251,7 @@ def test_the_removal_index_changes_only_with_the_last_instance() -> None:
     log.register("b", host="web-2")
     log.deregister("a")
 
-    assert log.catalog.removal_index("none") == 0
+    assert log.catalog.instances.removal_index == 0
     assert log.catalog.service_index("web") == 3
 
 
@@ -263,4 +267,4 @@ def test_the_index_of_a_name_never_decreases() -> None:
     seen.append(log.catalog.service_index("web"))
 
     assert seen == [1, 2, 3, 4, 5]
-    assert log.catalog.removal_index("web") == 5
+    assert log.catalog.instances.removal_index == 5

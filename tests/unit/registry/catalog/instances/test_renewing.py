@@ -1,9 +1,9 @@
 """Renew: leases, `last_heartbeat`, and the revival of expired registrations."""
 
 from registry.catalog.commands import Renew
+from registry.catalog.instances.instances import MAX_UNSHOWN
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
-from registry.catalog.state import MAX_UNSHOWN
 from registry.model import ServiceId, Status
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 
@@ -122,11 +122,11 @@ def test_the_number_of_expired_registrations_is_limited() -> None:
     for number, service_id in enumerate(("a", "b", "c")):
         log.register(service_id)
         log.expire(service_id, at_ms=T0_MS + number)
-    assert list(log.machine.state.gone.entries) == ["b", "c"]
+    assert list(log.machine.state.tombstones.gone.entries) == ["b", "c"]
 
     log.register("d")
     log.expire("d")
-    assert list(log.machine.state.gone.entries) == ["c", "d"]
+    assert list(log.machine.state.tombstones.gone.entries) == ["c", "d"]
 
 
 def test_a_revival_respects_the_limits_on_counts() -> None:
@@ -148,7 +148,7 @@ def test_the_size_of_expired_registrations_is_limited() -> None:
     for service_id in ("a", "b", "c", "d"):
         log.register(service_id)
         log.expire(service_id)
-    gone = log.machine.state.gone
+    gone = log.machine.state.tombstones.gone
 
     assert 0 < gone.size_bytes <= 250
     assert list(gone.entries)[-1] == "d"

@@ -128,7 +128,7 @@ def test_the_new_fields_are_ignored_until_the_schema_is_agreed():
     for service_id in "ab":
         log.register(service_id, is_separate=True, origin="10.0.0.9", machine=("m",))
 
-    assert log.catalog.slot(KEY).ids == ("a", "b")
+    assert log.catalog.instances.slot(KEY).ids == ("a", "b")
     stored = log.catalog.registration("a")
     assert (stored.is_separate, stored.origin, stored.machine) == (False, "", ())
 
@@ -148,9 +148,9 @@ def test_after_the_split_only_the_newest_keeps_its_status_and_results():
     assert [status(log, each).value for each in split] == [
         "healthy", "starting", "unhealthy",
     ]  # fmt: skip
-    assert log.catalog.results("never-probed")[0].output == "not probed yet"
-    assert log.catalog.slot(KEY).ids == ("ours",)
-    lines = [t for t in log.catalog.history("web") if t.position == log.position]
+    assert log.catalog.results.of("never-probed")[0].output == "not probed yet"
+    assert log.catalog.instances.slot(KEY).ids == ("ours",)
+    lines = [t for t in log.catalog.history.of("web") if t.position == log.position]
     assert [(t.service_id, t.before, t.after) for t in lines] == [
         ("plain", "unhealthy", "healthy"),
         ("never-probed", "unhealthy", "starting"),
@@ -214,7 +214,10 @@ def test_a_late_verdict_does_not_overrule_newer_results(log, now, late, bodies):
     )
 
     assert log.apply(verdict).code is Code.STALE_GENERATION
-    assert (log.catalog.instance("a"), log.catalog.bodies("a")) == (before, ())
+    assert (log.catalog.instance("a"), log.catalog.results.bodies_of("a")) == (
+        before,
+        (),
+    )
 
 
 @pytest.mark.parametrize("schema", [8, SCHEMA])

@@ -18,7 +18,7 @@ def test_an_unhealthy_instance_is_not_listed() -> None:
     assert view.healthy == ()
     assert view.index == log.index
     assert view.instances[0].cause == "connection refused"
-    assert (log.catalog.instances, log.catalog.healthy) == (1, 0)
+    assert (log.catalog.instances.count, log.catalog.instances.healthy) == (1, 0)
 
 
 def test_the_same_status_again_changes_nothing() -> None:

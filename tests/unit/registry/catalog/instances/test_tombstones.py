@@ -11,7 +11,7 @@ ABSENT = (ServiceName("web"), "web-9", 8500)
 
 def cause(log: CatalogDriver, service_id: str) -> str:
     """Return why a registration ended; empty if it is not remembered."""
-    gone = log.catalog.gone(service_id)
+    gone = log.catalog.tombstones.get(service_id)
     return "" if gone is None else gone.cause
 
 
@@ -27,8 +27,11 @@ def test_an_ended_registration_is_remembered_with_its_cause() -> None:
     assert cause(log, "expired") == "lease_expired: no heartbeat for 300 s"
     assert cause(log, "displaced").startswith("displaced: ")
     assert cause(log, "never") == ""
-    assert (log.catalog.gone_count, len(log.machine.state.ended)) == (1, 2)
-    gone = log.catalog.gone("ended")
+    assert (
+        len(log.catalog.tombstones.gone),
+        len(log.machine.state.tombstones.ended),
+    ) == (1, 2)
+    gone = log.catalog.tombstones.get("ended")
     assert gone is not None
     assert (gone.at_ms, gone.position) == (T0_MS + 9, 3 << 8)
 
@@ -41,7 +44,10 @@ def test_an_expired_registration_can_be_deregistered() -> None:
     assert log.deregister("a") is Code.OK
     assert log.deregister("a") is Code.UNKNOWN_SERVICE_ID
     assert cause(log, "a") == "deregistered"
-    assert (log.catalog.gone_count, len(log.machine.state.ended)) == (0, 1)
+    assert (
+        len(log.catalog.tombstones.gone),
+        len(log.machine.state.tombstones.ended),
+    ) == (0, 1)
     assert log.renew("a") == (Code.UNKNOWN_SERVICE_ID,)
 
 
@@ -51,7 +57,7 @@ def test_registering_again_removes_the_tombstone() -> None:
         log.register("a")
         end("a")
         log.register("a")
-        assert log.catalog.gone("a") is None
+        assert log.catalog.tombstones.get("a") is None
 
 
 def test_only_expired_ids_are_reserved() -> None:
@@ -93,7 +99,7 @@ def test_forget_ends_drains_without_an_instance() -> None:
     assert log.catalog.oldest_gone() == left_at
 
     assert log.forget(before=log.position + 1) == 1
-    assert [key for key, _ in log.catalog.drains()] == [("web", "web-1", 8500)]
+    assert [key for key, _ in log.catalog.drains.all()] == [("web", "web-1", 8500)]
     assert log.catalog.oldest_gone() == 0
 
 
@@ -147,7 +153,7 @@ def test_one_forget_removes_a_limited_number() -> None:
         log.expire(f"id-{number}")
 
     assert log.forget(before=log.position) == FORGOTTEN_AT_ONCE
-    assert log.catalog.gone_count == 5
+    assert len(log.catalog.tombstones.gone) == 5
     assert log.forget(before=log.position) == 5
 
 
@@ -158,7 +164,7 @@ def test_tombstones_are_limited_in_number_and_size() -> None:
     for service_id in "abcd":
         log.register(service_id)
         log.deregister(service_id)
-    ended = log.machine.state.ended
+    ended = log.machine.state.tombstones.ended
 
     assert list(ended.entries) == ["c", "d"]
     assert ended.size_bytes <= 250

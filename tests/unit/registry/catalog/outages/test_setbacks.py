@@ -136,7 +136,7 @@ def test_a_service_whose_outage_was_forgotten_does_not_crash_for_ever():
 def test_a_restored_cluster_keeps_its_records_for_one_more_term():
     story = TimedStory().tell(f"expect:2 {CRASHING} up restore")
     story.index += 2**36
-    story.machine.state.begin_cluster_at(story.index)
+    story.machine.begin_cluster_at(story.index)
 
     assert story.said() == "down crashing"
     assert story.tell("minutes:3").said() == "degraded too_few"

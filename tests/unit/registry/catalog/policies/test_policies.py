@@ -15,7 +15,7 @@ def lines(log: CatalogDriver, name: str = "web") -> list[tuple[str, str, str]]:
     """Return a service's history without the registrations."""
     return [
         (t.before, t.after, t.cause)
-        for t in log.catalog.history(name)
+        for t in log.catalog.history.of(name)
         if not t.service_id
     ]
 
@@ -25,9 +25,9 @@ def test_a_policy_is_stored_with_its_position() -> None:
     outcome = log.set_policy("web", P2C)
 
     assert outcome == Outcome(Code.OK, log.position)
-    assert log.catalog.policy("web") == PolicyRecord(P2C, log.position, T0_MS)
-    assert log.catalog.policies() == ["web"]
-    assert log.catalog.policy("api") is None
+    assert log.catalog.policies.get("web") == PolicyRecord(P2C, log.position, T0_MS)
+    assert log.catalog.policies.names() == ["web"]
+    assert log.catalog.policies.get("api") is None
 
 
 def test_a_policy_does_not_need_an_instance() -> None:
@@ -36,7 +36,7 @@ def test_a_policy_does_not_need_an_instance() -> None:
     log.register("a")
     log.deregister("a")
 
-    assert log.catalog.policies() == ["web"]
+    assert log.catalog.policies.names() == ["web"]
     assert log.catalog.names() == ()
 
 
@@ -58,7 +58,7 @@ def test_a_policy_can_be_removed_once() -> None:
 
     assert log.set_policy("web", None) == Outcome(Code.OK)
     assert log.set_policy("web", None).code is Code.UNCHANGED
-    assert (log.catalog.policies(), log.catalog.policy("web")) == ([], None)
+    assert (log.catalog.policies.names(), log.catalog.policies.get("web")) == ([], None)
 
 
 def test_the_number_of_policies_is_limited() -> None:
@@ -96,4 +96,4 @@ def test_changes_of_policy_are_in_the_history() -> None:
         ("policy:set", "policy:set", "policy replaced"),
         ("policy:set", "policy:default", "policy removed"),
     ]
-    assert ServiceName("web") in log.catalog.historic_names()
+    assert ServiceName("web") in log.catalog.history.names()

@@ -38,7 +38,7 @@ def put(log: CatalogDriver, policy: Policy | None, name: str = "web", **more) ->
 
 
 def kept(log: CatalogDriver, name: str = "web") -> list[Policy | None]:
-    return [one.policy for one in log.catalog.policy_changes(name)]
+    return [one.policy for one in log.catalog.policies.changes(name)]
 
 
 def test_ten_changes_by_people_can_be_undone_whatever_the_leader_adapts() -> None:
@@ -58,7 +58,7 @@ def test_a_policy_that_is_set_again_and_again_pushes_nothing_out() -> None:
     for _ in range(12):
         put(log, numbered(1), by="ci")
 
-    first, last = log.catalog.policy_changes("web")
+    first, last = log.catalog.policies.changes("web")
     assert (first.policy, last.by, last.position) == (None, "anna", log.position)
 
 
@@ -66,7 +66,7 @@ def test_the_policy_from_before_the_upgrade_is_the_first_one() -> None:
     log = CatalogDriver(schema=11)
     put(log, numbered(1), by="anna")
     put(log, numbered(2), by="anna")
-    causes = [line.cause for line in log.catalog.history("web")]
+    causes = [line.cause for line in log.catalog.history.of("web")]
     assert (causes, kept(log)) == (["policy set", "policy replaced"], [numbered(2)])
 
     log.machine.agreed(12)
@@ -85,7 +85,7 @@ def test_a_full_history_drops_the_oldest_past_but_no_release() -> None:
     put(log, numbered(1), "new")
 
     assert (kept(log, "old"), kept(log, "new")) == ([], [None, numbered(1)])
-    assert log.catalog.release("web") == RUNNING
+    assert log.catalog.policies.release("web") == RUNNING
 
 
 def test_only_the_history_of_a_removed_policy_is_forgotten() -> None:
@@ -144,7 +144,7 @@ def test_the_stored_cause_says_who_and_what_and_never_changes(
     put(log, split(10))
     put(log, policy, **fields)
 
-    assert log.catalog.history("web")[-1].cause == cause
+    assert log.catalog.history.of("web")[-1].cause == cause
     assert (kind_of(cause), author_in(cause)) == (CauseKind.POLICY, fields.get("by"))
 
 
@@ -152,7 +152,7 @@ def test_a_long_cause_is_cut_behind_its_author() -> None:
     log = CatalogDriver()
     put(log, Policy(routes=(Route({"a": "b" * 256}, Subset()),)), by="x" * 100)
 
-    cause = log.catalog.history("web")[-1].cause
+    cause = log.catalog.history.of("web")[-1].cause
     assert (len(cause), author_in(cause)) == (MAX_CAUSE_LENGTH, "x" * 100)
 
 

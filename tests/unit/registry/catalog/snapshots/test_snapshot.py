@@ -6,12 +6,12 @@ import msgspec
 import pytest
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog.commands import Register
+from registry.catalog.commands import SCHEMA, Register
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import Policy
-from registry.catalog.snapshots.sections import SECTIONS
-from registry.catalog.snapshots.snapshot import FORMAT, MAX_CHUNK_BYTES, SCHEMA, Header
+from registry.catalog.snapshots.sections import sections_of
+from registry.catalog.snapshots.snapshot import FORMAT, MAX_CHUNK_BYTES, Header
 from registry.model import BreakerState, ServiceId, ServiceName, Status
 from tests.formats.command_histories import SAMPLES, read
 from tests.support.catalog_driver import CHECK, KEY, T0_MS, CatalogDriver
@@ -59,16 +59,30 @@ def test_a_restored_machine_has_the_same_state() -> None:
     assert machine.catalog.index == log.index
     assert machine.catalog.service("web") == log.catalog.service("web")
     assert machine.catalog.names() == log.catalog.names()
-    assert machine.catalog.removal_index("x") == log.catalog.removal_index("x")
-    assert machine.catalog.healthy == log.catalog.healthy
-    assert machine.catalog.drains() == log.catalog.drains()
-    assert machine.catalog.history("old") == log.catalog.history("old") != ()
-    assert machine.catalog.gone("g") == log.catalog.gone("g") is not None
-    assert machine.catalog.services_at("web-3", 8500) == ("web",)
-    assert machine.catalog.breakers() == log.catalog.breakers() == [CUT_OFF]
+    assert (
+        machine.catalog.instances.removal_index == log.catalog.instances.removal_index
+    )
+    assert machine.catalog.instances.healthy == log.catalog.instances.healthy
+    assert machine.catalog.drains.all() == log.catalog.drains.all()
+    assert machine.catalog.history.of("old") == log.catalog.history.of("old") != ()
+    assert (
+        machine.catalog.tombstones.get("g")
+        == log.catalog.tombstones.get("g")
+        is not None
+    )
+    assert machine.catalog.instances.addresses.services_at("web-3", 8500) == ("web",)
+    assert list(machine.catalog.breakers) == list(log.catalog.breakers) == [CUT_OFF]
     assert machine.catalog.breaker_states() == log.catalog.breaker_states()
-    assert machine.catalog.policies() == log.catalog.policies() == ["web", "absent"]
-    assert machine.catalog.policy("web") == log.catalog.policy("web") is not None
+    assert (
+        machine.catalog.policies.names()
+        == log.catalog.policies.names()
+        == ["web", "absent"]
+    )
+    assert (
+        machine.catalog.policies.get("web")
+        == log.catalog.policies.get("web")
+        is not None
+    )
 
 
 def test_a_snapshot_has_the_lowest_schema_that_can_hold_it() -> None:
@@ -176,7 +190,11 @@ def test_replaced_states_are_freed_step_by_step() -> None:
     assert 0 not in filled_still
     for state in former:
         left = [len(state.leases), len(state.services), len(state.history.names())]
-        assert (left, len(state.names), len(state.addresses)) == ([0] * 3, 0, 0)
+        assert (left, len(state.instances.names), len(state.instances.addresses)) == (
+            [0] * 3,
+            0,
+            0,
+        )
 
 
 def test_only_a_few_replaced_states_wait_to_be_freed() -> None:
@@ -195,7 +213,7 @@ def test_only_a_few_replaced_states_wait_to_be_freed() -> None:
 
 
 def test_an_empty_catalog_has_a_snapshot() -> None:
-    assert restored(CatalogDriver().snapshot()).catalog.services == 0
+    assert restored(CatalogDriver().snapshot()).catalog.instances.service_count == 0
 
 
 def test_large_registrations_are_split_over_chunks() -> None:
@@ -245,12 +263,12 @@ def test_every_section_of_a_replaced_state_is_freed_in_steps() -> None:
         while not state.discard(100):
             pass
 
-        left = [section.tag for section in SECTIONS if section.items(state)]
-        assert not left, "add these to State.discard"
+        left = [section.tag for section in sections_of(state) if section.items()]
+        assert not left, "add these to the `discard` of their store"
 
 
 def test_a_snapshot_is_refused_whichever_section_it_lacks() -> None:
-    untried = {section.tag for section in SECTIONS}
+    untried = {section.tag for section in sections_of(CatalogDriver().machine.state)}
     for sample in recorded_snapshots():
         chunks = list(restored(sample).snapshot())
         for place, chunk in enumerate(chunks):

@@ -37,12 +37,12 @@ def test_a_copy_takes_over_from_an_import(own_id, is_separate, was, becomes):
         fence=(log.catalog.syncs.records["s"].term, 1),
         initial_status=Status.STARTING,
     )
-    assert list(log.catalog.syncs.waiting.leases) == ["copy"]
+    assert list(log.catalog.copies.waiting) == ["copy"]
 
     assert log.deregister(own_id) is Code.OK
 
     (shown,) = log.catalog.service("web").instances
     assert (shown.registration.copy.sync, shown.status) == ("s", becomes)
-    assert not log.catalog.syncs.waiting.leases
+    assert not log.catalog.copies.waiting
     assert follower.missed() == []
     catalog_invariants.check(log.machine.state)

@@ -42,7 +42,7 @@ class Checked(Asked):
         self.driver.apply(ReportCheck(service_id=ID, finding=finding, at_ms=T0_MS))
 
     def let_time_end(self) -> None:
-        item = CheckExpiry(ID, ALIVE.id, self.driver.catalog.results(ID)[0].position)
+        item = CheckExpiry(ID, ALIVE.id, self.driver.catalog.results.of(ID)[0].position)
         self.driver.apply(ExpireChecks(items=(item,), at_ms=T0_MS))
 
     def fail(self, cause: str, *failed: tuple[NamedCheck, str]) -> None:

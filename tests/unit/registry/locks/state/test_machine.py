@@ -126,7 +126,7 @@ def test_a_restore_ends_and_delays_all_locks_and_fences_grow(log, now_ms):
 
     new = restored(backup, now_ms=now_ms)
 
-    assert new.machine.catalog.election("db").end is LockEnd.RESTORED
+    assert new.machine.catalog.elections.get("db").end is LockEnd.RESTORED
     assert new.renew("job") is Code.UNKNOWN_SESSION
     assert new.release("job") is Code.NOT_HELD
     assert {new.take(name) for name in ("job", "later", LEAD)} == {Code.LOCK_DELAYED}

@@ -124,7 +124,7 @@ def test_the_name_of_a_barred_service_follows_the_claims_of_other_services() -> 
 
 
 def change(bed: DnsBed, random: Random) -> None:
-    driver, keys = bed.driver, bed.driver.catalog.keys()
+    driver, keys = bed.driver, bed.driver.catalog.instances.own_keys()
     if len(keys) < 2 or random.random() < 0.35:
         name = random.choice(("web", "Web", "blue.web", "Blue.web", "_web._tcp"))
         tags = random.choice(((), ("blue",), ("Blue", "green")))
@@ -194,7 +194,7 @@ def test_names_beyond_the_bound_are_still_followed(monkeypatch) -> None:
     bed = filled(10)
     ask_all(bed, "service-#####.service", range(10))
 
-    keys = bed.driver.catalog.keys()
+    keys = bed.driver.catalog.instances.own_keys()
     for key in keys:
         bed.driver.deregister(id_of(key))
 

@@ -200,7 +200,7 @@ def _assert_nobody_could_be(
     filters, excluded = request["filters"], request["exclude"]
     assert isinstance(filters, InstanceFilter)
     assert isinstance(excluded, frozenset)
-    record = world.driver.catalog.policy("web")
+    record = world.driver.catalog.policies.get("web")
     routes = () if record is None else record.policy.routes
     for instance in world.driver.instances():
         registration, breaker = instance.registration, instance.breaker

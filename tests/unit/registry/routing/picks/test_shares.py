@@ -61,7 +61,7 @@ def test_shares_are_those_of_real_picks(strategy: str, seeds: range) -> None:
     for seed in seeds:
         world = _world(Random(f"{strategy}{seed}"), strategy)
         catalog = world.driver.catalog
-        view, policy = catalog.service("web"), catalog.policy_in_force("web")
+        view, policy = catalog.service("web"), catalog.policies.in_force("web")
         for route, attributes in ((0, {"beta": "1"}), (None, {})):
             shares = shares_of(view, policy, strategy, route)
             if not shares:

@@ -155,9 +155,9 @@ async def test_beyond_the_limit_a_service_shows_only_its_present_instances(monke
 async def test_the_steps_of_a_release_are_marked_but_not_what_the_leader_adapts():
     world = World(replicas="a")
     await world.release("v2", 12.5, by="ci")
-    release = world.catalog.release("shop")
+    release = world.catalog.policies.release("shop")
     await world.run(1)
-    policy = world.catalog.policy_in_force("shop")
+    policy = world.catalog.policies.in_force("shop")
     await world.set_policy(policy, release=release, is_automatic=True)
     await world.run(1)
     await world.set_policy(Policy(routes=policy.routes, failover=("dr",)), by="ann")

@@ -27,7 +27,7 @@ def permit(api, **rights):
 def copies(api):
     """Return the status of each remote instance by its id."""
     catalog = api.context.catalog
-    views = map(catalog.service, catalog.remote_names())
+    views = map(catalog.service, catalog.instances.remote_names.all())
     return {i.registration.service_id: i.status for v in views for i in v.every()}
 
 

@@ -76,7 +76,7 @@ async def test_a_new_process_carries_on_the_age_and_brings_its_settings():
         assert (found["datacenter"], found["failover"], found["order"]) == (
             "west", ["shop"], 3,
         )  # fmt: skip
-        assert east.context.catalog.failover("shop").datacenter == "west"
+        assert east.context.catalog.failovers.get("shop").datacenter == "west"
 
 
 async def test_copies_outlast_a_new_source_and_a_restart_for_a_time():
@@ -125,11 +125,11 @@ async def test_copies_that_a_new_source_lacks_take_no_calls_from_another_link():
         west.consensus.silent_leader(2.0)
 
         await (await link.round()).round()
-        assert east.context.catalog.failover("shop").datacenter == "north"
+        assert east.context.catalog.failovers.get("shop").datacenter == "north"
 
         await new.add("shop")
         await (await link.round()).round()
-        assert east.context.catalog.failover("shop").datacenter == "west"
+        assert east.context.catalog.failovers.get("shop").datacenter == "west"
 
 
 def follower(api, name, *sources):

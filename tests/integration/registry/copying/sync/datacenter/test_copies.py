@@ -46,7 +46,7 @@ async def test_copies_follow_the_source_with_its_status():
             "twin@west": "healthy",
             "shop-6@west": "draining",
         }
-        assert east.context.catalog.copy("twin@west").host == "10.0.0.5"
+        assert east.context.catalog.copies.get("twin@west").host == "10.0.0.5"
         shown = (await east.get("/services/shop@west?status=all")).json["instances"]
         assert {(i["cause"].split(":")[0], i["cause_kind"]) for i in shown} == {
             ("reported draining by its source", "ending_at_source"),
@@ -146,7 +146,7 @@ async def test_what_callers_of_consul_and_eureka_get_crosses_without_secrets():
         assert link.reconciler.problems() == []
         text = (await west.get("/export")).body.decode()
         assert not any(word in text for word in ("hunter2", "origin", "127.0.0.1"))
-        found = {r.name: r for r in map(east.context.catalog.copy, copies(east))}
+        found = {r.name: r for r in map(east.context.catalog.copies.get, copies(east))}
         db, web, shop = (found[f"{name}@west"] for name in ("db", "web", "shop"))
         assert (db.port, db.weight, db.has_any_check) == (0, 3, False)
         assert dict(db.annotations)["consul.id"] == "db 1"
@@ -164,7 +164,7 @@ async def test_the_longest_name_and_id_and_an_elected_leader_cross():
         answer = await west.request("PUT", lock, body={"service_id": service_id})
         assert answer.status == 200, answer.json
         await link.round()
-        copy = east.context.catalog.copy(f"{service_id}@{there}")
+        copy = east.context.catalog.copies.get(f"{service_id}@{there}")
         assert (copy.name, copy.tags) == (f"{name}@{there}", (*tags, "leader"))
 
         await west.request("DELETE", f"/deregister/{service_id}")
@@ -188,7 +188,7 @@ async def test_a_name_that_is_barred_at_the_source_stays_out_of_reach(tmp_path):
         file = token_file(tmp_path, "guest")
         await sites.link(east, "west", west, token_file=file).round()
 
-        found = {r.name: r for r in map(east.context.catalog.copy, copies(east))}
+        found = {r.name: r for r in map(east.context.catalog.copies.get, copies(east))}
         assert ("Shop@west" in found, found["db@west"].tags) == (False, ("v2",))
         said = dict(found["cafe@west"].annotations)["eureka"]
         assert '"app":"CAFE"' in said

@@ -9,7 +9,6 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from registry.catalog.commands import SCHEMA, SYNC_PARTS, EndSync
-from registry.catalog.limits import Limits
 from registry.catalog.syncs.syncs import TAKE_OVER_S
 from registry.client import Refused
 from registry.copying.sync.kubernetes.api import Api
@@ -234,7 +233,7 @@ async def test_a_release_needs_the_rights_for_the_name_and_for_the_sync():
 
 async def test_at_the_limit_a_new_name_replaces_only_one_without_copies():
     async with registry() as bed:
-        bed.api.cases.machine.state.limits = Limits(reserved_names=2)
+        bed.api.cases.machine.state.reservations.max_names = 2
         east, shop, cafe = bed.process(), pod(1), pod(2, name="cafe")
         await east.has(shop, owners={"shop": "a", "idle": "a"})
         await east.has(shop, cafe, owners={"cafe": "a"})
@@ -249,7 +248,7 @@ async def test_at_the_limit_a_new_name_replaces_only_one_without_copies():
 async def test_a_token_that_fills_the_limit_takes_no_name_from_another_one():
     async with registry(gate=gate_of("ops")) as bed:
         permit(bed, shop="shop cafe bar", guest="test-*")
-        bed.api.cases.machine.state.limits = Limits(reserved_names=8)
+        bed.api.cases.machine.state.reservations.max_names = 8
         east, tests = bed.process(client="shop"), [f"test-{n}" for n in range(10)]
         await east.has(owners={"shop": "prod"})
         for name in tests:

@@ -79,7 +79,7 @@ async def test_a_machine_that_was_away_does_not_pass_the_check_of_a_newcomer() -
     check = {**TTL, "DeregisterCriticalServiceAfter": "1m"}
     async with consul_api() as consul:
         await consul.register(A, Check=check)
-        (result,) = consul.catalog.results("web")
+        (result,) = consul.catalog.results.of("web")
         too_long = CheckExpiry("web", result.check_id, result.position)
         await consul.api.cases.propose(ExpireChecks(items=(too_long,), at_ms=1))
         await consul.register(B, Check=check)
@@ -166,7 +166,7 @@ async def test_a_replica_that_missed_the_end_of_a_node_registers_it_again() -> N
         request = consul.ok("catalog/register", on_node("web"))
         await at_once(consul, consul.api.cases.propose(unseen), request)
 
-        assert consul.catalog.machine_records("n1")
+        assert consul.catalog.machines.find("n1")
         assert consul.only().host == B
 
 

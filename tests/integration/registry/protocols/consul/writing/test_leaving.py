@@ -20,7 +20,7 @@ OWN = {"name": "pg", "host": A, "port": 5432, "service_id": "pg"}
 
 async def records_after_duty(consul: Consul) -> int:
     await LeftMachines(consul.api.context).remove_vacant()
-    return consul.catalog.machine_count
+    return len(consul.catalog.machines.slots)
 
 
 @pytest.mark.parametrize("path", [LEAVE, f"agent/force-leave/{A}?prune=1"])
@@ -46,12 +46,12 @@ async def test_a_record_stays_until_its_last_instance_goes(
     async with consul_api() as consul:
         await consul.api.request("POST", "/register", body=OWN)
         await consul.ok(path, body)
-        history = consul.catalog.history("pg")
+        history = consul.catalog.history.of("pg")
 
         for _ in range(2):
             await consul.ok(LEAVE)
         assert await records_after_duty(consul) == 1
-        assert consul.catalog.history("pg") == history
+        assert consul.catalog.history.of("pg") == history
 
         await consul.api.request("DELETE", "/deregister/pg")
         assert await records_after_duty(consul) == 0

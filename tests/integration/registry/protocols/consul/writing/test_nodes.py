@@ -146,7 +146,7 @@ async def test_a_check_without_a_service_belongs_to_the_clients_machine() -> Non
             await consul.ok("agent/check/fail/memory", at=at)
             await consul.ok("agent/check/deregister/memory", at=at)
         assert await consul.passing() == ["a", "b"]
-        assert consul.catalog.machine_records() == []
+        assert consul.catalog.machines.find() == []
 
 
 async def test_a_check_id_belongs_to_the_check_that_was_registered_last() -> None:
@@ -217,7 +217,7 @@ async def test_a_token_reaches_only_its_services_and_its_records() -> None:
         answer = await consul.ok(DEREGISTER, {"Node": "db1"}, headers=SHOP)
         assert "the Node stays" in answer.headers["X-Registry-Warning"]
         assert consul.catalog.names() == ("billing",)
-        assert len(consul.catalog.machine_records()) == 1
+        assert len(consul.catalog.machines.find()) == 1
 
 
 async def test_a_token_cannot_undo_what_a_wider_token_did_to_a_machine() -> None:

@@ -79,5 +79,5 @@ async def test_services_still_register_when_there_are_too_many_nodes(monkeypatch
             body = {"Node": node, "Address": "10.0.0.5", "Service": {"Service": "web"}}
             await consul.ok("catalog/register", body)
 
-        assert (len(consul.instances()), consul.catalog.machine_count) == (2, 1)
+        assert (len(consul.instances()), len(consul.catalog.machines.slots)) == (2, 1)
         assert "deregister nodes that are gone" in str(await consul.warnings())

@@ -117,7 +117,7 @@ def disturb(world: Cluster, replicas: list[Replica], random: Random) -> None:
     unlisten(world.machine, replicas[at].mirror)
     for own in random.sample(range(8), 2):
         gone = world.catalog.registration(f"id-{own}")
-        if gone is not None and len(world.catalog.slot_of(gone).ids) == 1:
+        if gone is not None and len(world.catalog.instances.slot_of(gone).ids) == 1:
             world.deregister(gone.service_id)
             new = f"{gone.name}-{world.driver.index}"
             world.register(gone.service_id, gone.name, new)

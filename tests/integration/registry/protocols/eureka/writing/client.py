@@ -66,7 +66,9 @@ class Eureka:
         return found
 
     def was_ever_listed(self, name: str = "shop") -> bool:
-        return any(line.after == Status.HEALTHY for line in self.catalog.history(name))
+        return any(
+            line.after == Status.HEALTHY for line in self.catalog.history.of(name)
+        )
 
 
 @asynccontextmanager

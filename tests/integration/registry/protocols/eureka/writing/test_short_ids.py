@@ -165,9 +165,9 @@ async def test_unknown_ids_do_not_read_the_catalog_again(
     async with eureka_api() as eureka:
         await eureka.register(by("ops"), metadata={"instanceId": 1}, **NO_ID)
         scans: list[None] = []
-        keys = eureka.catalog.keys
+        keys = eureka.catalog.instances.own_keys
         monkeypatch.setattr(
-            eureka.catalog, "keys", lambda: scans.append(None) or keys()
+            eureka.catalog.instances, "own_keys", lambda: scans.append(None) or keys()
         )
 
         for its_id in (FIRST, "unknown"):

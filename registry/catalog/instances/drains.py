@@ -1,0 +1,33 @@
+"""What operators and services have taken off the lists on purpose. Pure."""
+
+from collections import OrderedDict
+from collections.abc import Iterator
+
+from registry.catalog.commands import OWN_CHECKS, Key
+from registry.catalog.store import Section, Store, free, of_map
+from registry.model import Drain, ServiceId
+
+
+class Drains(Store):
+    """The drains of addresses, and the maintenances of registrations."""
+
+    def __init__(self) -> None:
+        # Oldest first. A drain stays while its instance is away.
+        self.entries: OrderedDict[Key, Drain] = OrderedDict()
+        self.get = self.entries.get
+        # A maintenance ends with its registration.
+        self.maintenance: dict[ServiceId, Drain] = {}
+        self.concerns_while = self.entries
+
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        return key in self.entries
+
+    def all(self) -> list[tuple[Key, Drain]]:
+        """Return all drains, oldest first; a copy."""
+        return list(self.entries.items())
+
+    def sections(self) -> Iterator[Section]:
+        yield of_map("drains", tuple[Key, Drain], OWN_CHECKS, self.entries)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.entries, self.maintenance)

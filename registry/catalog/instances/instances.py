@@ -1,0 +1,353 @@
+"""The registrations, their instances and services, and the indexes of these. Pure.
+
+``State`` decides what an instance shows, as that depends on several stores. This store
+keeps the result ready for readers, and does not know the stand-ins of failovers.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from registry.catalog.commands import InstanceKey, Key
+from registry.catalog.indexes import (
+    Addresses,
+    Annotated,
+    BreakerRecords,
+    SortedNames,
+    Substitutes,
+    host_value,
+    recount,
+)
+from registry.catalog.instances.machines import Machines, names_of
+from registry.catalog.instances.named_checks import CheckResults
+from registry.catalog.records import (
+    Crowd,
+    Lease,
+    Service,
+    Slot,
+    instance_key,
+    is_machine,
+    key_of,
+)
+from registry.catalog.store import Store, free, getter
+from registry.model import MARK, Instance, Registration, ServiceId, ServiceName, Status
+from registry.names.addresses import canonical_host
+from registry.names.remote_names import is_remote
+
+# How many renewals of a service are left to its next reader: a millisecond or two.
+MAX_UNSHOWN = 1_000
+
+
+class Instances(Store):
+    """``leases``, ``slots`` and ``services`` are stored; the rest is derived (I8)."""
+
+    def __init__(
+        self, machines: Machines, results: CheckResults, breakers: BreakerRecords
+    ) -> None:
+        self._machines, self._results, self._breakers = machines, results, breakers
+        # Each registration with its last renewal.
+        self.leases: dict[ServiceId, Lease] = {}
+        # The representative of each address. The service's ``crowds`` has the others.
+        self.slots: dict[Key, Slot] = {}
+        self.services: dict[ServiceName, Service] = {}
+        # Returns a service without building its view, so its heartbeats may lag.
+        self.service = getter(self.services)
+        # The index of every service without instances: that of the last removal of any
+        # service. So no index goes back, and removed names need not be remembered.
+        self.removal_index = 0
+        # This index lacks remote instances, whose private addresses may be ours.
+        self.addresses = Addresses()
+        self.substitutes = Substitutes()
+        self.annotated = Annotated()
+        # How many addresses of our own services have a healthy instance.
+        self.healthy = 0
+        # Sum of ``size_bytes`` of all leases, with those of waiting copies.
+        self.bytes = 0
+        # Our own services, and those that are failed over.
+        self.names = SortedNames()
+        # The services of other datacenters, their addresses, and the healthy ones.
+        self.remote_names = SortedNames()
+        self.remote_addresses = self.remote_healthy = 0
+
+    @property
+    def count(self) -> int:
+        """How many addresses our own services have, whatever their status."""
+        return len(self.slots) - self.remote_addresses
+
+    @property
+    def service_count(self) -> int:
+        """How many of our own services have an instance."""
+        return len(self.services) - len(self.remote_names)
+
+    @property
+    def remote_counts(self) -> tuple[int, int]:
+        """How many addresses the remote services have, and how many are healthy."""
+        return self.remote_addresses, self.remote_healthy
+
+    def slot(self, key: InstanceKey) -> Slot | None:
+        """Return the slot of an instance, or of a machine's record."""
+        slot = self.slots.get(key)  # type: ignore[arg-type]
+        if type(slot) is Slot:  # The usual case, without the cost of a slice.
+            return slot
+        if (slot := self.slots.get(key[:3])) is None:
+            return self._machines.slots.get(key)
+        if slot.instance_key == key:
+            return slot
+        crowd = self.services[key[0]].crowds.get(slot.key)
+        member = None if crowd is None else crowd.members.get(key)
+        return None if member is None else member[0]
+
+    def slot_of(self, registration: Registration) -> Slot:
+        """Return the slot of a present registration."""
+        slot = self.slot(instance_key(registration))
+        assert slot is not None
+        return slot
+
+    def slots_at(self, key: Key) -> list[Slot]:
+        """Return the slots of all instances at an address, oldest first."""
+        slot = self.slots.get(key)
+        if slot is None:
+            return []
+        crowd = self.services[key[0]].crowds.get(key)
+        return [slot] if crowd is None else [slot for slot, _ in crowd.members.values()]
+
+    def slots_on(self, names: Iterable[str]) -> list[Slot]:
+        """Return the instances on a machine with these names, sorted by their keys."""
+        keys = set(self._machines.guests.of(names))
+        for name in names:
+            for key in self.addresses.of_host(name):
+                keys.update(
+                    slot.instance_key
+                    for slot in self.slots_at(key)
+                    if not self.leases[slot.ids[-1]].registration.machine
+                )
+        return [slot for slot in map(self.slot, sorted(keys)) if slot is not None]
+
+    def get(self, key: InstanceKey) -> Instance | None:
+        """Return an instance as readers see it, with the time of its last renewal."""
+        slot = self.slot(key)
+        if slot is None or is_machine(key):
+            return None
+        service = self.services[key[0]]
+        self._show_renewals_of(service, slot)
+        crowd = service.crowds.get(slot.key)
+        return service.shown[slot.key] if crowd is None else crowd.members[key][1]
+
+    def of_slots(self, slots: list[Slot]) -> list[Instance]:
+        """Return the instances of these slots, as readers see them."""
+        found = (self.get(slot.instance_key) for slot in slots)
+        return [instance for instance in found if instance is not None]
+
+    def on_machine(self, machine: str | Registration) -> list[Instance]:
+        """Return the instances on a machine, by one name or by those of a record."""
+        names = [host_value(machine)] if isinstance(machine, str) else names_of(machine)
+        return self.of_slots(self.slots_on(names))
+
+    def newest_lease(self, slot: Slot) -> Lease:
+        """Return the lease of a present instance's newest registration."""
+        return self.leases[slot.ids[-1]]
+
+    def is_healthy_unprobed(self, key: InstanceKey) -> bool:
+        """True if an instance is healthy, and its newest registration has no probe."""
+        slot = self.slot(key)
+        if slot is None or slot.status is not Status.HEALTHY:
+            return False
+        return not self.leases[slot.ids[-1]].registration.is_probed
+
+    def own_keys(self) -> list[Key]:
+        """Return the addresses of our own services; a copy."""
+        keys = list(self.slots)
+        if self.remote_addresses:
+            return [key for key in keys if not is_remote(key[0])]
+        return keys
+
+    def keys_of(self, name: str, host: str, port: int) -> list[Key]:
+        """Return the keys of a service's instance, by any spelling of its host.
+
+        There is one at most, or before schema 6 one for each spelling: then the one
+        that is written like this comes first.
+        """
+        if is_remote(name):
+            key = (ServiceName(name), canonical_host(host), port)
+            return [key] if key in self.slots else []
+        keys = [key for key in self.addresses.at(host, port) if key[0] == name]
+        return sorted(keys, key=lambda key: key[1] != host) if len(keys) > 1 else keys
+
+    def keys_of_host(self, host: str) -> list[Key]:
+        """Return the addresses of all services at a host, in any spelling; sorted."""
+        return sorted(self.addresses.of_host(host))
+
+    def instance_keys(self) -> Iterator[InstanceKey]:
+        """Yield the keys of all instances, and of all records of machines.
+
+        The caller may pause. A key that changes meanwhile may be missed, or be there
+        although its instance is gone.
+        """
+        for key in self.own_keys():
+            yield from [slot.instance_key for slot in self.slots_at(key)]
+        yield from list(self._machines.slots)
+
+    def hosts(self) -> list[str]:
+        """Return the hosts of instances, and the machines that they name; a copy.
+
+        Each is a ``host_value``, and may be there twice.
+        """
+        return [*self.addresses.hosts(), *self._machines.guests.entries]
+
+    def has_own(self, key: Key) -> bool:
+        """True if a present registration at an address is no copy."""
+        return any(
+            lease.registration.copy is None and key_of(lease.registration) == spelled
+            for spelled in self.addresses.at(key[1], key[2])
+            if spelled[0] == key[0]
+            for slot in self.slots_at(spelled)
+            for lease in filter(None, map(self.leases.get, slot.ids))
+        )
+
+    def is_healthy(self, registration: Registration) -> bool:
+        """True if readers see the instance of a registration as healthy."""
+        service, key = self.services[registration.name], key_of(registration)
+        if (crowd := service.crowds.get(key)) is not None:
+            return crowd.members[instance_key(registration)][1].status is Status.HEALTHY
+        return service.shown[key].status is Status.HEALTHY
+
+    def shown(self, service: Service, key: Key) -> Instance | None:
+        """Return an address's representative, with the time of its last renewal."""
+        if service.renewed and (slot := self.slots.get(key)) is not None:
+            self._show_renewals_of(service, slot)
+        return service.shown.get(key)
+
+    def _show_renewals_of(self, service: Service, slot: Slot) -> None:
+        for service_id in slot.ids:
+            if service_id in service.renewed:
+                service.renewed.remove(service_id)
+                self._show_renewal(service, self.leases[service_id])
+
+    def note_renewal(self, registration: Registration) -> None:
+        """Note a heartbeat, or a report that changes no status, for the next reader."""
+        service = self.services.get(registration.name)
+        if service is None:  # A record of a machine shows no heartbeat.
+            return
+        service.view = None
+        service.renewed.add(registration.service_id)
+        if len(service.renewed) > MAX_UNSHOWN:
+            self.show_renewals(service)
+
+    def show_renewals(self, service: Service) -> None:
+        """Update ``last_heartbeat_ms`` and ``results`` of all instances of a service.
+
+        A renewal leaves that to the next reader, as most are followed by another one
+        before the next read.
+        """
+        for service_id in service.renewed:
+            if (lease := self.leases.get(service_id)) is not None:
+                self._show_renewal(service, lease)
+        service.renewed.clear()
+
+    def _show_renewal(self, service: Service, lease: Lease) -> None:
+        key = key_of(lease.registration)
+        crowd = service.crowds.get(key) if service.crowds else None
+        if crowd is not None:
+            slot, member = crowd.members[instance_key(lease.registration)]
+            crowd.put(slot, self._renewed(member, lease.heartbeat_ms))
+            service.shown[key] = crowd.representative()[1]
+        # The id may belong to another service by now.
+        elif (former := service.shown.get(key)) is not None:
+            service.shown[key] = self._renewed(former, lease.heartbeat_ms)
+
+    def _renewed(self, former: Instance, heartbeat_ms: int) -> Instance:
+        return Instance(
+            former.registration,
+            former.status,
+            former.cause,
+            max(heartbeat_ms, former.last_heartbeat_ms),
+            former.registrations,
+            former.since_ms,
+            former.breaker,
+            former.results and self._results.entries[former.registration.service_id],
+            former.is_elected,
+        )
+
+    def put(self, slot: Slot, instance: Instance) -> Instance | None:
+        """Add or replace an instance of a present service; return the replaced one."""
+        key = slot.key
+        service, representative = self.services[key[0]], self.slots.get(key)
+        crowd = service.crowds.get(key) if service.crowds else None
+        if representative is None:
+            if MARK in key[0]:
+                self.remote_addresses += 1
+            else:
+                self.addresses.add_all((key,))
+        elif crowd is None and representative.instance_key != slot.instance_key:
+            crowd = service.crowds[key] = Crowd()
+            crowd.put(representative, service.shown[key])
+        if crowd is None:
+            former = self._represent(service, slot, instance)
+        else:
+            former = crowd.put(slot, instance)
+            self._represent(service, *crowd.representative())
+        if former is None or former.registration is not instance.registration:
+            self._machines.follow(former, instance)
+        return former
+
+    def pop(self, service: Service, slot: Slot) -> Instance:
+        """Remove an instance, and return it. A breaker ends with its address."""
+        key = slot.key
+        crowd = service.crowds.get(key)
+        if crowd is None:
+            shown = self._vacate(service, key)
+        else:
+            shown = crowd.pop(slot.instance_key)
+            self._represent(service, *crowd.representative())
+            if len(crowd.members) == 1:
+                del service.crowds[key]
+        self._machines.follow(shown, None)
+        service.view = None
+        return shown
+
+    def _vacate(self, service: Service, key: Key) -> Instance:
+        """Remove an address with its only instance; return the instance."""
+        del self.slots[key]
+        if MARK in key[0]:
+            self.remote_addresses -= 1
+        else:
+            self.addresses.remove(key)
+        shown = service.shown.pop(key)
+        if shown.status is Status.HEALTHY:
+            self._count_healthy(service, -1)
+        if shown.breaker is not None:
+            self._breakers.drop(key)
+            recount(service, shown, None)
+        return shown
+
+    def _represent(
+        self, service: Service, slot: Slot, shown: Instance
+    ) -> Instance | None:
+        """Make an instance the representative of its address; return the former one."""
+        key = slot.key
+        former = service.shown.get(key)
+        was_healthy = former is not None and former.status is Status.HEALTHY
+        change = (shown.status is Status.HEALTHY) - was_healthy
+        if change:
+            self._count_healthy(service, change)
+        self.slots[key], service.shown[key] = slot, shown
+        if self._breakers.by_state:
+            recount(service, former, shown)
+        service.view = None
+        return former
+
+    def _count_healthy(self, service: Service, change: int) -> None:
+        service.healthy += change
+        if MARK in service.name:
+            self.remote_healthy += change
+        else:
+            self.healthy += change
+
+    def discard(self, count: int) -> bool:
+        for _ in range(min(count, len(self.slots))):
+            key, _slot = self.slots.popitem()
+            service = self.services[key[0]]
+            del service.shown[key]
+            service.view = None
+        self.addresses.discard(count)
+        is_done = free(count, self.leases, self.names, self.remote_names)
+        is_done &= free(count, self.substitutes.ids, *self.annotated.by_key.values())
+        return not self.slots and free(count, self.services) and is_done

@@ -1,0 +1,69 @@
+"""Begins and ends the lead of an instance. Pure; the rules are in ``elections``."""
+
+from msgspec.structs import replace
+
+from registry.catalog.causes.cause_texts import lead_ended, lead_taken
+from registry.catalog.instances.elections import (
+    ELECTED,
+    VACANT,
+    Election,
+    LockEnd,
+    is_leader_tag,
+)
+from registry.catalog.outages import following
+from registry.catalog.records import When
+from registry.catalog.state import State
+from registry.model import ServiceId, ServiceName
+from registry.names.addresses import host_port
+
+
+def elect(
+    state: State, service_id: ServiceId, rights: tuple[str, ...] | None, when: When
+) -> None:
+    """Show a registration as the leader. ``rights`` are as in ``Register``."""
+    leader = state.leases[service_id].registration
+    name, address = leader.name, host_port(leader.host, leader.port)
+    elections = state.elections
+    hides = name not in elections.entries and elections.may_have_own_tags(name)
+    bars = elections.bars_of(leader, rights)
+    elected = Election(service_id, address, when.at_ms, bars)
+    elections.put(name, elected, when.position)
+    if hides:
+        _show_own_leader_tags(state, name, when)
+    state.show(state.instances.slot_of(leader), when)
+    cause = lead_taken(address, service_id, when.position)
+    state.history.note((name, "", 0), ServiceId(""), when, VACANT, ELECTED, cause)
+
+
+def end_lead(state: State, name: ServiceName, end: LockEnd, when: When) -> None:
+    """Take the tag from the leader of a service."""
+    election = replace(state.elections.entries[name], end=end, since_ms=when.at_ms)
+    lease = state.leases.get(election.service_id)
+    leader = lease and lease.registration.name == name and lease.registration
+    if leader and not state.rules.lead_stays_at_address:  # It may have moved.
+        election = replace(election, address=host_port(leader.host, leader.port))
+    state.elections.put(name, election, when.position)
+    if leader:
+        state.show(state.instances.slot_of(leader), when)
+    if end is not LockEnd.RESTORED:  # A restore has no wall time.
+        cause = lead_ended(election.address, end)
+        state.history.note((name, "", 0), ServiceId(""), when, ELECTED, VACANT, cause)
+    if name not in state.services:
+        following.suspend_election(state, name, when)
+
+
+def end_election(state: State, name: ServiceName, when: When) -> None:
+    """Let a service without a leader hold no more elections."""
+    if state.elections.is_vacant(name):
+        state.elections.drop(name, when.position)
+        if state.elections.may_have_own_tags(name):
+            _show_own_leader_tags(state, name, when)
+
+
+def _show_own_leader_tags(state: State, name: ServiceName, when: When) -> None:
+    """Hide or show the tag on the instances that have registered with it."""
+    service = state.services.get(name)
+    for key in list(service.shown) if service else ():
+        for slot in state.instances.slots_at(key):
+            if any(map(is_leader_tag, state.leases[slot.ids[-1]].registration.tags)):
+                state.show(slot, when)

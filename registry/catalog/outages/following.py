@@ -1,0 +1,87 @@
+"""Updates outages and setbacks after a change of an instance. Pure."""
+
+from itertools import islice
+
+from msgspec.structs import replace
+
+from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.records import Lease, Service, When
+from registry.catalog.stores import Stores
+from registry.model import MARK, Instance, ServiceName, Status, Transition
+
+# The oldest registrations at an address tell a restart from a shared address.
+SHARERS_LOOKED_AT = 16
+
+
+def follow_outage(
+    state: Stores,
+    service: Service,
+    line: Transition,
+    before: Instance | None = None,
+    alive_ms: int = 0,
+) -> None:
+    """Update the outage and the setbacks of a service after a transition.
+
+    ``before`` is the instance as it was, if its status has changed or it has ended.
+    """
+    if MARK in service.name:  # Its own datacenter judges it.
+        return
+    if not state.rules.service_states:
+        if state.rules.outages:
+            state.outages.follow(service, line)
+        return
+    name, outages, setbacks = service.name, state.outages, state.setbacks
+    if before is not None:
+        is_job = state.may_be_empty(name)
+        setbacks.follow_instance(service, line, before, alive_ms, is_job=is_job)
+    setbacks.follow_size(service, line.position)
+    if service.lists_any:
+        setbacks.follow_listed(name, outages.down.get(name), line.position)
+        outages.drop(name)
+        return
+    is_drained = line.after == Status.DRAINING
+    if before is not None and before.status is Status.DRAINING and not line.after:
+        line, is_drained = replace(line, cause=before.cause), True
+    if state.may_be_empty(name):
+        outages.follow_excused(service, line)
+    elif is_drained:
+        outages.follow_drained(service, line)
+    elif not line.after:
+        outages.follow_end(service, line)
+    else:
+        outages.follow(service, line)
+
+
+def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
+    """True if a program was killed, and listed again before anything showed that.
+
+    A client without heartbeats may just register again and again.
+    """
+    r, leases = ended.registration, state.instances.leases
+    service, key = state.instances.services.get(r.name), (r.name, r.host, r.port)
+    if service is None or key not in service.shown:
+        return False
+    if service.shown[key].status is not Status.HEALTHY or key in state.syncs.at:
+        return False
+    is_expiry = kind_of(cause) is CauseKind.LEASE_EXPIRED
+    if not is_expiry or ended.renewed_at == r.generation:
+        return False
+    crowd = service.crowds.get(key)
+    slots = (
+        (s for s, _ in crowd.members.values())
+        if crowd
+        else (state.instances.slots[key],)
+    )
+    oldest = islice((one for slot in slots for one in slot.ids), SHARERS_LOOKED_AT)
+    restart = min(leases[one].registration.generation for one in oldest)
+    if restart < ended.renewed_at or state.may_be_empty(r.name):
+        return False
+    return not state.setbacks.was_off(key, restart)
+
+
+def suspend_election(state: Stores, name: ServiceName, when: When) -> None:
+    """End the elections of an empty service. If it is down, they resume with it."""
+    if state.elections.is_vacant(name):
+        if name in state.outages.down:
+            state.outages.elections[name] = state.elections.entries[name]
+        state.elections.drop(name, when.position)

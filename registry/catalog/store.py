@@ -1,0 +1,78 @@
+"""What a kind of state tells the rest of the catalog about itself. Pure."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Iterator, Mapping, Sized
+from typing import Any, ClassVar, Protocol, TypeVar
+
+from msgspec import Struct
+
+from registry.catalog.commands import Key
+from registry.model import ServiceId
+
+V = TypeVar("V")
+
+
+class Section(Struct, frozen=True):
+    """One list of items in a snapshot. The tag and the type are a stored format.
+
+    An empty section is not written, so a new one changes no existing snapshot.
+    """
+
+    tag: str
+    # The type of one item. It must be immutable, as another thread encodes it.
+    item: Any
+    # The schema that a snapshot with such items needs.
+    schema: int
+    # Returns the items. Their order must be the same on every replica, also after
+    # ``load``. The order of a map is, if only commands change the map.
+    items: Callable[[], Collection[object]]
+    # Adds one item, and may raise ValueError. A tuple is passed as several arguments.
+    load: Callable[..., object]
+    # True if the items have no such order, and must be sorted for writing.
+    is_sorted: bool = False
+    # Returns the schema of one item, where fields were added before schema 12.
+    schema_of: Callable[[Any], int] | None = None
+
+
+def of_map(tag: str, item: Any, schema: int, entries: dict[Any, Any]) -> Section:
+    """Return the section of a map from which no index is derived."""
+    return Section(tag, item, schema, entries.items, entries.__setitem__)
+
+
+class Store(ABC):
+    """One kind of state, with its changes and its reads. ``Stores`` lists all."""
+
+    # The methods that apply commands, by the type of the command. Each takes the
+    # position and the command, and returns an ``Outcome``.
+    HANDLERS: ClassVar[dict[type, Callable[..., Any]]] = {}
+    # A map of this store. ``concerns`` is called only while the map has entries.
+    concerns_while: Sized | None = None
+
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        """True if this store affects a new instance, so that no batch may add it."""
+        return False
+
+    def sections(self) -> Iterator[Section]:
+        """Yield what a snapshot holds of this store. The rest is derived (I8)."""
+        return iter(())
+
+    @abstractmethod
+    def discard(self, count: int) -> bool:
+        """Pass the large maps to ``free``, after a restore has replaced this store."""
+
+
+class _Freeable(Sized, Protocol):
+    def popitem(self) -> object: ...
+
+
+def free(count: int, *maps: _Freeable) -> bool:
+    """Remove up to ``count`` entries of each map; return True if all are empty."""
+    for entries in maps:
+        for _ in range(min(count, len(entries))):
+            entries.popitem()
+    return not any(maps)
+
+
+def getter(entries: Mapping[Any, V]) -> Callable[[str], V | None]:
+    """Return the ``get`` of a map by name or id, typed to accept any text."""
+    return entries.get

@@ -1,0 +1,82 @@
+"""The list of the catalog's stores. Pure.
+
+A store may use those that are made before it. A change that concerns later ones, too,
+belongs to ``State`` or to a handler.
+"""
+
+from typing import Any
+
+from registry.catalog.event_log import EventLog
+from registry.catalog.expiring import ExpiringMap
+from registry.catalog.failovers.failovers import Failovers
+from registry.catalog.indexes import BreakerRecords
+from registry.catalog.instances.drains import Drains
+from registry.catalog.instances.elections import Elections
+from registry.catalog.instances.history import Histories
+from registry.catalog.instances.instances import Instances
+from registry.catalog.instances.machines import Machines
+from registry.catalog.instances.name_claims import NameClaims
+from registry.catalog.instances.named_checks import CheckResults
+from registry.catalog.instances.tombstones import Tombstones
+from registry.catalog.limits import LIMITS, Limits
+from registry.catalog.outages.callers import Callers
+from registry.catalog.outages.declarations import Expectation, Expectations
+from registry.catalog.outages.outages import Outages
+from registry.catalog.outages.setbacks import Setbacks
+from registry.catalog.policies.policies import Policies
+from registry.catalog.rules import rules_of
+from registry.catalog.store import Store
+from registry.catalog.syncs.copies import Copies
+from registry.catalog.syncs.reservations import Reservations
+from registry.catalog.syncs.syncs import Syncs
+
+
+class Stores:
+    """All stores. Commands change them through ``State``; readers get ``Catalog``."""
+
+    def __init__(self, limits: Limits) -> None:
+        # The rules of the schema that all replicas have agreed on.
+        self.rules = rules_of(0)
+        self.machines = Machines()
+        self.results = CheckResults()
+        self.breakers = BreakerRecords()
+        self.instances = Instances(self.machines, self.results, self.breakers)
+        self.drains = Drains()
+        self.tombstones = Tombstones(limits, self.instances.leases)
+        self.history = Histories(limits, self.instances.leases)
+        self.events = EventLog(max_events=limits.events)
+        self.policies = Policies(limits)
+        self.claims = NameClaims(limits)
+        self.elections = Elections(self.claims)
+        self.syncs = Syncs()
+        self.copies = Copies(self.syncs, self.instances, self.claims)
+        self.reservations = Reservations(self.syncs, limits.reserved_names)
+        self.failovers = Failovers()
+        self.outages = Outages(limits.outages)
+        self.callers = Callers(limits)
+        self.setbacks = Setbacks(limits.setbacks, self.history.own)
+        self.expectations = Expectations(limits.expectations)
+
+    def stores(self) -> list[Store]:
+        """Return the stores, in the order in which they were made."""
+        return [getattr(self, name) for name in STORES]
+
+    def expectation(self, name: str) -> Expectation | None:
+        """Return how many instances an operator, or else the metadata, expects."""
+        if not self.rules.service_states:
+            return None
+        # Without the call of ServiceName, as each change of a status comes here.
+        return self.expectations.of(name, self.instances.service(name))  # type: ignore[arg-type]
+
+    def may_be_empty(self, name: str) -> bool:
+        """True if a service is declared to need no instance."""
+        expectation = self.expectation(name)
+        return expectation is not None and not expectation.instances
+
+    def expiring(self) -> tuple[ExpiringMap[Any], ...]:
+        """Return the maps whose records ``Lapse`` ends."""
+        return (*self.setbacks.maps, self.expectations.left)
+
+
+# The class of each store, by its name in ``Stores``.
+STORES = {n: type(s) for n, s in vars(Stores(LIMITS)).items() if isinstance(s, Store)}
