@@ -32,7 +32,6 @@ class Naming:
     def services_on(self, address: str) -> list[str]:
         """Return the services with an instance at this address, sorted."""
         if address not in self._services:
-            self._services[address] = sorted(
-                self._catalog.instances.addresses.services_on(address)
-            )
+            addresses = self._catalog.instances.addresses
+            self._services[address] = sorted(addresses.services_on(address))
         return self._services[address]

@@ -258,11 +258,8 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
 
 def _stored(state: State, key: Key) -> Key:
     """Return the key of the instance or drain that a command means."""
-    if (
-        not state.rules.addresses_by_value
-        or key in state.slots
-        or key in state.drains.entries
-    ):
+    drains = state.drains.entries
+    if not state.rules.addresses_by_value or key in state.slots or key in drains:
         return key
     return merging.canonical(key)
 
@@ -785,9 +782,8 @@ def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
     slots = [] if command.drained_at else state.instances.slots_at(key)
     if command.service_id and state.rules.separate_instances:
         slots = [slot for slot in slots if command.service_id in slot.ids]
-    in_maintenance = [
-        i for slot in slots for i in slot.ids if i in state.drains.maintenance
-    ]
+    maintenance = state.drains.maintenance
+    in_maintenance = [i for slot in slots for i in slot.ids if i in maintenance]
     if record is None and not in_maintenance:
         return Code.NOT_DRAINED
     if record is not None and command.drained_at not in (0, record.position):
@@ -815,9 +811,8 @@ def set_maintenance(state: State, position: int, command: SetMaintenance) -> Out
     else:
         del state.drains.maintenance[service_id]
         why = cause_texts.MAINTENANCE_OVER
-    state.show(
-        state.instances.slot_of(lease.registration), When(position, command.at_ms), why
-    )
+    slot = state.instances.slot_of(lease.registration)
+    state.show(slot, When(position, command.at_ms), why)
     return Outcome(Code.OK)
 
 

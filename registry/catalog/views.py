@@ -18,7 +18,7 @@ callers include them: ``service``, ``counts``, ``names``, ``shown``, ``instance_
 ``instances_at`` and ``count_at``. All others know only what is stored.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 from registry.catalog.commands import InstanceKey, Key, Register
@@ -303,6 +303,16 @@ class Catalog(Stores):
         service = self.instances.services.get(key[0])
         found = None if service is None else self.instances.shown(service, key)
         return self._stand_in(key) if found is None else found
+
+    def instance_keys(self) -> Iterator[InstanceKey]:
+        """Yield the keys of all instances, and of all records of machines.
+
+        The caller may pause, even across a restore. A key that changes meanwhile may
+        be missed, or be there although its instance is gone.
+        """
+        for key in self.instances.own_keys():
+            yield from [slot.instance_key for slot in self.instances.slots_at(key)]
+        yield from list(self.machines.slots)
 
     def remote_keys(self) -> list[Key]:
         """Return the addresses of remote services, and then of stand-ins; a copy."""

@@ -49,9 +49,8 @@ class NewCluster:
     def _is_evidence(self, unknown_id: str) -> bool:
         catalog = self._context.catalog
         if _UUID.fullmatch(unknown_id):
-            return not (
-                catalog.registration(unknown_id) or catalog.tombstones.get(unknown_id)
-            )
+            gone = catalog.tombstones.get(unknown_id)
+            return not (catalog.registration(unknown_id) or gone)
         return not (catalog.registrations or catalog.history.has_had_instances())
 
     def _note(self, client: str | None, kind: str, unknown_id: str = "") -> None:

@@ -279,9 +279,8 @@ class Discovery:
         """Return the counts of `/health`; None before it has caught up (I10)."""
         if not self._consensus.view().caught_up:
             return None
-        return CatalogCounts(
-            self._catalog.instances.count, self._catalog.instances.healthy
-        )
+        instances = self._catalog.instances
+        return CatalogCounts(instances.count, instances.healthy)
 
     def _count(self, name: str) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)

@@ -231,7 +231,7 @@ class Leadership:
         until their leases end, if each leads for less than an interval.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
-        async for key in self._lane.paced(self._catalog.instances.instance_keys()):
+        async for key in self._lane.paced(self._catalog.instance_keys()):
             if (slot := self._catalog.instances.slot(key)) is not None:
                 renewed_at = self._catalog.instances.newest_lease(slot).renewed_at
                 waiting.append((renewed_at, len(waiting), key))

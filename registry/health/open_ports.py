@@ -132,7 +132,7 @@ class OpenPorts(Listener):
     async def _look(self) -> None:
         changed, self._changed = self._changed, {}
         if changed is None:
-            keys = chain(list(self.syncs), self._catalog.instances.instance_keys())
+            keys = chain(list(self.syncs), self._catalog.instance_keys())
         else:
             keys = chain(changed)
         async for key in self._lane.paced(keys):

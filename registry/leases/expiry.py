@@ -247,7 +247,7 @@ class LeaseExpiry(Listener):
         self._reset()
         self._changed = {}
         try:
-            await self._enter_all(self._catalog.instances.instance_keys())
+            await self._enter_all(self._catalog.instance_keys())
             drained = [key for key, _drain in self._catalog.drains.all()]
             async for key in self._lane.paced(drained):
                 self._enter_drain(key)

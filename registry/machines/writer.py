@@ -75,9 +75,8 @@ class MachineWriter:
         return list(found.values())
 
     def _is_only_at(self, record: Registration, word: str, services: set[str]) -> bool:
-        guests = (
-            each.registration for each in self._catalog.instances.on_machine(record)
-        )
+        instances = self._catalog.instances.on_machine(record)
+        guests = (each.registration for each in instances)
         return all(
             matches(services, guest.name) or host_value(word) in names_of(guest)
             for guest in guests

@@ -66,9 +66,8 @@ def formers_of(
     found = [catalog.copies.get(service_id) if sent.copy else None]
     found.append(catalog.last_holder(service_id))
     keys = catalog.instances.keys_of(sent.name, sent.host, sent.port)
-    ids = [
-        i for key in keys for slot in catalog.instances.slots_at(key) for i in slot.ids
-    ]
+    slots_at = catalog.instances.slots_at
+    ids = [i for key in keys for slot in slots_at(key) for i in slot.ids]
     found += map(catalog.registration, reversed(ids[-MAX_AT_ADDRESS:]))
     return [one for one in found if one and (one.name == sent.name or covers(one.name))]
 

@@ -214,9 +214,8 @@ class HostAddresses(Listener):
             return
         former = [key for host in self._hosts.values() for key in host.instances]
         # The scan begins at the end.
-        self._scan.begin(
-            former + self._catalog.instances.own_keys() + self._catalog.remote_keys()
-        )
+        own = self._catalog.instances.own_keys()
+        self._scan.begin(former + own + self._catalog.remote_keys())
 
     async def run(self) -> None:
         """Look names up, until cancelled."""

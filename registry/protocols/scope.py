@@ -64,9 +64,8 @@ class Scope:
 
     def tombstones(self, wanted: str) -> list[Gone]:
         """Return the tombstones of the ``holders`` that have ended."""
-        found = (
-            self.catalog.tombstones.get(r.service_id) for r in self.holders(wanted)
-        )
+        tombstones = self.catalog.tombstones
+        found = (tombstones.get(r.service_id) for r in self.holders(wanted))
         return [gone for gone in found if gone is not None]
 
     def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:

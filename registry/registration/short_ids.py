@@ -117,7 +117,7 @@ class ShortIds(Listener):
         self._scan = self._read_catalog()
 
     def _read_catalog(self) -> Iterator[None]:
-        for key in self._catalog.instances.instance_keys():
+        for key in self._catalog.instance_keys():
             self.instances_changed([key])
             yield
         # Afterwards, to include those that have ended during the loop above.

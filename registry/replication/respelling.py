@@ -56,8 +56,7 @@ class Respelling:
         found: dict[Key, None] = {}
         drained = (key for key, _ in self._catalog.drains.all())
         lane = self._context.pacer.lane("respelling")
-        async for keys in lane.slices(
-            chain(drained, self._catalog.instances.own_keys())
-        ):
+        present = self._catalog.instances.own_keys()
+        async for keys in lane.slices(chain(drained, present)):
             found |= {key: None for key in keys if canonical(key) is not key}
         return list(found)

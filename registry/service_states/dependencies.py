@@ -205,9 +205,8 @@ class Dependencies:
         """Return when an unknown name was last asked for, or 0 if that is long ago."""
         if self._verdict(name).health is not HealthState.UNKNOWN:
             return 0
-        if (
-            there := datacenter_of(name)
-        ) and there in self._catalog.failovers.datacenters():
+        failovers = self._catalog.failovers
+        if (there := datacenter_of(name)) and there in failovers.datacenters():
             return 0  # Only that datacenter knows whether it has had such a service.
         at_ms = max(map(self._seen_ms, self._of(name)), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING

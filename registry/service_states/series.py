@@ -189,9 +189,8 @@ class ServiceSeries:
         async for name in self._lane.paced(chain(back, compared, called, names)):
             if len(rest) >= limit:
                 break
-            is_ours = catalog.instances.service(name) is not None and not is_remote(
-                name
-            )
+            service = catalog.instances.service(name)
+            is_ours = service is not None and not is_remote(name)
             if is_ours and name not in shown and name not in rest:
                 verdict = verdict_of(catalog, self._versions, name, now_ms)
                 if not verdict.problems:
@@ -215,9 +214,8 @@ class ServiceSeries:
 
     async def _needed_links(self) -> Samples:
         catalog, now_ms = self._catalog, self._context.clock.wall_ms()
-        needs: dict[str, set[str]] = {
-            there: set() for there in catalog.failovers.datacenters()
-        }
+        linked = catalog.failovers.datacenters()
+        needs: dict[str, set[str]] = {there: set() for there in linked}
         called = list(catalog.callers.of_service) if needs else []
         async for name in self._lane.paced(called):
             there = only_there(catalog, name)

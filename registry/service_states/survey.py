@@ -141,9 +141,8 @@ def since_ms(verdict: ServiceVerdict) -> int:
 
 
 def _may_be_down(catalog: Catalog) -> set[str]:
-    routed = (
-        n for n in catalog.policies.names() if catalog.policies.in_force(n).routes
-    )
+    policies = catalog.policies
+    routed = (n for n in policies.names() if policies.in_force(n).routes)
     crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
     called = filter(catalog.callers.of_service.__contains__, catalog.failovers.entries)
     return {*catalog.outages.down, *crashing, *routed, *called}

@@ -161,9 +161,8 @@ class ExportPages:
             return False
         if (later := self._watch.since(index)) is None:
             return True
-        return any(
-            key in found and self._catalog.elections.get(key[0]) for _, key in later
-        )
+        elections = self._catalog.elections
+        return any(key in found and elections.get(key[0]) for _, key in later)
 
     def _cut_off(self, name: str) -> list[Key]:
         """Any change of a service can begin or end its panic, which lists these."""

@@ -324,9 +324,8 @@ class CallCounter:
             kept = []
         elif len(kept) > MAX_VERSIONS:
             catalog = self._catalog
-            canary = canary_of(
-                catalog.policies.in_force(name), catalog.policies.release(name)
-            )
+            policies = catalog.policies
+            canary = canary_of(policies.in_force(name), policies.release(name))
             kept = nlargest(
                 MAX_VERSIONS, kept, lambda v: (v.version == canary, v.calls)
             )

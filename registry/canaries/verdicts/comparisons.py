@@ -217,10 +217,8 @@ class Comparisons(Listener):
 
     def _present(self, name: str) -> Comparison | None:
         """Drop the calls of an earlier attempt, as the version may have been fixed."""
-        comparison, release = (
-            self._services.get(name),
-            self._catalog.policies.release(name),
-        )
+        policies = self._catalog.policies
+        comparison, release = self._services.get(name), policies.release(name)
         if comparison and comparison.began_ms != (release.began_ms if release else 0):
             del self._services[name]
             return None

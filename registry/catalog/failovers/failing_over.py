@@ -28,23 +28,17 @@ Marks = tuple[int, int, int]
 
 def marks_of(state: State) -> Marks:
     """Return what ``follow`` needs to tell the changes of the next command."""
-    return (
-        len(state.changes.addresses),
-        len(state.changes.separate),
-        len(state.changes.policies),
-    )
+    changes = state.changes
+    return len(changes.addresses), len(changes.separate), len(changes.policies)
 
 
 def follow(state: State, marks: Marks, when: When) -> None:
     """Make the failovers fit what a command has changed."""
-    failovers = state.failovers
+    failovers, changes = state.failovers, state.changes
     changed: dict[ServiceName, list[InstanceKey]] = {}
-    for key in (
-        *state.changes.addresses[marks[0] :],
-        *state.changes.separate[marks[1] :],
-    ):
+    for key in (*changes.addresses[marks[0] :], *changes.separate[marks[1] :]):
         changed.setdefault(plain_name(key[0]), []).append(key)
-    policies = state.changes.policies[marks[2] :]
+    policies = changes.policies[marks[2] :]
     if not (changed or policies or failovers.is_relinked):
         return
     if failovers.barren:

@@ -4,7 +4,7 @@
 keeps the result ready for readers, and does not know the stand-ins of failovers.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.indexes import (
@@ -174,16 +174,6 @@ class Instances(Store):
     def keys_of_host(self, host: str) -> list[Key]:
         """Return the addresses of all services at a host, in any spelling; sorted."""
         return sorted(self.addresses.of_host(host))
-
-    def instance_keys(self) -> Iterator[InstanceKey]:
-        """Yield the keys of all instances, and of all records of machines.
-
-        The caller may pause. A key that changes meanwhile may be missed, or be there
-        although its instance is gone.
-        """
-        for key in self.own_keys():
-            yield from [slot.instance_key for slot in self.slots_at(key)]
-        yield from list(self._machines.slots)
 
     def hosts(self) -> list[str]:
         """Return the hosts of instances, and the machines that they name; a copy.

@@ -49,9 +49,8 @@ def respell(state: State, key: Key, when: When) -> bool:
         merged = _merged(state, slot, target, when)
         state.show(merged, when)
         state.take_away(slot, slot.ids[-1], when, respelled(target[1]))
-        if (
-            len(state.instances.slots_at(target)) > 1
-        ):  # The others get the drain and breaker.
+        if len(state.instances.slots_at(target)) > 1:
+            # The other instances there get the drain and the breaker.
             state.refresh(target, when)
     else:
         state.changes.addresses.append(key)

@@ -55,7 +55,7 @@ def _drains(catalog: Catalog) -> dict[Key, object]:
 
 def _maintenance(catalog: Catalog) -> dict[Key, object]:
     found: dict[Key, object] = {}
-    keys = catalog.instances.instance_keys()
+    keys = catalog.instance_keys()
     for slot in filter(None, map(catalog.instances.slot, keys)):
         for maintenance in filter(None, map(catalog.maintenance, slot.ids)):
             found[slot.key] = maintenance.reason or "in maintenance"

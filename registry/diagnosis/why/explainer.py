@@ -147,10 +147,9 @@ class Why:
         known.machines = self._machines(match.machines, listed, sees)
         records = (record.shown for one in known.machines for record in one.records)
         checked = (each.registration.service_id for each in (*listed, *records))
+        bodies_of = self.catalog.results.bodies_of
         known.with_body = frozenset(
-            (i, check_id)
-            for i in checked
-            for check_id, _ in self.catalog.results.bodies_of(i)
+            (i, check_id) for i in checked for check_id, _ in bodies_of(i)
         )
 
     def _add_routing(self, known: Explanation, match: Match, sees: Sees) -> None:
@@ -375,13 +374,8 @@ class Why:
 
     def _is_by_choice(self, address: str, sees: Sees) -> bool:
         place = place_of(address)
-        here = (
-            instances_at(
-                self.catalog, tuple(self.catalog.instances.addresses.at(*place)), sees
-            )
-            if place
-            else []
-        )
+        keys = tuple(self.catalog.instances.addresses.at(*place)) if place else ()
+        here = instances_at(self.catalog, keys, sees)
         return bool(here) and all(each.registration.shares_address for each in here)
 
     def _lines(

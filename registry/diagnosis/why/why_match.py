@@ -89,9 +89,8 @@ class Matcher:
             return by_id
         place = place_of(query)
         if place is not None:
-            if found := instances_at(
-                catalog, tuple(catalog.instances.addresses.at(*place)), sees
-            ):
+            keys = tuple(catalog.instances.addresses.at(*place))
+            if found := instances_at(catalog, keys, sees):
                 return Match("address", found)
             if left := seen_of(catalog.tombstones.at(*place), sees):
                 return Match("address", (), left)
@@ -105,9 +104,8 @@ class Matcher:
         left = [] if found else seen_of(catalog.tombstones.at(query), sees)
         if found or left or machines:
             return Match("host", found, left, machines)
-        is_link = linked_datacenter(query) in catalog.failovers.datacenters() and sees(
-            ""
-        )
+        linked = catalog.failovers.datacenters()
+        is_link = linked_datacenter(query) in linked and sees("")
         return Match("link" if is_link else "nothing")
 
     def _by_id(self, query: str, sees: Sees, namesakes: Sequence[str]) -> Match:
@@ -124,11 +122,8 @@ class Matcher:
     async def _namesakes(self, query: str, sees: Sees) -> list[ServiceId]:
         """Search for present and ended registrations whose client has this id."""
         catalog = self._catalog
-        slots = (
-            slot
-            for key in catalog.instances.own_keys()
-            for slot in catalog.instances.slots_at(key)
-        )
+        keys = catalog.instances.own_keys()
+        slots = (slot for key in keys for slot in catalog.instances.slots_at(key))
         present = (catalog.registration(i) for slot in slots for i in slot.ids)
         ended = (gone.registration for gone in catalog.tombstones.latest())
         found: list[ServiceId] = []

@@ -96,9 +96,8 @@ def in_datacenter(
         if _PLACES.isdisjoint(query := request.query):
             return route.handler(request)
         option, asked = other_datacenter(request, own)
-        is_allowed = reads_links or (
-            is_own_agent and catalog.failovers.has_link(asked.lower())
-        )
+        failovers = catalog.failovers
+        is_allowed = reads_links or (is_own_agent and failovers.has_link(asked.lower()))
         if asked and not is_allowed:
             raise no_path(option, asked, own, catalog)
         for option in _PARTS:

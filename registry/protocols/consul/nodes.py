@@ -26,11 +26,8 @@ BY_AGENT = "/agent"
 
 def registrations_at(catalog: Catalog, key: Key) -> Iterator[Registration]:
     """Yield all registrations of a service at an address."""
-    ids = (
-        service_id
-        for slot in catalog.instances.slots_at(key)
-        for service_id in slot.ids
-    )
+    slots = catalog.instances.slots_at(key)
+    ids = (service_id for slot in slots for service_id in slot.ids)
     return filter(None, map(catalog.registration, ids))
 
 

@@ -95,14 +95,8 @@ class NodeNames:
         catalog = self._catalog
         records = [instance_key(r.registration) for r in catalog.machines.find()]
         # The scan begins at the end, so hosts that stay keep their addresses.
-        self.scan.begin(
-            [
-                *self._by_key,
-                *catalog.instances.own_keys(),
-                *catalog.remote_keys(),
-                *records,
-            ]
-        )
+        own = catalog.instances.own_keys()
+        self.scan.begin([*self._by_key, *own, *catalog.remote_keys(), *records])
 
     def follow(self, key: InstanceKey) -> None:
         """Note that an instance or a record may have come, changed or gone."""

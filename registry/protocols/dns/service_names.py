@@ -97,9 +97,8 @@ class ServiceNames:
         """Begin again with a new catalog."""
         self._spellings = Spellings(self._catalog)
         self.dotted = DottedNames()
-        self.scan.begin(
-            [*self._catalog.names(), *self._catalog.instances.remote_names.all()]
-        )
+        remote = self._catalog.instances.remote_names.all()
+        self.scan.begin([*self._catalog.names(), *remote])
 
     def follow(self, name: str) -> None:
         """Note that this service may have come or gone."""

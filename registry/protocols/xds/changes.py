@@ -173,10 +173,8 @@ class Changes(Listener):
             self._notify(None)
             return
         has_new_policy = [self._follow_policy(name) for name in services]
-        names, remote = (
-            self._catalog.names(),
-            self._catalog.instances.remote_names.all(),
-        )
+        catalog = self._catalog
+        names, remote = catalog.names(), catalog.instances.remote_names.all()
         has_other_names = names is not self._names or remote is not self._remote_names
         concerned = services.union(*[self._dependents.get(s, ()) for s in services])
         holders = set(map(self._follow_holder, services | self._with_port)) - {""}

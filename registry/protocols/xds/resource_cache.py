@@ -202,12 +202,10 @@ class ResourceCache:
 
     def _services(self, listing: Listing) -> list[str]:
         catalog = self._catalog
-        away = [
-            name for name in catalog.policies.names() if not catalog.counts(name)[0]
-        ]
-        remote = (
-            catalog.instances.remote_names.all() if listing.has_remote_services else ()
-        )
+        with_policy = catalog.policies.names()
+        away = [name for name in with_policy if not catalog.counts(name)[0]]
+        remote_names = catalog.instances.remote_names
+        remote = remote_names.all() if listing.has_remote_services else ()
         return sorted([*catalog.names(), *away, *remote])
 
     def _stamp(self, kind: ResourceType, name: str) -> Hashable:

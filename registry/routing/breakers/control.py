@@ -168,9 +168,8 @@ class BreakerControl:
         if registration is not None and registration.name == name:
             return key_of(registration)
         place = split_host_port(instance)
-        if place is not None and (
-            keys := self._catalog.instances.keys_of(name, *place)
-        ):
+        instances = self._catalog.instances
+        if place is not None and (keys := instances.keys_of(name, *place)):
             return keys[0]
         if not self._catalog.counts(name)[0]:
             raise UnknownService(f"no instance of {name} is registered")

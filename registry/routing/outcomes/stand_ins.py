@@ -52,11 +52,8 @@ class StandIns(Listener):
         if not self._present and not self._catalog.failovers.entries:
             return  # The usual case. This runs for each registration.
         for key in keys:
-            shown = (
-                self._catalog.shown(key)
-                if self._catalog.failovers.get(key[0])
-                else None
-            )
+            failover = self._catalog.failovers.get(key[0])
+            shown = self._catalog.shown(key) if failover else None
             if shown is not None and shown.registration.datacenter:
                 self._present[key] = shown
                 self._former.pop(key, None)

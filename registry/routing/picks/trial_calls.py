@@ -150,9 +150,8 @@ class TrialPermits(Listener):
         if deal is None or counts.expired:
             return
         deal.passed += counts.ok
-        needed = self._catalog.policies.in_force(
-            deal.key[0]
-        ).breaker.half_open_successes
+        policy = self._catalog.policies.in_force(deal.key[0])
+        needed = policy.breaker.half_open_successes
         if not counts.ok or deal.passed >= needed:
             self._drop(deal.key)  # The leader can decide now.
             return

@@ -194,9 +194,8 @@ class LastHour(Listener):
 
     def _canary(self, name: str) -> str | None:
         catalog = self._catalog
-        return canary_of(
-            catalog.policies.in_force(name), catalog.policies.release(name)
-        )
+        policies = catalog.policies
+        return canary_of(policies.in_force(name), policies.release(name))
 
     async def _present(self, name: str) -> dict[str, _Present]:
         """Count the instances of a service, without building its view."""

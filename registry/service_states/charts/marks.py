@@ -137,9 +137,8 @@ class PastOutages(Listener):
         last.until_ms = max(at_ms, last.since_ms, 1)
 
     def _changed_ms(self, name: str) -> int:
-        return max(
-            [line.at_ms for line in self._catalog.history.of(name)[-1:]], default=0
-        )
+        last = self._catalog.history.of(name)[-1:]
+        return max([line.at_ms for line in last], default=0)
 
     def names(self) -> list[str]:
         """Return the services that have had an outage; a copy."""

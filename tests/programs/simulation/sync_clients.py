@@ -192,7 +192,7 @@ class SyncWorkload(LeaseWorkload):
                 truth.add((pod.service_id, pod.digest, status))
         for node in nodes:
             catalog, shown = replica_of(node).catalog, set()
-            for instance in map(catalog.instance_at, catalog.instances.instance_keys()):
+            for instance in map(catalog.instance_at, catalog.instance_keys()):
                 r = instance.registration
                 shown.add((r.service_id, r.copy and r.copy.digest, instance.status))
             if shown != truth:

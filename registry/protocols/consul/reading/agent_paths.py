@@ -257,9 +257,8 @@ class AgentPaths:
         catalog, client = self._catalog, client_of(request, self._context.config)
         ids: Iterable[str]
         if client.has_own_agent:
-            ids = sorted(
-                catalog.instances.annotated.of(annotations.ORIGIN, client.origin)
-            )
+            annotated = catalog.instances.annotated
+            ids = sorted(annotated.of(annotations.ORIGIN, client.origin))
         else:
             ids = (
                 service_id

@@ -110,9 +110,8 @@ class CatalogPaths:
     async def _datacenters(self, request: Request) -> Answer:
         """Clients test their connection with it, so it does not wait to catch up."""
         self._require_link(request)
-        names = dict.fromkeys(
-            (self._datacenter, *self._catalog.failovers.datacenters())
-        )
+        linked = self._catalog.failovers.datacenters()
+        names = dict.fromkeys((self._datacenter, *linked))
         return conventions.json_response(request, list(names))
 
     def _require_link(self, request: Request) -> None:
@@ -157,16 +156,12 @@ class CatalogPaths:
 
     def _remote_version(self, live: LiveQuery) -> object:
         """An empty answer ends with its link, though no instance changes."""
-        return (
-            live.version()
-            if self._catalog.failovers.has_link(live.query.datacenter)
-            else None
-        )
+        has_link = self._catalog.failovers.has_link(live.query.datacenter)
+        return live.version() if has_link else None
 
     def _reply_now(self, live: LiveQuery) -> Reply | None:
-        if live.query.is_remote and not self._catalog.failovers.has_link(
-            live.query.datacenter
-        ):
+        failovers = self._catalog.failovers
+        if live.query.is_remote and not failovers.has_link(live.query.datacenter):
             return None
         answer = self._cache.answer_now(live)
         return None if answer is None else self._reply(answer, "stale")

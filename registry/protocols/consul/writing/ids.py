@@ -269,11 +269,8 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
 
     It is certain if it is the client's own.
     """
-    owners = [
-        r
-        for r in scope.catalog.tombstones.replaced_with(check_id)
-        if scope.covers(r.name)
-    ]
+    replaced = scope.catalog.tombstones.replaced_with(check_id)
+    owners = [r for r in replaced if scope.covers(r.name)]
     if owned := [owner for owner in owners if client.owns(owner)]:
         return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
     if client.is_alone:

@@ -34,9 +34,8 @@ class Writer(BaseWriter):
 
     def former(self, registration: Registration) -> Former:
         has_election = self.catalog.elections.get(registration.name) is not None
-        return Former(
-            registration, self.catalog.instances.slot_of(registration), has_election
-        )
+        slot = self.catalog.instances.slot_of(registration)
+        return Former(registration, slot, has_election)
 
     async def write_record(
         self, request: RegistrationRequest, before: Registration | None

@@ -217,7 +217,7 @@ class Mirror(Listener):
         return not (is_machine(key) or is_remote(key[0]))
 
     def _keys(self) -> Iterator[InstanceKey]:
-        yield from self._catalog.instances.instance_keys()
+        yield from self._catalog.instance_keys()
         yield from self._remote_keys()
 
     def _remote_keys(self) -> Iterator[InstanceKey]:

@@ -153,9 +153,8 @@ class Reads:
         """Drop the regions without a link. A cached read must do so each time."""
         if not query.regions:
             return query
-        known = query.regions.intersection(
-            self._context.catalog.failovers.datacenters()
-        )
+        linked = self._context.catalog.failovers.datacenters()
+        known = query.regions.intersection(linked)
         return replace(query, regions=known)
 
     def _version(self, query: Query) -> Hashable:

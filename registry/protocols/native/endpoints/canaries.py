@@ -66,10 +66,8 @@ class CanaryApi(Endpoints):
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not catalog.rules.policy_history:
             raise UpgradePending("canaries work after `registry upgrade finalize`")
-        if (
-            catalog.instances.service(name) is None
-            and catalog.policies.get(name) is None
-        ):
+        service = catalog.instances.service(name)
+        if service is None and catalog.policies.get(name) is None:
             raise await self._unknown(request, name)
         for left in reversed(range(MAX_TRIES)):
             record = catalog.policies.get(name)

@@ -262,9 +262,8 @@ class SyncsApi(Endpoints):
 
     def _copied_twice(self, name: str, copy: RegistrationRequest) -> list[str]:
         catalog = self._context.catalog
-        shown = map(
-            catalog.shown, catalog.instances.keys_of(copy.name, copy.host, copy.port)
-        )
+        keys = catalog.instances.keys_of(copy.name, copy.host, copy.port)
+        shown = map(catalog.shown, keys)
         return [
             f"the sync {other.sync} also lists {host_port(copy.host, copy.port)}. If"
             f" this one replaces it, run `registry sync remove {other.sync}`"

@@ -47,9 +47,8 @@ class PolicySource:
     ) -> PolicyMap:
         """Return the present policies of the services that a ``Stream`` wants."""
         if names is None:
-            wanted = [
-                n for n in self._catalog.policies.names() if is_among(n, datacenters)
-            ]
+            with_policy = self._catalog.policies.names()
+            wanted = [n for n in with_policy if is_among(n, datacenters)]
         else:
             wanted = sorted(map(ServiceName, names))
         return {name: self._catalog.policies.in_force(name) for name in wanted}

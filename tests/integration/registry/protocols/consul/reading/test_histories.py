@@ -95,7 +95,7 @@ class History:
         return cache
 
     def described(self) -> set[object]:
-        found = map(self.catalog.instance_at, self.catalog.instances.instance_keys())
+        found = map(self.catalog.instance_at, self.catalog.instance_keys())
         registrations = [instance.registration for instance in filter(None, found)]
         return {
             (instance_key(r), r.service_id, r.tags, r.annotations)
@@ -322,7 +322,7 @@ async def test_the_version_changes_with_each_body_and_output(seed: int) -> None:
     for step in range(STEPS):
         history.step()
         catalog = history.catalog
-        found = map(catalog.instance_or_machine, catalog.instances.instance_keys())
+        found = map(catalog.instance_or_machine, catalog.instance_keys())
         if checked := [each.registration for each in found if each and each.results]:
             finding = CheckFinding("ttl", CheckState.PASSING, f"output {step}")
             own = choice(checked).service_id
