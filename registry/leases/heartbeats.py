@@ -146,7 +146,6 @@ class HeartbeatBatcher(Listener):
     def renew(
         self,
         service_id: ServiceId,
-        *,
         deadline_s: float,
         wait_s: float = SHORT_WAIT_S,
         sender: Sender | None = None,

@@ -88,7 +88,7 @@ SHARED_WARNED = 1_000
 # The number of services that a warning names.
 SHARED_NAMED = 8
 
-# For the warning about an unknown check, which has a bounded length.
+# The warning about an unknown check cuts the sent id and the valid ids to this.
 _SHOWN_ID_CHARS = 40
 _SHOWN_IDS_CHARS = 80
 
@@ -160,7 +160,7 @@ class SharedAddresses:
         self._warned_s: OrderedDict[tuple[str, int], float] = OrderedDict()
 
     def warn_if_shared(self, host: str, port: int) -> None:
-        """Look at an address that was just registered."""
+        """Log a warning if other services have the address of a new registration."""
         names = self._catalog.services_at(host, port)
         if len(names) < 2:
             return
@@ -265,7 +265,7 @@ class Settings:
     """What a registration gets if its request does not say."""
 
     ttl_seconds: float
-    # Only with a health check: without one nothing would ever change it.
+    # The first status of a checked instance. Without a check nothing would change it.
     initial_status: Status = Status.HEALTHY
     # Whether a registration ends those of other services at its address.
     exclusive: bool = False
@@ -410,11 +410,11 @@ class Registrar:
             exclusive=settings.exclusive and may_replace and not request.is_machine,
             expected=request.expected,
             keeps_bars=request.keeps_bars,
-            rights=rights and self._that_matter(rights, request),
+            rights=rights and self._needed_rights(rights, request),
         )
         return with_schema(command)
 
-    def _that_matter(
+    def _needed_rights(
         self, rights: tuple[str, ...], request: RegistrationRequest
     ) -> tuple[str, ...]:
         """Leave out the rights that the catalog will not ask for."""
@@ -432,8 +432,8 @@ class Registrar:
     def _usable(self, lenient: Check, host: str) -> Check | None:
         """Return what can be stored of a lenient check. It is never refused.
 
-        Until its schema is agreed, the cluster does what its former version did: the
-        one of schema 5 made an ordinary check of it, the next one none.
+        Until its schema is agreed, the cluster does what its former version did: with
+        schema 5 it stores an ordinary check, and with the next schema no check.
         """
         try:
             self._checks.judge(lenient.kind, host)
@@ -485,26 +485,20 @@ class Registrar:
         a heartbeat with a ``sender`` waits for others, and for long only if it
         ``is_routine``. Raises like ``deregister``.
         """
-        renewer, wait_s = self._renewer, AT_ONCE
         try:
-            if sender is IN_A_ROW and report is None:
-                lease = self._catalog.lease(service_id)
-                wait_s = AT_ONCE if lease is None or lease.expired else SHORT_WAIT_S
-            elif sender is not None:
-                wait_s = renewer.wait_s(service_id, sender, deadline_s)
-                if wait_s > SHORT_WAIT_S and is_routine and not is_routine():
-                    wait_s = AT_ONCE
-                if wait_s and report is not None:
-                    wait_s = min(wait_s, self._wait_for(service_id, report, name))
-                    if report.check and wait_s > SHORT_WAIT_S:
-                        # It renews the lease, too. If it fails, the usual way says why.
-                        command = self._check_report(service_id, report.finding, name)
-                        with suppress(UnknownCheck, UnknownServiceId):
-                            return await self._held(command, sender, wait_s, deadline_s)
-                        wait_s = AT_ONCE
+            wait_s = self._wait_s(
+                service_id, sender, deadline_s, is_routine, report, name
+            )
+            if report is not None and report.check and sender and wait_s > SHORT_WAIT_S:
+                # A repeated report of a check also renews the lease, so one command is
+                # enough. If it is refused, the writes below find out why.
+                command = self._check_report(service_id, report.finding, name)
+                with suppress(UnknownCheck, UnknownServiceId):
+                    return await self._held(command, sender, wait_s, deadline_s)
+                wait_s = AT_ONCE
             try:
-                index, codes = await renewer.renew(
-                    service_id, deadline_s=deadline_s, wait_s=wait_s, sender=sender
+                index, codes = await self._renewer.renew(
+                    service_id, deadline_s, wait_s, sender
                 )
             except OutcomeUnknown as error:
                 raise _outcome_unknown(service_id) from error
@@ -518,7 +512,20 @@ class Registrar:
         if report is None:
             return index
         if wait_s > SHORT_WAIT_S and code is _OK and self._is_past(service_id, index):
-            return index  # The report was no news when it came, and is outdated (I5).
+            # A later registration or deregistration has overtaken this status (I5).
+            return index
+        reported = await self._write_report(service_id, report, deadline_s, name, warn)
+        return max(index, reported)
+
+    async def _write_report(
+        self,
+        service_id: ServiceId,
+        report: StatusReport,
+        deadline_s: float,
+        name: str,
+        warn: Callable[[str], None],
+    ) -> int:
+        """Store what a heartbeat reports. Returns the index, or 0 without a write."""
         if report.check:
             doubt = self._doubt_of(service_id, report.check)
             if not doubt:
@@ -528,22 +535,44 @@ class Registrar:
                         service_id, report.finding, deadline_s=deadline_s, name=name
                     )
                 doubt = _no_such_check(report.check, ())
-            # As in the versions that ignored the field.
+            # Older versions ignored `check`, so an unknown one is only a warning.
             if report.state is not None:
                 warn(f"{doubt}; the heartbeat counts without its status")
-                return index
+                return 0
             undo = ', until a heartbeat sends only {"status": "healthy"}'
             undo = "" if report.status is Status.HEALTHY else undo
             warn(f"{doubt}; the status counts for the whole instance{undo}")
-        return max(index, await self._report(service_id, report, deadline_s, name))
+        return await self._set_status(service_id, report, deadline_s, name)
 
-    def _wait_for(
+    def _wait_s(
+        self,
+        service_id: ServiceId,
+        sender: Sender | None,
+        deadline_s: float,
+        is_routine: Callable[[], bool] | None,
+        report: StatusReport | None,
+        name: str,
+    ) -> float:
+        """Return how long a heartbeat may wait for others to share its log entry."""
+        if sender is IN_A_ROW and report is None:
+            lease = self._catalog.lease(service_id)
+            return AT_ONCE if lease is None or lease.expired else SHORT_WAIT_S
+        if sender is None:
+            return AT_ONCE
+        wait_s = self._renewer.wait_s(service_id, sender, deadline_s)
+        if is_routine and wait_s > SHORT_WAIT_S and not is_routine():
+            return AT_ONCE
+        if report is not None and wait_s:
+            return min(wait_s, self._report_wait_s(service_id, report, name))
+        return wait_s
+
+    def _report_wait_s(
         self, service_id: ServiceId, report: StatusReport, name: str
     ) -> float:
         """Return the longest wait for a heartbeat with this report."""
         if report.check:
             if self._doubt_of(service_id, report.check):
-                return SHORT_WAIT_S  # It may come with every heartbeat.
+                return SHORT_WAIT_S  # A client may repeat this mistake each time.
             return inf if self._repeats(service_id, report.finding, name) else AT_ONCE
         registration = self._catalog.registration(service_id)
         if registration is None or name not in ("", registration.name):
@@ -559,7 +588,7 @@ class Registrar:
         return is_repeated(registration, self._catalog.results(service_id), finding)
 
     def _is_past(self, service_id: ServiceId, index: int) -> bool:
-        """True if the id has ended, or its instance has a registration from then on."""
+        """True if the id has ended, or its instance was registered since ``index``."""
         catalog = self._catalog
         if (found := catalog.registration(service_id)) is None:
             return True
@@ -619,7 +648,7 @@ class Registrar:
     def _held(
         self, command: ReportCheck, sender: Sender, wait_s: float, deadline_s: float
     ) -> Awaitable[int]:
-        if self._others.is_gathering:  # It must not get ahead of these.
+        if self._others.is_gathering:  # The report must not overtake these commands.
             return self._propose(command, command.service_id, deadline_s)
         group, place = self._renewer.report(
             command, deadline_s=deadline_s, wait_s=wait_s, sender=sender
@@ -648,7 +677,7 @@ class Registrar:
         )
         return await self._propose(command, service_id, deadline_s)
 
-    async def _report(
+    async def _set_status(
         self, service_id: ServiceId, report: StatusReport, deadline_s: float, name: str
     ) -> int:
         """Propose the reported status. Returns the index, or 0 if nothing changes."""
@@ -671,7 +700,7 @@ class Registrar:
             by_service=slot.status is report.status,
         )
         if report.status is Status.HEALTHY:
-            command = self._verdict_of_checks(slot) or command
+            command = self._status_by_checks(slot) or command
         # The report is stale if the registration has expired meanwhile, or was made
         # again with a status of its own (I5).
         return await self._propose(
@@ -684,7 +713,7 @@ class Registrar:
             return _replaces_cause(report, slot.cause)
         return report.status is not Status.HEALTHY or not self._must_pass_check(slot)
 
-    def _verdict_of_checks(self, slot: Slot) -> SetStatus | None:
+    def _status_by_checks(self, slot: Slot) -> SetStatus | None:
         """Return the status that a failing check gives once no report hides it."""
         newest = self._catalog.newest_lease(slot).registration
         failing = failing_probes(newest, self._catalog.results(newest.service_id))

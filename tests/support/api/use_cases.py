@@ -60,7 +60,7 @@ class DirectRenewer:
         return 0.0
 
     def renew(
-        self, service_id: ServiceId, *, deadline_s: float, **_: object
+        self, service_id: ServiceId, deadline_s: float, *_: object
     ) -> asyncio.Future:
         """Propose one renewal."""
         return asyncio.ensure_future(self._renew(service_id, deadline_s))
