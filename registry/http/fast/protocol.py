@@ -9,6 +9,51 @@ idle. When the replica stops, aiohttp answers all but the requests in progress.
 A client may stop sending, or close the connection, without waiting for its answers.
 Requests that arrived whole are carried out all the same, and answered if it still
 reads. Only streams and blocking queries end with the input.
+
+The state is not stored, as that would cost time in each request. It is the first of
+these whose field is set:
+
+    WATCHING        is_watching   a blocking query waits for a change
+    ANSWERING       abandon       the fast path works on a request
+    STOPPED         is_stopped    the connection takes no further request
+    WITH_AIOHTTP    _aiohttp      aiohttp reads and answers
+    AWAITING_BODY   _begun        a head has arrived, and its body may follow at once
+    IDLE                          between requests; cached answers are sent at once
+
+These are all legal transitions. One chunk may cause several.
+
+    IDLE          -> ANSWERING       a whole plain request needs its handler
+    IDLE          -> AWAITING_BODY   a plain request lacks a part of its body
+    IDLE          -> WITH_AIOHTTP    any other chunk
+    IDLE          -> STOPPED         either side closes
+    AWAITING_BODY -> ANSWERING       the next chunk completes the request
+    AWAITING_BODY -> IDLE            it does not, or is late; IDLE takes the bytes
+    AWAITING_BODY -> STOPPED         the connection is lost or cut off
+    ANSWERING     -> IDLE            the answer is written
+    ANSWERING     -> WATCHING        the handler returns ``Held``
+    ANSWERING     -> STOPPED         the last answer is written, or is given up
+    WATCHING      -> ANSWERING       a change, or the end of the wait
+    WATCHING      -> STOPPED         the input ends, or the connection is cut off
+    WITH_AIOHTTP  -> IDLE            a plain request finds aiohttp idle
+    WITH_AIOHTTP  -> STOPPED         either side closes
+
+Flow control is separate from the state: while ``_is_busy`` or ``_is_paused``, arriving
+chunks wait in ``_held``. These invariants hold between two callbacks of the loop:
+
+1. At most one of ``_begun``, ``abandon`` and ``_aiohttp`` is set.
+2. A request in progress keeps ``_is_busy`` set, so no later request overtakes it.
+3. ``is_watching`` requires a request in progress, and input that has not ended.
+4. ``_borders`` exists exactly while ``_aiohttp`` does.
+5. ``_is_paused`` is not set while aiohttp has the connection: aiohttp pauses itself.
+
+Until the connection is stopped or its transport closes, also these:
+
+6. Chunks are held only while ``_is_busy`` or ``_is_paused``, so none is forgotten.
+7. ``_held_bytes`` is the size of the held chunks.
+8. ``_is_reading_paused`` requires held chunks, or input that has ended.
+
+The differential tests check each step against the table and the invariants
+(`tests/support/oracles/connection_states.py`).
 """
 
 import asyncio
@@ -33,14 +78,14 @@ from registry.http.fast.parser import Borders
 from registry.http.request import Caller, Sent
 from registry.leases.batch_delay import Pace
 
-# What may arrive during a request. Beyond it reading pauses.
+# Reading pauses once this many bytes wait for their turn.
 MAX_HELD_BYTES = 64 * 1024
 # After an answer, aiohttp needs some turns of the loop until it waits for a request.
 MAX_TURNS = 4
 
 
 class FastProtocol(Connection):
-    """Invariant: while ``_is_busy`` or ``_is_paused``, all that arrives is held."""
+    """A client's connection. The module's docstring lists its legal states."""
 
     def __init__(self, settings: ConnectionSettings, fast_path: FastPath) -> None:
         self._settings = settings
@@ -51,7 +96,7 @@ class FastProtocol(Connection):
         self._borders: Borders | None = None
         # A request is in progress, or a chunk waits for its turn.
         self._is_busy = False
-        # The client must read first.
+        # The write buffer is full, so no request is taken until the client reads.
         self._is_paused = False
         # A stream waits for the end of that pause.
         self._resumed: asyncio.Future[None] | None = None
@@ -67,7 +112,9 @@ class FastProtocol(Connection):
         # When it was opened, and when the last answer was sent, in the loop's time.
         self._opened_s = self._loop.time()
         self._answered_s = -inf
+        # The next answer announces that the connection will close.
         self._is_ending = False
+        # When the input ended, if the cluster had no leader then.
         self._left_without_leader_s = -inf
         self.identity = ""
         self.abandon: Callable[[], None] | None = None
@@ -77,7 +124,7 @@ class FastProtocol(Connection):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        # Now, because a lost connection has no peer.
+        # Read the address now, because a lost connection has no peer.
         peer = transport.get_extra_info("peername")
         self.remote: str = peer[0] if isinstance(peer, tuple) else ""
         if self._fast.gate.tokens is not None:

@@ -19,6 +19,7 @@ from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.fakes.recording_wire import Wire
 from tests.support.oracles.alike import SteadyClock, Told, effects, fill, masked, writes
+from tests.support.oracles.connection_states import checking_states
 
 # So many turns of the loop without anything new: nothing is under way.
 QUIET = 24
@@ -83,10 +84,12 @@ class Side:
         # What the transport of a new connection tells.
         self.peer: dict[str, object] = {}
         self._open: list[Wire] = []
+        self.illegal_states: list[str] = []
 
     async def start(self) -> None:
         """Make ready for connections, over a small catalog that is known already."""
-        self._make = await self._server.protocols()
+        with checking_states(self.illegal_states):
+            self._make = await self._server.protocols()
         await fill(self.cases)
         for target in WARM:
             told = await self.exchange([get(target)])
@@ -101,6 +104,7 @@ class Side:
         await asyncio.sleep(0)
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self.stop_gently()
+        assert not self.illegal_states, self.illegal_states
 
     async def stop_gently(self) -> None:
         """Answer what is under way, then end all connections."""

@@ -13,6 +13,7 @@ from tests.support.api.http_bytes import WARM, get
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.oracles.alike import SteadyClock, fill, masked
+from tests.support.oracles.connection_states import checking_states
 
 DEADLINE_S = 20.0
 # So many turns of the loop until what was sent is read by the other end.
@@ -113,6 +114,7 @@ async def replicas(
     *, keep_alive_s: float = 75.0, stop_within_s: float = 5.0
 ) -> AsyncIterator[tuple[Replica, Replica]]:
     """Start a plain server and a fast one; on both the same targets are known."""
+    illegal_states: list[str] = []
     async with AsyncExitStack() as stack:
         started: list[Replica] = []
         for is_plain in (True, False):
@@ -124,7 +126,8 @@ async def replicas(
                 stop_within_s=stop_within_s,
                 plain=is_plain,
             )
-            await server.start()
+            with checking_states(illegal_states):
+                await server.start()
             stack.push_async_callback(server.stop)
             await fill(cases)
             replica = Replica(cases, server)
@@ -132,3 +135,4 @@ async def replicas(
             started.append(replica)
         plain, fast = started
         yield plain, fast
+    assert not illegal_states, illegal_states

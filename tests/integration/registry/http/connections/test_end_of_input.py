@@ -18,11 +18,19 @@ from tests.support.api.harness import LOOPBACK, reset, running
 from tests.support.api.http_bytes import get, register, request
 from tests.support.api.tls import files_of
 from tests.support.api.tokens import by, gate_of
+from tests.support.oracles.connection_states import checking_states
 from tests.support.until import STEP_DEADLINE_S
 
 # Nearly every request has to wait for its turn.
 CROWDED = dict.fromkeys(SHARES, Share(1, 8, 60.0)) | {Priority.FIRST: Share(1, 2, 60.0)}
 both_paths = pytest.mark.parametrize("plain", [False, True], ids=["fast", "aiohttp"])
+
+
+@pytest.fixture(autouse=True)
+def _legal_states():
+    with checking_states(illegal_states := []):
+        yield
+    assert illegal_states == []
 
 
 async def _half_closed(port, sent):
@@ -91,7 +99,8 @@ def test_a_closed_connection_is_freed_without_the_garbage_collector(has_tls, tmp
     ours, theirs = contexts_in(tmp_path) if has_tls else (None, None)
 
     def left():
-        return any(type(each) in (FastProtocol, Borders) for each in gc.get_objects(0))
+        kinds = map(type, gc.get_objects(0))
+        return any(issubclass(kind, FastProtocol | Borders) for kind in kinds)
 
     async def scenario():
         async with running(tls=ours) as harness:

@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from registry.catalog.commands import Deregister
 from registry.http.fast.cached_answers import CHECK_EVERY_S
 from registry.http.fast.fast_path import SHARE
+from registry.http.fast.protocol import FastProtocol
 from registry.leases.batch_delay import BUSY_PROOFS
 from registry.model import MetadataValue, ServiceId, Status
 from tests.support.api.differential import USUAL, Both, Manner, Settings, Side, both
@@ -567,3 +568,23 @@ async def test_a_slow_client_that_disconnects_affects_no_other() -> None:
 
         assert await sides.fast.exchange([get()]) == expected
         assert expected.answers.count(b'"service_id"') == 250
+
+
+@pytest.mark.parametrize(
+    ("field", "violation"),
+    [("_is_busy", r"breaks \[2"), ("is_stopped", "STOPPED -> IDLE")],
+)
+async def test_a_planted_illegal_state_is_found(field, violation) -> None:
+    side = Side(is_plain=False, settings=USUAL)
+    await side.start()
+    wire = side.connect()
+    connection: FastProtocol = wire._protocol
+    wire.feed(heartbeat())
+    if field == "is_stopped":
+        connection.close()
+
+    setattr(connection, field, False)
+    connection.end_soon()
+
+    with pytest.raises(AssertionError, match=violation):
+        await side.stop()
