@@ -19,9 +19,8 @@ callers include them: ``service``, ``counts``, ``names``, ``shown``, ``instance_
 """
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 
-from registry.catalog.commands import InstanceKey, Key, Register
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.expiring import Retention
 from registry.catalog.instances.elections import Election
 from registry.catalog.instances.name_claims import PORT, SPELLING, WITH_PORT, barred_by
@@ -44,7 +43,6 @@ from registry.catalog.records import (
 )
 from registry.catalog.state import State
 from registry.catalog.stores import STORES, Stores
-from registry.catalog.syncs.sync_handlers import obstacle
 from registry.model import (
     BreakerState,
     Drain,
@@ -110,22 +108,6 @@ class Catalog(Stores):
         self._state, self.rules = state, state.rules
         for name in STORES:
             setattr(self, name, getattr(state, name))
-        # Only until registrar.py reads the stores.
-        self.services_at = state.instances.addresses.services_at
-        self.election, self.bodies = state.elections.get, state.results.bodies_of
-        self.slot_of = state.instances.slot_of
-        self.newest_lease = state.instances.newest_lease
-        self.obstacle_of = partial(obstacle, state)
-        state.syncs.waiting.leases = state.copies.waiting
-
-    @property
-    def shared_addresses(self) -> int:
-        """Only until registrar.py reads the stores."""
-        return self.instances.addresses.shared
-
-    def would_wait(self, command: Register) -> bool:
-        """Only until registrar.py reads the stores."""
-        return self.copies.must_wait(command.service_id, command)
 
     @property
     def index(self) -> int:

@@ -38,6 +38,7 @@ from registry.catalog.instances.named_checks import (
 from registry.catalog.outcomes import Code
 from registry.catalog.records import POSITION_BITS, Slot
 from registry.catalog.rules import SchemaRules
+from registry.catalog.syncs.sync_handlers import obstacle
 from registry.catalog.views import Catalog
 from registry.errors import (
     AddressDenied,
@@ -161,7 +162,7 @@ class SharedAddresses:
 
     def warn_if_shared(self, host: str, port: int) -> None:
         """Log a warning if other services have the address of a new registration."""
-        names = self._catalog.services_at(host, port)
+        names = self._catalog.instances.addresses.services_at(host, port)
         if len(names) < 2:
             return
         now_s, host = self._clock.now_s(), canonical_host(host)
@@ -337,13 +338,13 @@ class Registrar:
             raise _outcome_unknown(service_id, is_repeatable=is_named) from error
         if place in failed:
             raise _refusal(failed[place], service_id)
-        if self._catalog.shared_addresses:
+        if self._catalog.instances.addresses.shared:
             self._shared.warn_if_shared(command.host, command.port)
         return service_id, index
 
     def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:
         """A leader that writes back what it has read must not store the tag."""
-        election = self._catalog.election(request.name)
+        election = self._catalog.elections.get(request.name)
         if election is None or not election.is_led_by((request.service_id or "",)):
             return request
         stored = self._catalog.registration(election.service_id)
@@ -370,16 +371,16 @@ class Registrar:
             if fence is not None:
                 command = msgspec.structs.replace(command, fence=fence)
                 await self._propose(command, service_id, deadline_s)
-            elif obstacle := self._catalog.obstacle_of(command):
-                raise _refusal(obstacle, service_id)
+            elif code := obstacle(self._catalog, command):
+                raise _refusal(code, service_id)
         except ServiceIdTaken:
             raise ServiceIdTaken(
                 f"the id {service_id} belongs to a registration that is not from this"
                 f" sync: choose another id, or run `registry deregister {service_id}`"
             ) from None
         if fence is None:
-            return self._catalog.would_wait(command)
-        return service_id in self._catalog.syncs.waiting.leases
+            return self._catalog.copies.must_wait(command.service_id, command)
+        return service_id in self._catalog.copies.waiting
 
     def _command(
         self,
@@ -577,7 +578,7 @@ class Registrar:
         registration = self._catalog.registration(service_id)
         if registration is None or name not in ("", registration.name):
             return AT_ONCE
-        slot = self._catalog.slot_of(registration)
+        slot = self._catalog.instances.slot_of(registration)
         return AT_ONCE if self._is_news(report, slot) else inf
 
     def _repeats(self, service_id: ServiceId, finding: CheckFinding, name: str) -> bool:
@@ -585,14 +586,15 @@ class Registrar:
         registration = self._catalog.registration(service_id)
         if registration is None or name not in ("", registration.name):
             return False
-        return is_repeated(registration, self._catalog.results(service_id), finding)
+        return is_repeated(registration, self._catalog.results.of(service_id), finding)
 
     def _is_past(self, service_id: ServiceId, index: int) -> bool:
         """True if the id has ended, or its instance was registered since ``index``."""
         catalog = self._catalog
         if (found := catalog.registration(service_id)) is None:
             return True
-        newest = catalog.newest_lease(catalog.slot_of(found)).registration
+        slot = catalog.instances.slot_of(found)
+        newest = catalog.instances.newest_lease(slot).registration
         return newest.generation >> POSITION_BITS >= index
 
     def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
@@ -685,7 +687,7 @@ class Registrar:
         slot = None
         if registration is not None and name in ("", registration.name):
             # The slot has the instance's own status, which a drain only hides.
-            slot = self._catalog.slot_of(registration)
+            slot = self._catalog.instances.slot_of(registration)
         if registration is None or slot is None:
             # The registration ended after its renewal.
             raise _unknown_id(service_id)
@@ -715,8 +717,8 @@ class Registrar:
 
     def _status_by_checks(self, slot: Slot) -> SetStatus | None:
         """Return the status that a failing check gives once no report hides it."""
-        newest = self._catalog.newest_lease(slot).registration
-        failing = failing_probes(newest, self._catalog.results(newest.service_id))
+        newest = self._catalog.instances.newest_lease(slot).registration
+        failing = failing_probes(newest, self._catalog.results.of(newest.service_id))
         status, cause = status_by_results(failing)
         if status is not Status.UNHEALTHY:
             return None
@@ -727,14 +729,14 @@ class Registrar:
             cause=cause,
             at_ms=self._clock.wall_ms(),
             by_check=True,
-            bodies=self._catalog.bodies(newest.service_id),
+            bodies=self._catalog.results.bodies_of(newest.service_id),
         )
 
     def _must_pass_check(self, slot: Slot) -> bool:
         """True if a check found the instance unhealthy: only a check can undo that."""
         if slot.status is not Status.UNHEALTHY or kind_of(slot.cause) in SAID:
             return False
-        return self._catalog.newest_lease(slot).registration.is_probed
+        return self._catalog.instances.newest_lease(slot).registration.is_probed
 
     def _propose(
         self,

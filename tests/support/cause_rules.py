@@ -8,7 +8,7 @@ from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from tests.support.import_rules import Module
 
 # cause_texts.py writes causes, cause_kinds.py reads them, cause_wording.py shows them.
-OWNERS = ("registry/catalog/cause_",)
+OWNERS = ("registry/catalog/causes/",)
 SEARCHES = {
     *("startswith", "endswith", "find", "rfind", "index", "count", "lower", "casefold"),
     *("partition", "rpartition", "split", "rsplit", "removeprefix", "removesuffix"),

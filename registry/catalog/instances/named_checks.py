@@ -241,8 +241,6 @@ class CheckResults(Store):
         """Return the results of a registration's named checks, in their order."""
         return self.entries.get(ServiceId(service_id), ())
 
-    __call__ = of
-
     def bodies_of(self, service_id: str) -> Bodies:
         """Return how the answers to a registration's failing checks began.
 

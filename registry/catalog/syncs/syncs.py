@@ -97,8 +97,6 @@ def checksum_of(service_id: str, digest: str) -> int:
 class CopyIndex:
     """Finds copies by sync, address and service. It is derived from them (I8)."""
 
-    leases: Collection[ServiceId]
-
     def __init__(self) -> None:
         # The copies by sync and by address. No entry is empty, and none has an order.
         self.ids: dict[str, set[ServiceId]] = {}
