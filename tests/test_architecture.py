@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import cause_rules, import_rules, suite_rules
+from tests.support import cause_rules, import_rules, name_rules, suite_rules
 from tests.support.import_rules import OWN, Module, Rule, circles
 
 # In one worker, which parses the project once.
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("architecture")]
 
-RULES = (*import_rules.RULES, *cause_rules.RULES, *suite_rules.RULES)
+RULES = (*import_rules.RULES, *cause_rules.RULES, *name_rules.RULES, *suite_rules.RULES)
 TOP = Path(__file__).parent.parent
 
 
@@ -174,6 +174,17 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("tests/e2e/test_a.py", "def register(url): pass"),
         ("tests/unit/test_a.py", "class World:\n async def _register(self): pass"),
     ],
+    "prefix_patterns_are_matched_in_one_file": [
+        ("registry/catalog/x.py", 'right[-1:] == "*" and name.startswith(right[:-1])'),
+        ("registry/http/x.py", "pattern.endswith(EVERY)"),
+    ],
+    "remote_names_are_read_in_one_file": [
+        ("registry/commands/x.py", "MARK in name"),
+        ("registry/catalog/x.py", "name.partition(model.MARK)"),
+        ("registry/catalog/x.py", '"@" in one.service_id'),
+        ("registry/syncs/x.py", 'name.split("@")'),
+        ("registry/syncs/x.py", 'f"{name}@{datacenter}"'),
+    ],
     "no_file_imports_a_test": [
         ("tests/e2e/test_a.py", "from tests.e2e.test_b import cluster"),
         ("tests/e2e/test_a.py", "from tests.e2e import test_b"),
@@ -206,6 +217,7 @@ def test_every_rule_has_a_planted_violation() -> None:
 
 
 ALLOWED = [
+    ("registry/catalog/x.py", 'MARK in name or "@" in url.netloc or name == "*"'),
     ("registry/health/x.py", "kind_of(slot.cause) in SAID or slot.cause != cause"),
     ("registry/catalog/x.py", "import msgspec\nfrom sys import intern"),
     ("registry/catalog/x.py", "import sys\nsys.intern('x')"),
