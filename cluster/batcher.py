@@ -380,9 +380,9 @@ class Batcher:
         self.attempts += 1
         attempt = flight.attempt
 
-        def answer(verdict: AttemptOutcome, result: BatchResult | None) -> None:
+        def answer(outcome: AttemptOutcome, result: BatchResult | None) -> None:
             if self._flight is flight and flight.attempt == attempt:
-                self._on_answer(flight, verdict, result)
+                self._on_answer(flight, outcome, result)
 
         self._timer = self._loop.call_later(self._attempt_s, self._timed_out)
         self._forget = self._submit(flight.payload, answer)
@@ -393,17 +393,17 @@ class Batcher:
             self._attempt()
 
     def _on_answer(
-        self, flight: BatchInFlight, verdict: AttemptOutcome, result: BatchResult | None
+        self, flight: BatchInFlight, outcome: AttemptOutcome, result: BatchResult | None
     ) -> None:
         flight.open = False
-        if verdict is AttemptOutcome.DONE and result is not None:
+        if outcome is AttemptOutcome.DONE and result is not None:
             flight.resolve(result)
             self._land()
             return
-        if verdict is AttemptOutcome.UNKNOWN or verdict is AttemptOutcome.DONE:
+        if outcome is AttemptOutcome.UNKNOWN or outcome is AttemptOutcome.DONE:
             flight.maybe_logged = True
         elif not flight.maybe_logged:
-            if verdict is AttemptOutcome.OVERLOADED:
+            if outcome is AttemptOutcome.OVERLOADED:
                 flight.fail(Overloaded("the leader's queue is full"))
                 self._land()
             else:

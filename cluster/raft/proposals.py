@@ -11,7 +11,7 @@ from cluster.raft.node import RaftNode
 
 # Measured: a refused entry was never in the log; about 6 % of the entries with an
 # unknown outcome were.
-_VERDICTS = {
+_OUTCOMES = {
     FAIL_REASON.SUCCESS: AttemptOutcome.DONE,
     FAIL_REASON.QUEUE_FULL: AttemptOutcome.OVERLOADED,
     FAIL_REASON.MISSING_LEADER: AttemptOutcome.REFUSED,
@@ -35,7 +35,7 @@ def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], No
         return refusal.cancel
 
     def on_library(result: BatchResult | None, reason: int) -> None:
-        answer(_VERDICTS.get(reason, AttemptOutcome.UNKNOWN), result)
+        answer(_OUTCOMES.get(reason, AttemptOutcome.UNKNOWN), result)
 
     core.propose(payload, on_library)
     return lambda: core.forget(on_library)

@@ -47,6 +47,8 @@ class Quorum:
         self.followers = tuple(others)
         self.voters = tuple(one for one in there if one not in members.joining)
         self.is_voter = self._node_id in members.voters
+        # ``voters`` are the n others. A majority of all n + 1 is (n + 1) // 2 + 1, and
+        # this replica is one of them.
         self._needed = (len(self.voters) + 1) // 2
         _become(core.other_voters, {*self.voters})
         _become(core.joining_members, {*others} - {*self.voters})
@@ -66,6 +68,7 @@ class Quorum:
             return self._core.last_index
         match = self._core.match_index
         matched = sorted([match[node] for node in self.voters])
+        # At least k voters have the k-th highest index.
         return matched[-self._needed]
 
     def heard_s(self) -> float:

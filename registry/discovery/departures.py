@@ -1,6 +1,6 @@
 """Why an address has left the list of a service, as far as the history knows.
 
-A stand-in has no lines of its own. It leaves because its copy has ended or is no longer
+A stand-in has no lines in the history. It leaves because its copy has ended or is not
 healthy, or because the failover has ended or has moved to another datacenter.
 """
 

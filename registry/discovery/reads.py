@@ -78,7 +78,7 @@ EVERY = InstanceFilter(status=None)
 class Provenance:
     """How old an answer may be; part of the answer (I10)."""
 
-    # How far this replica may be behind the leader; None while that is little.
+    # How far this replica may be behind the leader; None if the lag is negligible.
     age_ms: int | None = None
     # This replica has not caught up, and the reader accepts that.
     stale: bool = False
@@ -105,7 +105,7 @@ class Discovery:
     """Answers from this replica's own views.
 
     Call ``reach`` first. The reads after it do not wait, so everything that is read
-    before the next ``await`` is of one moment.
+    before the next ``await`` comes from the same state.
     """
 
     def __init__(self, *, consensus: Consensus, machine: CatalogMachine) -> None:
@@ -183,10 +183,8 @@ class Discovery:
 
     def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
         """Like ``candidates``, with all instances of each address, and unfiltered."""
-        view, representatives = (
-            self._catalog.service(name),
-            self.candidates(name, wanted),
-        )
+        view = self._catalog.service(name)
+        representatives = self.candidates(name, wanted)
         if view is None or not view.crowds:
             return representatives.instances
         return (

@@ -26,12 +26,13 @@ MAX_REMEMBERED = 50_000
 # the pacer cannot time it.
 MAX_WOKEN = 1_000
 # How long a new watcher may wait while this replica stops. It must get its answer
-# before the end, but should not be back at once.
+# before the replica exits, but an immediate answer would make it poll in a loop.
 LATE_WAIT_S = 1.0
 
 # The log index of the change, and the instance or the policy.
 Change = tuple[int, Key]
-# One service; None: all of our own; a set: also all those of these datacenters.
+# What a watcher follows. A name is one service, and None is all local services. A set
+# is all local services and all services of those datacenters.
 Watched = str | frozenset[str] | None
 ANYTHING = frozenset((ALL_DATACENTERS,))
 

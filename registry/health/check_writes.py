@@ -20,7 +20,7 @@ from registry.health.running_check import (
     Failing,
     RunningCheck,
     combined,
-    stored_verdict,
+    stored_status,
 )
 from registry.leases.heartbeats import HeartbeatBatcher, Renewed
 from registry.model import Registration, Status
@@ -81,12 +81,12 @@ def failing_of(catalog: Catalog, registration: Registration) -> Failing:
 
 
 class StatusChanges:
-    """Proposes the verdicts of checks, with one command at a time for each instance.
+    """Proposes the statuses of checks, with one command at a time for each instance.
 
     So each command knows the results that the one before it has stored. The next probe
-    can replace or withdraw a verdict that is still waiting. A command in flight names
+    can replace or withdraw a status that is still waiting. A command in flight names
     its generation, so it cannot hit a later registration. A failed proposal is not
-    repeated here: the next probe gives the verdict again.
+    repeated here: the next probe gives the status again.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class StatusChanges:
         *,
         failed: Callable[[RunningCheck], None],
     ) -> None:
-        """``failed`` is called with a check if its verdict was not committed."""
+        """``failed`` is called with a check if its status was not committed."""
         self._context = context
         self._catalog = context.catalog
         self._checks = checks
@@ -104,19 +104,19 @@ class StatusChanges:
         self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
     def put(self, checked: RunningCheck, status: Status, cause: str) -> None:
-        """Propose a verdict soon, unless one of this check is in flight."""
+        """Propose a status soon, unless one of this check is in flight."""
         if not checked.is_in_flight:
-            checked.verdict = CheckStatus(status, cause[:MAX_CAUSE_LENGTH])
+            checked.waiting = CheckStatus(status, cause[:MAX_CAUSE_LENGTH])
             self._queue.put(checked.key, checked.key)
 
     def withdraw(self, checked: RunningCheck, *, but: Status | None = None) -> None:
-        """Drop the verdict that is waiting, unless it is the status ``but``."""
-        if checked.verdict is not None and checked.verdict.status is not but:
-            checked.verdict = None
+        """Drop the status that is waiting, unless it is the status ``but``."""
+        if checked.waiting is not None and checked.waiting.status is not but:
+            checked.waiting = None
 
     def is_pending(self, checked: RunningCheck) -> bool:
-        """Tell if a verdict of a check is waiting or in flight."""
-        return checked.is_in_flight or checked.verdict is not None
+        """Tell if a status of a check is waiting or in flight."""
+        return checked.is_in_flight or checked.waiting is not None
 
     async def run(self) -> None:
         """Propose until cancelled."""
@@ -124,10 +124,10 @@ class StatusChanges:
 
     async def _propose(self, key: InstanceKey) -> None:
         checks = self._checks.get(key, ())
-        judged = [checked for checked in checks if checked.verdict is not None]
+        judged = [checked for checked in checks if checked.waiting is not None]
         command = self._command(checks) if judged else None
         for checked in judged:
-            checked.verdict, checked.is_in_flight = None, command is not None
+            checked.waiting, checked.is_in_flight = None, command is not None
         if command is None:
             return
         try:
@@ -140,7 +140,7 @@ class StatusChanges:
                 checked.is_in_flight = False
 
     def _command(self, checks: Sequence[RunningCheck]) -> SetStatus | None:
-        """Return the command for the waiting verdicts; None if it changes nothing."""
+        """Return the command for the waiting statuses; None if it changes nothing."""
         catalog, service_id = self._catalog, checks[0].service_id
         lease = catalog.lease(service_id)
         if lease is None or not checks[0].is_of(lease):
@@ -149,7 +149,7 @@ class StatusChanges:
         failing = failing_of(catalog, lease.registration)
         status, cause = combined(checks, slot, failing)
         stored = {result.check_id: result for result in catalog.results.of(service_id)}
-        found = (c.finding(c.verdict.status) for c in checks if c.verdict is not None)
+        found = (c.finding(c.waiting.status) for c in checks if c.waiting is not None)
         findings = [f for f in found if f and is_change(f, stored[f.check_id])]
         bodies = (
             self._bodies(checks, slot, failing) if catalog.rules.check_bodies else ()
@@ -177,19 +177,19 @@ class StatusChanges:
         bodies = []
         for checked in checks:
             check_id, result = checked.plan.check_id, checked.result
-            status = stored_verdict(check_id, slot, failing).status
+            status = stored_status(check_id, slot, failing).status
             body = stored.get(check_id)
-            if checked.verdict is not None:
-                status, body = checked.verdict.status, (result and result.body) or body
+            if checked.waiting is not None:
+                status, body = checked.waiting.status, (result and result.body) or body
             if body and status is Status.UNHEALTHY:
                 bodies.append((check_id, body))
         return tuple(bodies)
 
 
-class StaleVerdicts:
-    """Takes back the verdict of a check that no longer exists, as no probe would.
+class StaleStatuses:
+    """Takes back the status of a check that no longer exists, as no probe would.
 
-    The check of an instance's newest registration speaks for all of them. If that
+    The check of an instance's newest registration counts for all of them. If that
     registration leaves (a new version with a wrong path is rolled back), an older one
     without a check may be the newest again. It lives by its heartbeats, so the status
     that the check found no longer holds. The same goes for `starting` if only that
@@ -206,7 +206,7 @@ class StaleVerdicts:
             self._queue.put(slot.instance_key, slot.instance_key)
 
     async def run(self) -> None:
-        """Take back one verdict after the other, until cancelled."""
+        """Take back one status after the other, until cancelled."""
         await self._queue.run(self._take_back, in_flight=1)
 
     async def _take_back(self, key: InstanceKey) -> None:

@@ -43,13 +43,13 @@ from registry.catalog.machine import Listener
 from registry.catalog.records import Lease, Slot, is_machine
 from registry.health.check_writes import (
     CheckRenewals,
-    StaleVerdicts,
+    StaleStatuses,
     StatusChanges,
     failing_of,
 )
 from registry.health.lenient_checks import LenientChecks
 from registry.health.plan import CheckSettings, Plan, plans_of
-from registry.health.running_check import CheckStatus, RunningCheck, stored_verdict
+from registry.health.running_check import CheckStatus, RunningCheck, stored_status
 from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import SOON_S, Action, Judgement, Step
@@ -190,9 +190,9 @@ class Leadership:
             self, monitor.prober, self._clock, monitor.max_probes
         )
         self.opinions = SecondOpinion(context, self)
-        self._verdicts = StatusChanges(context, self._checks, failed=self.undecided)
+        self._statuses = StatusChanges(context, self._checks, failed=self.undecided)
         self._renewals = CheckRenewals(context, monitor.renewer)
-        self._stale_verdicts = StaleVerdicts(context)
+        self._stale_statuses = StaleStatuses(context)
 
     def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""
@@ -215,8 +215,8 @@ class Leadership:
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.scheduler.run())
-            group.create_task(self._verdicts.run())
-            group.create_task(self._stale_verdicts.run())
+            group.create_task(self._statuses.run())
+            group.create_task(self._stale_statuses.run())
             group.create_task(self.opinions.run())
             await self._enter_all()
             while True:
@@ -288,7 +288,7 @@ class Leadership:
         failing = failing_of(self._catalog, lease.registration)
         now_s = self._clock.now_s()
         for checked in checks:
-            status = stored_verdict(checked.plan.check_id, slot, failing).status
+            status = stored_status(checked.plan.check_id, slot, failing).status
             judgement = checked.judgement
             if judgement.follow(status, is_expired=lease.expired, now_s=now_s):
                 self._probe_within(checked, judgement.soon_s)
@@ -302,13 +302,13 @@ class Leadership:
         failing = failing_of(self._catalog, own)
         checks = []
         for plan in plans_of(own, self._monitor.settings):
-            judgement = judge(plan, stored_verdict(plan.check_id, slot, failing).status)
+            judgement = judge(plan, stored_status(plan.check_id, slot, failing).status)
             judgement.is_expired = lease.expired
             checked = RunningCheck(key, own.service_id, own.generation, plan, judgement)
             self.lenient.follow(checked)
             checks.append(checked)
         if not checks:
-            self._stale_verdicts.look(slot)
+            self._stale_statuses.look(slot)
             return ()
         self._checks[key] = tuple(checks)
         return self._checks[key]
@@ -346,14 +346,14 @@ class Leadership:
         if result.passed:
             self.partly.pop(checked, None)
             self.opinions.withdraw(checked)
-            self._verdicts.withdraw(checked)
+            self._statuses.withdraw(checked)
             self._prove_life(checked)
             self._passed(checked, slot, step)
             self._store_change(checked, slot, Status.HEALTHY)
             self._monitor.on_passed(slot.key)
             return
         self._renewals.failed(checked)
-        self._verdicts.withdraw(checked, but=Status.UNHEALTHY)
+        self._statuses.withdraw(checked, but=Status.UNHEALTHY)
         if step.action is Action.SUSPECT and self._may_ask(checked):
             checked.unhealthy_cause = step.cause
             self.opinions.ask(checked)
@@ -384,15 +384,15 @@ class Leadership:
         self._seen(checked)
         self._enter(checked, started_s + checked.plan.interval_s - self._clock.now_s())
         if kind_of(slot.cause) in FOUND_UNHEALTHY:
-            self._verdicts.put(checked, Status.HEALTHY, cause_texts.SENDS_HEARTBEATS)
+            self._statuses.put(checked, Status.HEALTHY, cause_texts.SENDS_HEARTBEATS)
 
     def _store_change(self, checked: RunningCheck, slot: Slot, found: Status) -> None:
         """Store what leaves a check's status as it is: a warning, or another body.
 
-        ``found`` is the status that the probe speaks for.
+        ``found`` is the status that the probe indicates.
         """
         result = checked.result
-        if result is None or self._verdicts.is_pending(checked):
+        if result is None or self._statuses.is_pending(checked):
             return
         status, cause = self._stored(checked, slot)
         if status is not found:
@@ -406,13 +406,13 @@ class Leadership:
             checked.body_after_s = now_s + BODY_EACH_S
             has_changed = True
         if has_changed:
-            self._verdicts.put(checked, status, cause)
+            self._statuses.put(checked, status, cause)
 
     def _stored(self, checked: RunningCheck, slot: Slot) -> CheckStatus:
-        """Read the verdict from the catalog; the monitor's copy can lag."""
+        """Read the status from the catalog; the monitor's copy can lag."""
         own = self._catalog.instances.newest_lease(slot).registration
         failing = failing_of(self._catalog, own)
-        return stored_verdict(checked.plan.check_id, slot, failing)
+        return stored_status(checked.plan.check_id, slot, failing)
 
     def _seen(self, checked: RunningCheck) -> None:
         self._missed.discard(checked)
@@ -435,28 +435,28 @@ class Leadership:
     def _may_ask(self, checked: RunningCheck) -> bool:
         if checked.judgement.status is Status.UNHEALTHY and not self.opinions.has_room:
             return False  # Questions about listed instances come first.
-        return not self._verdicts.is_pending(checked)
+        return not self._statuses.is_pending(checked)
 
     def _passed(self, checked: RunningCheck, slot: Slot, step: Step) -> None:
         kind = kind_of(slot.cause)
         if kind in SAID_UNHEALTHY:
             if step.action is Action.PASS and checked.plan.check_id:
                 # Only its result is stored.
-                self._verdicts.put(checked, Status.HEALTHY, step.cause)
+                self._statuses.put(checked, Status.HEALTHY, step.cause)
         elif step.action is Action.PASS:
-            self._verdicts.put(checked, Status.HEALTHY, step.cause)
+            self._statuses.put(checked, Status.HEALTHY, step.cause)
         elif step.action is Action.HOLD:
             if kind is not CauseKind.FLAPPING:
-                self._verdicts.put(checked, Status.UNHEALTHY, step.cause)
+                self._statuses.put(checked, Status.UNHEALTHY, step.cause)
         elif kind is CauseKind.PARTLY_REACHABLE and not self._is_partly(checked.key):
-            self._verdicts.put(checked, slot.status, CHECK_PASSED)
+            self._statuses.put(checked, slot.status, CHECK_PASSED)
         elif self._is_unexplained(checked, slot):
-            self._verdicts.put(checked, Status.HEALTHY, CHECK_PASSED)
+            self._statuses.put(checked, Status.HEALTHY, CHECK_PASSED)
 
     def _is_unexplained(self, checked: RunningCheck, slot: Slot) -> bool:
         """True if an instance is off the list although none of its results fails.
 
-        Then the verdict may be that of a registration that has left.
+        Then the status may be that of a registration that has left.
         """
         if slot.status is Status.HEALTHY or not checked.plan.check_id:
             return False
@@ -484,7 +484,7 @@ class Leadership:
             # The question may have come early, to get a proof of life for the lease.
             is_early = checked.judgement.must_wait
             if not is_early and self.lenient.may_delist(checked, slot):
-                self._verdicts.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
+                self._statuses.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
             return
         checked.judgement.others_disagreed(self._clock.now_s())
         self._prove_life(checked)  # The probes of the others are a proof of life.
@@ -497,10 +497,10 @@ class Leadership:
         self.partly[checked] = PartlyReachable(shown, host, port, cause)
         # A check that was not healthy has passed now: most replicas reached it.
         if status is not Status.HEALTHY or not is_unreachable_from(slot.cause, failed):
-            self._verdicts.put(checked, Status.HEALTHY, cause)
+            self._statuses.put(checked, Status.HEALTHY, cause)
 
     def undecided(self, checked: RunningCheck) -> None:
-        """Probe again soon, as a question or a verdict was not committed."""
+        """Probe again soon, as a question or a status was not committed."""
         if not checked.judgement.must_wait:
             self._probe_within(checked, min(SOON_S, checked.plan.interval_s))
 

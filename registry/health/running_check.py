@@ -44,8 +44,8 @@ class RunningCheck:
     result: ProbeResult | None = None
     # The cause to store if the other replicas agree that the check fails.
     unhealthy_cause: str = ""
-    # A verdict that waits to be proposed, and whether one is on its way.
-    verdict: CheckStatus | None = None
+    # The status that waits to be proposed, and whether a command is in flight.
+    waiting: CheckStatus | None = None
     is_in_flight: bool = False
     # From this time on, another body of its answer is put into the log.
     body_after_s: float = 0.0
@@ -84,28 +84,28 @@ class RunningCheck:
         return CheckFinding(check_id, CheckState.FAILING, output)
 
 
-def stored_verdict(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
+def stored_status(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
     """Return the status of one check and its cause, as the catalog shows them."""
     if not check_id or slot.status is Status.HEALTHY:
         return CheckStatus(slot.status, slot.cause)
-    verdict = _stored(check_id, slot, failing)
+    stored = _stored(check_id, slot, failing)
     # The cause names the check only if there are several.
-    is_only = verdict.status is slot.status and len(failing) == 1
-    return CheckStatus(slot.status, slot.cause) if is_only else verdict
+    is_only = stored.status is slot.status and len(failing) == 1
+    return CheckStatus(slot.status, slot.cause) if is_only else stored
 
 
 def combined(
     checks: Sequence[RunningCheck], slot: Slot, failing: Failing
 ) -> CheckStatus:
-    """Return the status of an instance, after the verdicts that wait in its checks."""
+    """Return the status of an instance, after the changes that wait in its checks."""
     now = CheckStatus(slot.status, slot.cause)
     if kind_of(slot.cause) in SAID_UNHEALTHY:
         return now  # The service's own report outranks its checks.
-    new = [check.verdict for check in checks if check.verdict is not None]
+    new = [check.waiting for check in checks if check.waiting is not None]
     if slot.status is not Status.HEALTHY:
-        new += [_unchanged(c, slot, failing) for c in checks if c.verdict is None]
+        new += [_unchanged(c, slot, failing) for c in checks if c.waiting is None]
     for status in (Status.UNHEALTHY, Status.STARTING, Status.HEALTHY):
-        if worst := [verdict for verdict in new if verdict.status is status]:
+        if worst := [one for one in new if one.status is status]:
             # While the check that gave the cause still fails, cause and time stay.
             return now if now in worst else worst[0]
     return now

@@ -19,7 +19,7 @@ answered too late. The rest waits, once per check.
 
 **The other replicas** probe each suspected check once, at most 256 at a time. The ports
 of copies have a queue of their own, since another duty of the leader asks about them:
-in one queue, twice as many questions would all be answered too late. Verdicts are sent
+in one queue, twice as many questions would all be answered too late. Opinions are sent
 20 ms after the first one, so a target that hangs does not delay the others. A question
 is skipped if the answer would come too late, or if its leader no longer leads. This
 side runs on every replica all the time, since a leader ignores its own questions.
@@ -46,7 +46,7 @@ from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue
 
 GATHER_S = 0.02
-# The suspicions or verdicts in one command.
+# The suspicions or opinions in one command.
 MAX_ITEMS = 64
 
 # The leader's questions that are open.
@@ -313,8 +313,8 @@ class OpinionGiver(Listener):
         self._settings = settings
         self._of_checks: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
         self._of_ports: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
-        # The verdicts to send, each with the position of its Suspect.
-        self._verdicts: WorkQueue[_AskedId, tuple[int, ProbeOpinion]] = WorkQueue()
+        # The opinions to send, each with the position of its Suspect.
+        self._opinions: WorkQueue[_AskedId, tuple[int, ProbeOpinion]] = WorkQueue()
         context.listen(self)
 
     def restored(self) -> None:
@@ -337,7 +337,7 @@ class OpinionGiver(Listener):
 
     async def _answer(self) -> None:
         async with asyncio.TaskGroup() as group:
-            sending = self._verdicts.run_batches(
+            sending = self._opinions.run_batches(
                 self._send, size=MAX_WAITING, in_flight=MAX_PROBES, gather_s=GATHER_S
             )
             group.create_task(sending)
@@ -350,14 +350,14 @@ class OpinionGiver(Listener):
         if result is None or result.is_inconclusive:
             return  # The probe says nothing about the instance.
         suspicion = asked.suspicion
-        verdict = ProbeOpinion(
+        opinion = ProbeOpinion(
             suspicion.service_id,
             suspicion.generation,
             result.passed,
             result.cause,
             suspicion.check_id,
         )
-        self._verdicts.put((asked.position, suspicion), (asked.position, verdict))
+        self._opinions.put((asked.position, suspicion), (asked.position, opinion))
 
     def _probes(self, asked: _Asked) -> list[Awaitable[ProbeResult]]:
         """Return the probes to make, or none if the answer would be useless."""
@@ -380,11 +380,11 @@ class OpinionGiver(Listener):
             if asked.suspicion.check_id in (None, plan.check_id)
         ]
 
-    async def _send(self, verdicts: list[tuple[int, ProbeOpinion]]) -> None:
+    async def _send(self, opinions: list[tuple[int, ProbeOpinion]]) -> None:
         """Propose one Opinion for each Suspect, which has at most ``MAX_ITEMS``."""
         by_question: dict[int, list[ProbeOpinion]] = {}
-        for position, verdict in verdicts:
-            by_question.setdefault(position, []).append(verdict)
+        for position, opinion in opinions:
+            by_question.setdefault(position, []).append(opinion)
         async with asyncio.TaskGroup() as group:
             for position, items in by_question.items():
                 group.create_task(self._propose(position, tuple(items)))

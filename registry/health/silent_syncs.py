@@ -135,7 +135,7 @@ class _Leadership:
         self._scheduler: Scheduler[RunningCheck] = Scheduler(
             self, duty.ports, self._clock, duty.max_probes
         )
-        self._verdicts = StatusChanges(context, self._checks, failed=self._look_again)
+        self._statuses = StatusChanges(context, self._checks, failed=self._look_again)
         # The checks that most replicas have found dead since the last look.
         self._dead: dict[RunningCheck, None] = {}
         # The ports that may have answered only the others, in the order of their turns.
@@ -157,7 +157,7 @@ class _Leadership:
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
-            for part in (self._scheduler, self._verdicts, self.opinions):
+            for part in (self._scheduler, self._statuses, self.opinions):
                 group.create_task(part.run())
             while True:
                 await asyncio.sleep(LOOK_EACH_S)
@@ -220,7 +220,7 @@ class _Leadership:
         (checked,) = self._checks[key]
         checked.judgement.follow(slot.status, is_expired=False, now_s=now_s)
         if sync.voice is _Voice.HEARD:
-            self._verdicts.put(checked, Status.HEALTHY, cause_texts.NOT_CHECKED)
+            self._statuses.put(checked, Status.HEALTHY, cause_texts.NOT_CHECKED)
 
     def _drop(self, key: InstanceKey) -> None:
         for checked in self._checks.pop(key, ()):
@@ -248,7 +248,7 @@ class _Leadership:
         self._scheduler.enter(checked, started_s + delay_s, is_ailing=not result.passed)
         if result.passed:
             self._acquit(checked)
-            self._verdicts.withdraw(checked, but=Status.HEALTHY)
+            self._statuses.withdraw(checked, but=Status.HEALTHY)
             if step.action is Action.PASS:
                 self._list_again(checked)
         elif result.is_inconclusive:
@@ -282,7 +282,7 @@ class _Leadership:
 
     def _list_again(self, checked: RunningCheck) -> None:
         if (slot := self._catalog.instances.slot(checked.key)) and _is_unlisted(slot):
-            self._verdicts.put(checked, Status.HEALTHY, cause_texts.CHECK_PASSED)
+            self._statuses.put(checked, Status.HEALTHY, cause_texts.CHECK_PASSED)
 
     async def _unlist_dead(self) -> None:
         """Give the verdicts, unless they are held back. Later probes repeat them."""
@@ -297,7 +297,7 @@ class _Leadership:
             if name and slot and slot.status is Status.HEALTHY:
                 output = own.cause if own else "no answer to the other replicas"
                 cause = cause_texts.port_closed(name, output)
-                self._verdicts.put(checked, Status.UNHEALTHY, cause)
+                self._statuses.put(checked, Status.UNHEALTHY, cause)
 
     async def _judge_hold(self) -> None:
         listed, at_risk, needed, syncs = 0, 0, 0, set[str]()

@@ -24,27 +24,26 @@ from math import inf
 import msgspec
 
 AT_ONCE = 0.0
-# For a client without a long pause, and the most for any other.
+# The wait of a client without a long pause, and the longest wait of any client.
 SHORT_WAIT_S, LONG_WAIT_S = 0.02, 0.25
-# A pause is long from this time for each replica: a client that asks the replicas in
-# turn seems to pause that many times as long.
+# A pause is long if it lasts this time multiplied by the number of replicas (rule 4).
 LONG_PAUSE_S = 0.8
 # The wait, as a share of a long pause.
 PAUSE_SHARE = 1 / 12
-# So many pauses below QUICK_S, one after another, are a row.
+# A row is ROW consecutive pauses that are each shorter than QUICK_S.
 ROW, QUICK_S = 3, 0.1
-# So many pauses that are not long, one after another, are a series. Independent
+# A series is this many consecutive pauses that are not long. Independent
 # instances on a host seldom make one, unless there are dozens.
 SERIES = 6
 # A proof follows an answer at once within this time.
 FOLLOWS_S = 0.005
-# So many overlaps are counted, since a busy shared address has rows by chance.
+# The highest count of overlaps. They outweigh the chance rows of a busy shared address.
 MAX_OVERLAPS = 8
 # How long a row, a series and an overlap are remembered.
 REMEMBERED_S = 300.0
 # A replica is nearly idle with fewer proofs than this in the last second.
 BUSY_PROOFS = 8
-# Beyond it the oldest address is forgotten, and counts as new.
+# With more addresses, the oldest one is forgotten, and then counts as a new client.
 MAX_ADDRESSES = 65_536
 
 
@@ -63,7 +62,7 @@ class Pace(msgspec.Struct, gc=False):
     in_row_until_s: float = -inf
     in_series_until_s: float = -inf
     shared_until_s: float = -inf
-    # Until then a connection's proofs come from IN_A_ROW.
+    # Until this time, the connection's proofs get IN_A_ROW as their sender.
     busy_until_s: float = -inf
 
     def arrived(self, now_s: float, long_pause_s: float) -> float:
@@ -99,7 +98,7 @@ class Sender(msgspec.Struct, gc=False):
     address: str
     # Its connection's pace; a new one if the connection says nothing of the client.
     connection: Pace
-    # Set when the proof arrives, unless its answer need not be noted.
+    # Its address's pace, set when the proof arrives. None: ``answered`` does nothing.
     at_address: Pace | None = None
     # How long the proof was held, if it had more than the short wait.
     waited_s: float = 0.0
@@ -116,12 +115,12 @@ class Sender(msgspec.Struct, gc=False):
 
 
 # Stands for a connection that sends in a row right now. Its proofs get the short wait
-# without a closer look, as a saturated replica would lose some per cent by that.
+# without a closer look, which would cost a saturated replica some per cent of its CPU.
 IN_A_ROW = Sender("", Pace(in_row_until_s=inf), is_in_row=True)
 
 
 class BatchDelay:
-    """Knows the clients of one replica."""
+    """Tracks the pace of each client of this replica, and derives its wait."""
 
     def __init__(self) -> None:
         self.replicas = 3

@@ -46,8 +46,8 @@ class LeaseClockFeed:
 
     def observe(self) -> None:
         now_s, view = self._clock.now_s(), self._view()
-        # Not the commit index, which may count this replica's copy before it is on
-        # disk.
+        # Progress is measured by the applied index. The commit index may count this
+        # replica's copy before it is on disk.
         if view.applied_index != self._applied_index:
             self._applied_index = view.applied_index
             self._moved_s = now_s
@@ -64,8 +64,8 @@ class LeaseClockFeed:
         )
         if view.term != self._term:
             if self._term is not None:
-                # The former leader may have continued without a majority, and been
-                # heard.
+                # The former leader may have continued without a majority while this
+                # replica still heard it. Only its last commit proves a majority.
                 able, silent_s = False, max(silent_s, now_s - self._committed_s)
             self._term, self._commit_index = view.term, view.commit_index
         elif view.commit_index > self._commit_index:
@@ -77,7 +77,7 @@ class LeaseClockFeed:
 def _silent_s(view: ClusterView) -> float:
     """Return how long the leader, or on the leader a majority, has been silent."""
     if view.role != "leader":
-        # This holds without a leader, too: all was well until it fell silent.
+        # Without a leader, this is the time since the last leader fell silent.
         return float("inf") if view.contact_age_s is None else view.contact_age_s
     ages_s = [
         0.0

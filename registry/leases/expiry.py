@@ -5,7 +5,7 @@ the last renewal (`apply_times.py`). An Expire names the renewal that the leader
 and a newer one in the log voids it. If a command cannot be proposed now, the lease
 is examined again later: nothing is remembered but the deadlines.
 
-The times of named checks and the leases of syncs end in the same way. The leader also
+Named checks and the leases of syncs time out in the same way. The leader also
 ends drains at their time limit, and lets the catalog forget ended registrations after a
 day. For many leases that end together see ``MassExpiry``.
 """
@@ -65,10 +65,10 @@ MAX_IN_FLIGHT = 16
 # How often the leader looks for a mass expiry, and at the leases of syncs.
 CHECK_EACH_S = 1.0
 
-# A proof of life waits for at most this share of its lease's time, and only in the
-# first part of that time.
+# A proof of life waits for at most WAIT_SHARE of its lease's time, and not at all once
+# WAITS_UNTIL_SHARE of that time has passed.
 WAIT_SHARE, WAITS_UNTIL_SHARE = 0.05, 0.75
-# By so much the wall clocks of two replicas may differ.
+# The largest expected difference between the wall clocks of two replicas.
 MAX_SKEW_S = 0.5
 
 log = structlog.get_logger()
@@ -99,7 +99,7 @@ class MassExpiry:
         self._observer = observer
         self._now_s = now_s
         self._lane = lane
-        # The leases at risk whose end would be a loss, as last counted in a hold.
+        # During a hold: the number of leases at risk that their services still need.
         self.silent = 0
 
     async def begins_with(self, due: list[ServiceId]) -> bool:
@@ -184,7 +184,7 @@ class LeaseExpiry(Listener):
             self._catalog, self._leases, self._observer, self._now_s, self._lane
         )
         self._drains: Deadlines[Key] = Deadlines()
-        # The leases that were entered, by instance; the catalog's own tuples.
+        # The ids in the queue, by instance. The tuples are shared with the catalog.
         self._ids: dict[InstanceKey, tuple[ServiceId, ...]] = {}
 
     def restored(self) -> None:
@@ -222,18 +222,19 @@ class LeaseExpiry(Listener):
             return 0.0  # A heartbeat overrules that check.
         lease_now_s, spare_s = self._lease_clock.read(now_s), inf
         wall_age_s = (self._clock.wall_ms() - lease.heartbeat_ms) / 1000
-        # Each of its times, as after a restart another one may only seem to end later.
-        for term in self._leases.terms(lease):
-            age_s = lease_now_s - self._apply_times.at(term.position >> POSITION_BITS)
+        # Check all countdowns: after a restart, their order here may be wrong.
+        for countdown in self._leases.countdowns(lease):
+            index = countdown.position >> POSITION_BITS
+            age_s = lease_now_s - self._apply_times.at(index)
             if age_s + MAX_OWED_S >= steady_s:
                 # A restart or a break came in between, so the leader may have counted
                 # more. Only the wall clock can tell, unless it is plainly wrong.
                 is_wrong = wall_age_s < age_s - MAX_SKEW_S
-                if is_wrong or term.position != lease.renewed_at:
+                if is_wrong or countdown.position != lease.renewed_at:
                     return 0.0
-            if max(age_s, wall_age_s) >= term.lasts_s * WAITS_UNTIL_SHARE:
+            if max(age_s, wall_age_s) >= countdown.lasts_s * WAITS_UNTIL_SHARE:
                 return 0.0
-            spare_s = min(spare_s, term.lasts_s * WAIT_SHARE)
+            spare_s = min(spare_s, countdown.lasts_s * WAIT_SHARE)
         return spare_s
 
     async def run(self) -> None:
@@ -329,7 +330,7 @@ class LeaseExpiry(Listener):
     ) -> None:
         await self._room.acquire()
         task = group.create_task(work())
-        # Not in the coroutine, which never runs if it is cancelled early.
+        # A callback releases it, as a task that is cancelled early never runs.
         task.add_done_callback(lambda _: self._room.release())
 
     async def _expire(self, service_ids: list[ServiceId]) -> None:
@@ -337,15 +338,15 @@ class LeaseExpiry(Listener):
         # Since they fell due, some may have been renewed, ended or held back.
         for service_id in self._leases.still_due(service_ids, self._now_s()):
             lease = self._catalog.lease(service_id)
-            term = None if lease is None else self._leases.term(lease)
-            if lease is None or term is None:
+            first = None if lease is None else self._leases.countdown(lease)
+            if lease is None or first is None:
                 self._enter_lease(service_id)  # The queue forgets a lease that is gone.
-            elif term.check_id:
-                checks.append(CheckExpiry(service_id, term.check_id, term.position))
+            elif first.check_id:
+                checks.append(CheckExpiry(service_id, first.check_id, first.position))
             else:
                 generation = lease.registration.generation
                 leases.append(
-                    Expiry(service_id, generation, term.position, term.lasts_s)
+                    Expiry(service_id, generation, first.position, first.lasts_s)
                 )
         at_ms = self._clock.wall_ms()
         deadline_s = self._clock.now_s() + DEADLINE_S

@@ -7,8 +7,8 @@ Only leases that depend on heartbeats alone are ever at risk or held back. The o
 have their checks and second opinions. A lease is examined only when its state could
 change.
 
-The times of named checks are kept here, too: the TTL of a report counts as a lease that
-depends on heartbeats. Of all times of a registration only the next one is in the queue.
+Named checks have countdowns, too: the TTL of a report counts as a lease that depends on
+heartbeats. The queue holds only the countdown of a registration that ends first.
 """
 
 from collections.abc import Iterable, Iterator
@@ -28,13 +28,14 @@ LEAST_AT_RISK = 5
 
 
 class Countdown(NamedTuple):
-    """A time that runs for a registration: its lease, or that of a named check."""
+    """The running time-out of a registration's lease, or of a named check."""
 
-    # The position at which the time began.
+    # The position at which the countdown began.
     position: int
     lasts_s: float
+    # True if it may depend on heartbeats alone, so that a mass expiry holds it back.
     is_heartbeat_only: bool
-    # Empty for the lease.
+    # The id of the named check; empty for the lease.
     check_id: str = ""
 
 
@@ -104,18 +105,18 @@ class ExpiryQueue:
             return self._settings.deregister_after_s or None
         return lease_s(lease.registration, self._settings) or None
 
-    def term(self, lease: Lease) -> Countdown | None:
-        """Return the registration's time that ends first; None if none ever does."""
+    def countdown(self, lease: Lease) -> Countdown | None:
+        """Return the countdown that ends first; None if none ever does."""
         if not lease.registration.checks:
-            return self._own_term(lease)
-        return min(self.terms(lease), key=self._ends_s, default=None)
+            return self._own_countdown(lease)
+        return min(self.countdowns(lease), key=self._ends_s, default=None)
 
-    def terms(self, lease: Lease) -> Iterable[Countdown]:
-        """Return all times of a registration that can end."""
-        others = self._terms_of_checks(lease) if lease.registration.checks else ()
-        return filter(None, (self._own_term(lease), *others))
+    def countdowns(self, lease: Lease) -> Iterable[Countdown]:
+        """Return the countdowns of the lease and of its named checks."""
+        others = self._countdowns_of_checks(lease) if lease.registration.checks else ()
+        return filter(None, (self._own_countdown(lease), *others))
 
-    def _own_term(self, lease: Lease) -> Countdown | None:
+    def _own_countdown(self, lease: Lease) -> Countdown | None:
         registration = lease.registration
         has_check = lease.expired or registration.is_probed
         lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
@@ -125,7 +126,7 @@ class ExpiryQueue:
         )
         return Countdown(lease.renewed_at, lasts_s, may_be_held) if lasts_s else None
 
-    def _terms_of_checks(self, lease: Lease) -> Iterator[Countdown]:
+    def _countdowns_of_checks(self, lease: Lease) -> Iterator[Countdown]:
         registration = lease.registration
         results = self._catalog.results.of(registration.service_id)
         for check, result in zip(registration.checks, results, strict=True):
@@ -163,26 +164,29 @@ class ExpiryQueue:
         In all it is held back for one lease time at most.
         """
         lease = self._catalog.lease(service_id)
-        term = None if lease is None else self.term(lease)
-        if self._examine(service_id, now_s) and term is not None:
-            held_until_s = self._ends_s(term) + term.lasts_s
-            soon_s = now_s + term.lasts_s * AT_RISK_SHARE
-            if not term.is_heartbeat_only:
+        countdown = None if lease is None else self.countdown(lease)
+        if self._examine(service_id, now_s) and countdown is not None:
+            held_until_s = self._ends_s(countdown) + countdown.lasts_s
+            soon_s = now_s + countdown.lasts_s * AT_RISK_SHARE
+            if not countdown.is_heartbeat_only:
                 soon_s = now_s
             self._deadlines.put(service_id, min(soon_s, held_until_s))
 
-    def _ends_s(self, term: Countdown) -> float:
-        return self._apply_times.at(term.position >> POSITION_BITS) + term.lasts_s
+    def _ends_s(self, countdown: Countdown) -> float:
+        return (
+            self._apply_times.at(countdown.position >> POSITION_BITS)
+            + countdown.lasts_s
+        )
 
     def _examine(self, service_id: ServiceId, now_s: float) -> bool:
         """Return True if a lease is due, else plan when to examine it again."""
         lease = self._catalog.lease(service_id)
-        term = None if lease is None else self.term(lease)
-        if term is None:  # The lease is gone, or never ends.
+        countdown = None if lease is None else self.countdown(lease)
+        if countdown is None:  # The lease is gone, or never ends.
             self._forget(service_id)
             return False
-        lasts_s, ends_s = term.lasts_s, self._ends_s(term)
-        if not term.is_heartbeat_only:
+        lasts_s, ends_s = countdown.lasts_s, self._ends_s(countdown)
+        if not countdown.is_heartbeat_only:
             self._heartbeat_only.discard(service_id)
             self._at_risk.pop(service_id, None)
             next_s = ends_s

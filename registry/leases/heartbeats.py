@@ -2,8 +2,8 @@
 
 An entry costs about the same whatever it holds, so proofs wait for each other:
 heartbeats, reports of checks that change nothing, and the leader's renewals after
-checks. All leave when the first one may wait no longer (`batch_delay.py`), or ahead of
-any other command of this replica. Each is answered after its commit.
+checks. The batch is proposed when its most urgent proof is due (`batch_delay.py`), or
+ahead of any other command of this replica. Each proof is answered after its commit.
 
 A heartbeat with the short wait leaves 20 ms after the first heartbeat that waits, or
 when as many ids are there as can be expected. Expected are the ids that were just
@@ -39,20 +39,20 @@ from registry.replication.shared import Shared
 
 T = TypeVar("T")
 
-# With fewer ids, a Renew is worth an entry of its own only when the time is over.
+# A Renew needs at least this many ids to be proposed before its wait is over.
 ENOUGH_IDS = 8
 # This share of the expected ids is enough. Waiting for all would delay the rest.
 ENOUGH_SHARE = 0.9
 # The ids in one command, which is applied in well under a millisecond.
 MAX_IDS, MAX_CHECKED_IDS = 128, 200
-# The reports of one entry. With one more of any size, they fit into it.
+# A batch of reports is full at either limit. An entry has room for one report more.
 MAX_REPORTS, MAX_REPORT_BYTES = 64, 16 * 1024
 # A long wait takes at most this share of the time until the request's deadline.
 DEADLINE_SHARE = 0.1
 # How long to wait beyond the deadline. The consensus answers before that, and knows
 # more about the outcome.
 GRACE_S = 0.08
-# Heartbeats without an answer. More are refused as overloaded.
+# The most heartbeats that may wait for an answer. More are refused as overloaded.
 MAX_WAITING = 16_384
 COUNT_REPLICAS_EACH_S = 1.0
 
@@ -111,12 +111,12 @@ class HeartbeatBatcher(Listener):
         self._count_replicas_s = -inf
         self._is_stopping = False
         self._gathering = _Gathering(self._loop)
-        # With so many ids they are sent at once, if no other Renew is in flight.
+        # A batch with this many ids is sent at once, if no other Renew is in flight.
         self._enough = ENOUGH_IDS
         self._in_flight = 0
-        # True if the last heartbeat with the short wait has met no other one.
+        # True if the last heartbeat with the short wait was alone in its batch.
         self._was_alone = False
-        # Tasks with held proofs that have not had their first step.
+        # The number of tasks that carry held proofs and have not started yet.
         self._unproposed = 0
         self._timer: asyncio.Handle | None = None
         self._waiting = 0
@@ -125,7 +125,7 @@ class HeartbeatBatcher(Listener):
         context.listen(self)
 
     def is_holding(self) -> bool:
-        """True while proofs have the long wait: all was well a moment ago."""
+        """True while a proof has the long wait, which only a working replica grants."""
         return bool(self._gathering.held)
 
     def wait_s(self, service_id: ServiceId, sender: Sender, deadline_s: float) -> float:
@@ -240,7 +240,7 @@ class HeartbeatBatcher(Listener):
         self._send_by(now_s + wait_s)
 
     def _send_by(self, due_s: float) -> None:
-        """Send by then; if that is past, in the next turn, with what arrives so far."""
+        """Propose the batch by ``due_s``, or in the next turn if that time is past."""
         if due_s >= self._gathering.due_s:
             return
         self._gathering.due_s = due_s
@@ -253,7 +253,7 @@ class HeartbeatBatcher(Listener):
             self._timer = self._loop.call_soon(self.flush)
 
     def _expect(self, answered: int) -> None:
-        """Adjust to this many answers: their clients may be back in a moment."""
+        """Set the size of the next batch: the answered clients may soon send again."""
         gathered = len(self._gathering.ids)
         self._was_alone = answered <= 1 and not self._gathering.has_short_wait
         self._enough = max(ENOUGH_IDS, int(ENOUGH_SHARE * (answered + gathered)))

@@ -1,4 +1,4 @@
-"""The leader's duty to end the catalog's records whose term is over.
+"""The leader's duty to end the catalog's records whose retention is over.
 
 It writes only if there is such a record, so healthy services cost nothing.
 """
@@ -38,15 +38,16 @@ class RecordExpiry:
                 await self.end_old()
 
     async def end_old(self) -> None:
-        """End all records whose term is over now."""
+        """End all records whose retention is over now."""
         context = self._context
-        for term in filter(None, Retention):
-            index = self._apply_times.last_before(self._now_s() - term)
+        for retention in filter(None, Retention):
+            index = self._apply_times.last_before(self._now_s() - retention)
             before, ended = (index + 1) << POSITION_BITS, 0
             while (
-                index and ended < (oldest := context.catalog.oldest_of(term)) < before
+                index
+                and ended < (oldest := context.catalog.oldest_of(retention)) < before
             ):
                 at_ms, ended = context.clock.wall_ms(), oldest
                 await context.propose(
-                    Lapse(term_seconds=term.value, before=before, at_ms=at_ms)
+                    Lapse(term_seconds=retention.value, before=before, at_ms=at_ms)
                 )

@@ -41,7 +41,7 @@ _log = structlog.stdlib.get_logger("registry")
 
 
 class DrainRequest(msgspec.Struct, frozen=True, gc=False):
-    """Why, and for how long; 0 seconds: until it is undrained."""
+    """The reason and time limit of a drain. A limit of 0 lasts until an undrain."""
 
     reason: str = ""
     limit_seconds: float = 0.0
@@ -58,7 +58,7 @@ class Drained:
 
 
 class Drains:
-    """Raises like the registrar, and TooManyDrains."""
+    """Proposes drains and undrains. Raises like the registrar, and TooManyDrains."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._proposals = context.proposals
@@ -107,7 +107,7 @@ class Drains:
         return replace(drained, services=frozenset(name for name, *_ in keys))
 
     async def undrain_host(self, host: str, *, deadline_s: float) -> Drained:
-        """End every drain and maintenance of a host, also drains of what is gone."""
+        """End every drain and maintenance of a host, also of ended instances."""
         drained = [key for key, _ in self._catalog.drains.all()]
         present = await self._at_host(host, self._catalog.instances.keys_of_host(host))
         keys = await self._at_host(host, drained)
@@ -151,7 +151,10 @@ class Drains:
         return 0 if own is None else self._catalog.count_at(key_of(own)) - 1
 
     async def _at_host(self, host: str, keys: list[Key]) -> list[Key]:
-        """The catalog's index also ignores letter case in the zone of an address."""
+        """Return the keys with exactly this host.
+
+        The catalog's index finds more, as it ignores letter case in an IPv6 zone.
+        """
         wanted = canonical_host(host)
         found: list[Key] = []
         async for part in self._lane.slices(keys):

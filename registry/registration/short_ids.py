@@ -77,7 +77,8 @@ class ShortIds(Listener):
         rivals = [r for r in found if catalog.registration(r.service_id)]
         own = next((r for r in found if r.service_id == sent), None)
         if own and any(self._has_run_beside(own, other) for other in rivals):
-            return own.service_id  # A repeated request must not hit the other one.
+            # A repeated deregistration must not end another instance.
+            return own.service_id
         if rivals:
             chosen = max(rivals, key=lambda r: (r.service_id == sent, r.generation))
         else:
@@ -93,7 +94,7 @@ class ShortIds(Listener):
         return sent in (registration.service_id, self._short_id_of(registration))
 
     def _has_run_beside(self, ended: Registration, other: Registration) -> bool:
-        """At the same address, the other one is its successor."""
+        """True if both were registered at the same time, at different addresses."""
         is_later = self._ended_at(ended) > other.generation
         return is_later and key_of(ended) != key_of(other)
 
@@ -120,7 +121,7 @@ class ShortIds(Listener):
         for key in self._catalog.instance_keys():
             self.instances_changed([key])
             yield
-        # Afterwards, to include those that have ended during the loop above.
+        # Read ended registrations last, as some may end during the loop above.
         for gone in self._catalog.tombstones.latest():
             self._add(gone.registration)
             yield

@@ -90,7 +90,7 @@ class Expectations(Store):
 
 
 def newest_of(service: Service) -> Iterable[Instance]:
-    """Return the instances whose metadata speaks for a service, newest first."""
+    """Return the instances whose metadata counts for a service, newest first."""
     return islice(reversed(service.shown.values()), MAX_SEARCHED)
 
 

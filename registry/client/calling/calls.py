@@ -183,7 +183,7 @@ class Calls:
             return await self._view_of(UrlName(name, wanted.is_exact))
 
     async def _has_instances(self, name: str) -> bool:
-        """Try a spelling unnoted, or the registry would show it as a typo."""
+        """Look up the name without being recorded as its caller: it may be a typo."""
         view = self._views.get(name)
         return bool(view.instances if view else await self._source.peek(name))
 

@@ -170,7 +170,7 @@ class Earlier(SourceAdapter[Details]):
         return sum(unlisted)
 
     async def still_has(self, record: Registrant[Details]) -> bool:
-        """True if an unlisted id lives on, as another id speaks for its address."""
+        """True if an unlisted id lives on, as another id represents its address."""
         if not self._is_like_ours:
             return False
         path = f"/instances/{quote(record.service_id, safe='')}"

@@ -30,7 +30,7 @@ from registry.replication.supervise import supervise
 EACH_S = 0.05
 RETRY_S = 0.25
 DEADLINE_S = 1.0
-# The sessions and lock-delays of one command.
+# The most sessions and lock-delays that one command ends.
 MAX_ITEMS = 200
 # A command is full once it frees this many keys. Each key takes 10 to 20 µs.
 ENOUGH_KEYS = 1_000
@@ -136,7 +136,7 @@ class SessionExpiry(Listener, KeysListener):
                 changed, self._changed = self._changed, {}
                 async for session_id in self._lane.paced(changed):
                     self._enter(session_id)
-                # One command in each round, so that no change waits for all ends.
+                # Propose one command in each round, so a backlog delays no change.
                 if due := self._deadlines.pop_due(self._now_s(), MAX_ITEMS):
                     await self._end(due)
                     await self._lane.pause()

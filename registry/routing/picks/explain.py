@@ -37,13 +37,13 @@ IN_WORDS = {
 }
 
 
-def verdicts(
+def candidacies(
     choice: Choice,
     wanted: PickRequest,
     excluded: Collection[str],
     is_skipped: Callable[[Key], bool],
 ) -> tuple[Candidacy, ...]:
-    """Return a verdict on each instance; of a large service on the first 1,000 only.
+    """Say why each instance is kept or skipped; at most for the first 1,000.
 
     The chosen instance is always among them.
     """

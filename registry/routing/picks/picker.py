@@ -28,7 +28,7 @@ from registry.model import Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port
 from registry.names.remote_names import plain_name
 from registry.replication.context import ReplicaContext
-from registry.routing.picks.explain import IN_WORDS, reasons, verdicts
+from registry.routing.picks.explain import IN_WORDS, candidacies, reasons
 from registry.routing.picks.leases import PickLease, PickLeases, epoch_of
 from registry.routing.picks.pools import Pools
 from registry.routing.picks.request import Picked, PickRequest
@@ -316,8 +316,8 @@ class Picker:
             )
             picked = msgspec.structs.replace(picked, alternates=others)
         if wanted.is_explained:
-            found = verdicts(choice, wanted, excluded, self._is_skipped)
-            picked = msgspec.structs.replace(picked, verdicts=found)
+            found = candidacies(choice, wanted, excluded, self._is_skipped)
+            picked = msgspec.structs.replace(picked, candidacies=found)
         return picked
 
     def _lease(

@@ -69,4 +69,4 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     lease: PickLease | None = None
     # The service that was asked for, if it had no instance to pick.
     failover_from: str = ""
-    verdicts: tuple[Candidacy, ...] = ()
+    candidacies: tuple[Candidacy, ...] = ()

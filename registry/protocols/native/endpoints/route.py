@@ -225,8 +225,8 @@ class RouteApi(Endpoints):
         if picked.alternates:
             document["alternates"] = [_fields(i) for i in picked.alternates]
         document["retry"] = asdict(picked.retry)
-        if picked.verdicts:
-            document["candidates"] = [_verdict(v) for v in picked.verdicts]
+        if picked.candidacies:
+            document["candidates"] = [_candidacy(v) for v in picked.candidacies]
         return document
 
 
@@ -267,20 +267,20 @@ def _fields(instance: Instance) -> dict[str, object]:
     return fields
 
 
-def _verdict(verdict: Candidacy) -> dict[str, object]:
-    registration = verdict.instance.registration
+def _candidacy(candidacy: Candidacy) -> dict[str, object]:
+    registration = candidacy.instance.registration
     fields: dict[str, object] = {
         "service_id": registration.service_id,
         "host": registration.host,
         "port": registration.port,
-        "kept": not verdict.reason,
+        "kept": not candidacy.reason,
     }
     if datacenter := registration.datacenter:
         fields["datacenter"] = datacenter
-    if verdict.reason:
-        fields["reason"] = verdict.reason
+    if candidacy.reason:
+        fields["reason"] = candidacy.reason
     else:
-        fields["effective_weight"] = round(verdict.weight, 3)
+        fields["effective_weight"] = round(candidacy.weight, 3)
     return fields
 
 

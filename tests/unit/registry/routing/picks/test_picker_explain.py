@@ -21,7 +21,7 @@ _NOBODY = frozenset[str]()
 
 
 def _reasons(picked: Picked) -> dict[int, str]:
-    return {v.instance.registration.port: v.reason for v in picked.verdicts}
+    return {v.instance.registration.port: v.reason for v in picked.candidacies}
 
 
 def test_each_instance_has_its_reason() -> None:
@@ -57,7 +57,7 @@ def test_each_instance_has_its_reason() -> None:
         9: "weight",
         10: "zone",
     }
-    assert [v.weight for v in picked.verdicts] == [1.0] + [0.0] * 9
+    assert [v.weight for v in picked.candidacies] == [1.0] + [0.0] * 9
 
 
 def test_explaining_uses_up_no_trial_call() -> None:
@@ -93,8 +93,8 @@ def test_at_most_a_thousand_instances_are_explained() -> None:
     few = frozenset(f"web-{port}" for port in range(1_001))
     picked = world.pick(is_explained=True, exclude=few)
 
-    assert len(picked.verdicts) == 1_001
-    assert picked.verdicts[-1].instance is picked.instance
+    assert len(picked.candidacies) == 1_001
+    assert picked.candidacies[-1].instance is picked.instance
 
 
 _INSTANCE = st.fixed_dictionaries(
