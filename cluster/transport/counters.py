@@ -21,8 +21,6 @@ class LinkCounters:
     dials: int = 0
     dials_failed: int = 0
     links_made: int = 0
-    # How often no connection could be accepted (no free descriptors).
-    accepts_failed: int = 0
     frames_out: int = 0
     bytes_out: int = 0
     frames_in: int = 0

@@ -163,7 +163,6 @@ class Listener:
             except OSError:
                 # No free descriptors or memory. The socket stays readable, so without a
                 # pause this would spin. Established links are not affected.
-                self._counters.accepts_failed += 1
                 self._pause(listening)
                 return
             remote = f"{addr[0]}:{addr[1]}"

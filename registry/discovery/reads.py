@@ -341,6 +341,6 @@ def _is_written(value: MetadataValue, text: str) -> bool:
     return written == text or (isinstance(value, bool) and written == text.lower())
 
 
-def as_text(value: MetadataValue) -> str:
+def as_text(value: object) -> str:
     """Return a metadata value as queries write it."""
     return value if isinstance(value, str) else orjson.dumps(value).decode()

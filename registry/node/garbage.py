@@ -50,7 +50,6 @@ class Freezer:
         self._registrations = registrations
         self._freeze = freeze
         self._frozen_at = 0
-        self.freezes = 0
 
     def look(self) -> None:
         """Freeze if the catalog has grown enough."""
@@ -60,7 +59,6 @@ class Freezer:
             return
         self._freeze()
         self._frozen_at = count
-        self.freezes += 1
 
     async def run(self) -> None:
         """Check the size again and again until cancelled."""

@@ -51,9 +51,6 @@ CRASHES = 3
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
 
 
-TROUBLED = (HealthState.DOWN, HealthState.DEGRADED)
-
-
 class Problem(Struct, frozen=True, gc=False):
     """One thing that is wrong. ``cause`` is that of the instance at ``address``."""
 

@@ -34,7 +34,6 @@ _HIDDEN = (HEADER, "The token may read no key with this prefix: see its read_key
 
 class KeyReads:
     def __init__(self, context: Context, queries: Queries) -> None:
-        self._context = context
         self._keys = context.keys
         self._queries = queries
         self._trees = TreeReads(context, queries)

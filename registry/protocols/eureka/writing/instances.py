@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-import orjson
 from msgspec import structs
 
 from registry.catalog import limits
+from registry.discovery.reads import as_text
 from registry.errors import InvalidField
 from registry.fields import invalid, kind_of, printable, whole_number
 from registry.http.reading.json_body import Fields
@@ -113,7 +113,7 @@ class _Object:
         if value is None:
             return ""
         if isinstance(value, str | int | float):
-            value = _as_text(value).strip()
+            value = as_text(value).strip()
         return printable(value, self._prefix + key, max_length)
 
     def text_if_valid(self, key: str) -> str:
@@ -176,7 +176,7 @@ class _Object:
         if nulls := [shown(name) for name, value in pairs if value is None]:
             self.warn(key, f"loses the keys whose value is null: {', '.join(nulls)}")
         return {
-            name: _as_text(value)
+            name: as_text(value)
             for name, value in pairs
             if value is not None and name != "@class"
         }
@@ -321,7 +321,7 @@ def springs_id(host_name: str, metadata: Mapping[str, object]) -> str:
     value = metadata.get("instanceId")
     if _is_absent(value):
         return ""
-    text = _as_text(value).rstrip()
+    text = as_text(value).rstrip()
     found = text if text.startswith(host_name) else f"{host_name}:{text}"
     return found if len(found) <= MAX_TEXT_LENGTH and found.isprintable() else ""
 
@@ -434,7 +434,3 @@ def _mapping(value: object, field: str, warn: Warn = ignore) -> Fields:
         warn(f"{field} is ignored: it must be an object")  # As by Eureka, in XML.
         return {}
     raise invalid(field, f"must be an object, not {kind_of(value)}")
-
-
-def _as_text(value: object) -> str:
-    return value if isinstance(value, str) else orjson.dumps(value).decode()
