@@ -54,7 +54,7 @@ from registry.keys.state.store import Store
 from registry.keys.watches import KeyWatches, Kind
 from registry.leases.clock import LeaseClock
 from registry.leases.expiry import LeaseExpiry
-from registry.leases.expiry_queue import ExpiryQueue, Timer
+from registry.leases.expiry_queue import Countdown, ExpiryQueue
 from registry.leases.sessions.expiry import SessionExpiry
 from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.locks.requests import Locks
@@ -68,7 +68,6 @@ from registry.replication.state_machine import ReplicatedCatalog
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
-from registry.service_states import dependencies
 from registry.syncs.coordinator import silence_s
 from registry.telemetry.catalog_events import CatalogEventLogger
 from registry.wire.locks import Lock
@@ -101,10 +100,10 @@ def _forgets_reports() -> None:
 
 
 def _count_from_the_registration(*, of_checks: bool) -> None:
-    class Early(Timer):
+    class Early(Countdown):
         begins: int
 
-    def term(self: ExpiryQueue, lease: Lease) -> Timer | None:
+    def countdown(self: ExpiryQueue, lease: Lease) -> Countdown | None:
         found = right(self, lease)
         if found is None or bool(found.check_id) != of_checks:
             return found
@@ -112,12 +111,12 @@ def _count_from_the_registration(*, of_checks: bool) -> None:
         early.begins = lease.registration.generation
         return early
 
-    def ends_s(self: ExpiryQueue, term: Timer) -> float:
-        begins = getattr(term, "begins", term.position)
-        return self._apply_times.at(begins >> 8) + term.lasts_s
+    def ends_s(self: ExpiryQueue, countdown: Countdown) -> float:
+        begins = getattr(countdown, "begins", countdown.position)
+        return self._apply_times.at(begins >> 8) + countdown.lasts_s
 
-    right = ExpiryQueue.term
-    _replace(ExpiryQueue, "term", term)
+    right = ExpiryQueue.countdown
+    _replace(ExpiryQueue, "countdown", countdown)
     _replace(ExpiryQueue, "_ends_s", ends_s)
 
 
@@ -389,7 +388,7 @@ def _ends_syncs_by_wall_time() -> None:
 def _counts_former_misses() -> None:
     """A catalog that takes a look-up from before an outage for a miss."""
     right = caller_handlers.missed_outage
-    for module in (caller_handlers, state_handlers, reporter, dependencies):
+    for module in (caller_handlers, state_handlers, reporter):
         _replace(module, "missed_outage", lambda s, name, _: right(s, name, s.index))
 
 
