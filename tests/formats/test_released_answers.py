@@ -30,7 +30,7 @@ COMMANDS = (
     ("callers crashed-saved", "0.3.0", "crashed-saved"),
     ("sync list", "0.3.0", "pods-saved"),
     ("canary canary-running-saved", "0.4.0", "10%"),
-    ("locks", "0.4.0", "saved"),
+    ("locks", "0.4.0", "team-held-logged"),
 )
 
 
