@@ -235,7 +235,8 @@ async def test_the_leader_ends_a_loss_after_an_hour_with_one_command():
         world.clock.advance(seconds)
         world.a.clock.advance(seconds)
         await asyncio.sleep(3 * EACH_S)
-        return len(world.catalog.setbacks), len(world.consensus.proposed) - before
+        setbacks = sum(map(len, world.catalog.setbacks.maps))
+        return setbacks, len(world.consensus.proposed) - before
 
     assert await after(Retention.HOUR - 1) == (1, 1)  # The failure has lapsed.
     assert await after(2) == (0, 2)
