@@ -4,7 +4,7 @@ Records that arrive during a sync form the next one, so syncs cover more records
 load grows.
 
 While the disk is full, or refuses for another reason that may pass, the sync under way
-is not over: `PatientWorker` repeats it. Messages that depend on that sync keep waiting.
+is not over: `RetryingWorker` repeats it. Messages that need that sync keep waiting.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from cluster.ports import Surroundings
 from cluster.raft import library
 from cluster.raft.journal import RaftJournal
 from cluster.storage.exhaustion import lacking
-from cluster.storage.patient_worker import PatientWorker
+from cluster.storage.retrying_worker import RetryingWorker
 from cluster.storage.wal import Wal
 
 
@@ -34,7 +34,7 @@ class LogWriter:
     ) -> None:
         self._journal = journal
         self._wal = wal
-        self._worker = PatientWorker(surroundings.log_worker)
+        self._worker = RetryingWorker(surroundings.log_worker)
         self._report = surroundings.report
         self._fatal: Callable[[str], NoReturn] = surroundings.fatal
         self._synced = synced

@@ -2,7 +2,7 @@
 
 Space, inodes, quotas and descriptors can be had again, and a file system that was made
 read-only can become writable again. So these errors do not end the replica: what failed
-is done again later (see `patient_worker`).
+is done again later (see `retrying_worker`).
 """
 
 import errno

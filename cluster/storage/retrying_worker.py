@@ -22,7 +22,7 @@ class _OutOfTurn(Exception):
     """An earlier job is not done yet."""
 
 
-class PatientWorker:
+class RetryingWorker:
     """A worker whose jobs can be repeated after such an error.
 
     ``repeat`` must be called now and then.

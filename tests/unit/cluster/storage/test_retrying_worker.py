@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from cluster.storage.exhaustion import lacking
-from cluster.storage.patient_worker import PatientWorker
+from cluster.storage.retrying_worker import RetryingWorker
 from tests.scenarios.support_hands import HandWorker
 
 
@@ -18,7 +18,7 @@ class Disk:
     def __init__(self) -> None:
         self.thread = HandWorker()
         self.thread.eager = False
-        self.worker = PatientWorker(self.thread)
+        self.worker = RetryingWorker(self.thread)
         self.error: int | None = None
         self.written: list[str] = []
         self.done: list[str] = []
