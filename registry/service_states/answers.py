@@ -44,7 +44,7 @@ class States:
         first = self._context.pacer.lane("states").paced(found.unwell[:limit])
         services = [self._described(verdict) async for verdict in first]
         names = HealthCounts.__struct_fields__
-        counts = HealthCounts(**{n: found.counts[HealthState(n)] for n in names})
+        counts = {name: found.counts[HealthState(name)] for name in names}
         left_out = len(found.unwell) - len(services)
         return HealthList(services, left_out, counts, together(found.down))
 

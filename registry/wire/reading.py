@@ -1,4 +1,4 @@
-"""Reads the answer of a replica of any version into its struct. Pure.
+"""Reads the answer of a replica of any version into its struct.
 
 1. An unknown field is ignored.
 2. An unknown value of an enum or a literal stays a text. So compare with ``==``, and
@@ -9,6 +9,7 @@
    wrong type. No item of a list is ever dropped.
 """
 
+import threading
 from functools import cache
 from typing import Annotated, Any, TypeVar
 
@@ -35,6 +36,11 @@ _JSON_TYPES: dict[type[inspect.Type], type] = {
     inspect.DataclassType: dict,
 }
 _shape_of = cache(inspect.type_info)
+# The results of ``_choices``. Shapes are not hashable, and ``_shape_of`` keeps them
+# alive, so their ids are the keys.
+_choices_by_id: dict[int, dict[type, inspect.Type]] = {}
+# msgspec crashes if several threads use a new type at the same time.
+_LOCK = threading.Lock()
 
 
 def if_missing(value: object) -> Meta:
@@ -44,17 +50,19 @@ def if_missing(value: object) -> Meta:
 
 def read(document: object, kind: type[T]) -> T:
     """Convert parsed JSON by the rules above. Raises msgspec.ValidationError."""
-    try:
-        return msgspec.convert(document, kind)
-    except ValidationError:
-        fitted: T = _fitted(document, _shape_of(kind), "$")  # type: ignore[arg-type]
-        return fitted
+    with _LOCK:
+        try:
+            return msgspec.convert(document, kind)
+        except ValidationError:
+            fitted: T = _fitted(document, _shape_of(kind), "$")  # type: ignore[arg-type]
+            return fitted
 
 
 def decode(content: bytes, kind: type[T]) -> T:
     """Like ``read``, but faster for a large answer. Raises msgspec.DecodeError."""
     try:
-        return msgspec.json.decode(content, type=kind)
+        with _LOCK:
+            return msgspec.json.decode(content, type=kind)
     except ValidationError:
         return read(msgspec.json.decode(content), kind)
 
@@ -101,6 +109,12 @@ def _fields(
 
 def _choices(shape: inspect.Type) -> dict[type, inspect.Type]:
     """Return the members of a union by their types in JSON; ``object`` is any type."""
+    if id(shape) not in _choices_by_id:
+        _choices_by_id[id(shape)] = _find_choices(shape)
+    return _choices_by_id[id(shape)]
+
+
+def _find_choices(shape: inspect.Type) -> dict[type, inspect.Type]:
     match shape:
         case inspect.Metadata(inner):
             return _choices(inner)

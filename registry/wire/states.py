@@ -5,7 +5,6 @@ from enum import StrEnum, auto
 from typing import Literal
 
 from msgspec import Struct
-from msgspec.structs import asdict
 
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.wire.reading import Essential
@@ -167,7 +166,8 @@ class HealthList(Struct):
 
     services: list[ServiceHealth]
     left_out: int
-    counts: Essential[HealthCounts]
+    # It has the fields of ``HealthCounts``, and the states that a newer replica adds.
+    counts: Essential[dict[str, int]]
     together: Together | None
 
     def having(self, health: str) -> list[ServiceHealth]:
@@ -176,18 +176,18 @@ class HealthList(Struct):
 
     def count(self, health: HealthState) -> int:
         """Count the services in this state, also those that are left out."""
-        return int(getattr(self.counts, health))
+        return self.counts.get(health, 0)
 
     def only(self, is_wanted: Callable[[str], bool]) -> "HealthList":
         """Filter by name. What the answer has left out is still counted."""
-        counts, kept = asdict(self.counts), []
+        counts, kept = dict(self.counts), []
         for one in self.services:
             if is_wanted(one.service_name):
                 kept.append(one)
             elif one.health in counts:
                 counts[one.health] -= 1
-        together = self.together if counts[HealthState.DOWN] else None
-        return HealthList(kept, self.left_out, HealthCounts(**counts), together)
+        together = self.together if counts.get(HealthState.DOWN) else None
+        return HealthList(kept, self.left_out, counts, together)
 
 
 class Expectation(Struct):

@@ -1,7 +1,6 @@
 """What one replica has answered, for the command line."""
 
 import json
-import threading
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -20,8 +19,6 @@ T = TypeVar("T")
 # The codes of refusals that another token would avoid.
 TOKEN_CODES = (TokenRequired.code, UnknownToken.code)
 GIVE_A_TOKEN = f"set {FILE_SETTING} to a token file, or use --token-file"
-# msgspec crashes if several threads use a new type at the same time.
-_READING = threading.Lock()
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,13 +68,6 @@ class JsonAnswer:
             raise Unavailable(NOT_A_REGISTRY)
         return self.body
 
-    def name(self, field: str) -> str:
-        """Return a field that holds a name. Raises Unavailable if it is no text."""
-        value = self.field(field)
-        if not isinstance(value, str):
-            raise Unavailable(NOT_A_REGISTRY)
-        return value
-
     def items(self, name: str) -> list[dict[str, object]]:
         """Return a field that lists objects. Raises Unavailable if it is no list."""
         if not isinstance(self.field(name), list):
@@ -109,10 +99,29 @@ class JsonAnswer:
 def read_as(document: object, kind: type[T]) -> T:
     """Convert parsed JSON to a wire type. Raises Unavailable if it does not fit."""
     try:
-        with _READING:
-            return read(document, kind)
+        return read(document, kind)
     except msgspec.ValidationError:
         raise Unavailable(NOT_A_REGISTRY) from None
+
+
+def as_sent(value: object, sent: object) -> object:
+    """Return ``value`` as JSON, with the fields of ``sent`` that its types do not know.
+
+    ``value`` was read from ``sent``. Its lists of services may have been filtered.
+    """
+    return _merged(msgspec.to_builtins(value), sent)
+
+
+def _merged(known: object, sent: object) -> object:
+    if isinstance(known, dict) and isinstance(sent, dict):
+        merged = {key: _merged(one, sent.get(key)) for key, one in known.items()}
+        return merged | {key: one for key, one in sent.items() if key not in known}
+    if isinstance(known, list) and isinstance(sent, list):
+        if len(known) < len(sent):
+            by_name = {one["service_name"]: one for one in sent}
+            sent = [by_name[one["service_name"]] for one in known]
+        return list(map(_merged, known, sent))
+    return known
 
 
 def objects_in(value: object) -> list[dict[str, object]]:

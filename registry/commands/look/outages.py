@@ -7,9 +7,6 @@ are too old to know it, or if the token may not ask.
 from collections.abc import Sequence
 from http import HTTPStatus
 
-from msgspec import Struct
-from msgspec.structs import asdict
-
 from registry.catalog.causes.cause_wording import without_codes
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.answer import JsonAnswer
@@ -23,8 +20,7 @@ from registry.wire.outages import (
     ServiceCallers,
     UnknownName,
 )
-from registry.wire.reading import read
-from registry.wire.states import MAX_NAMED_CALLERS, Caller, ServiceHealth, Together
+from registry.wire.states import MAX_NAMED_CALLERS, Caller, Together
 from registry.wording.phrases import ago
 
 # These reads only add to what a command says, so they must not hold it up for long.
@@ -34,15 +30,11 @@ UNKNOWN = "it is unknown whether a service is down"
 TOO_OLD = "this replica is too old to know {}"
 NOT_FINALIZED = "{} are known only after `registry upgrade finalize`"
 NO_OUTAGES = OutageList([], 0, [], 0, None)
+# Reads as ``ServiceCallers`` in which every field is empty, also the state.
+NO_CALLERS = JsonAnswer(HTTPStatus.OK, {"notes": []})
 _REMARKS = {
     "crashing": "; it keeps crashing",
     "failed_over": "; it is failed over, but the link is not current",
-}
-# The released JSON of `services` and `doctor` does not have these fields.
-_NOT_IN_JSON: dict[type, tuple[str, ...]] = {
-    Caller: ("dismissed",),
-    DownService: ("cause_kind",),
-    ServiceHealth: ("traffic", "runbook_url"),
 }
 
 
@@ -69,41 +61,35 @@ def ask_upgraded(
     return answer
 
 
-def outages_of(
+def ask_outages(
     urls: list[str], limit: int = MAX_OUTAGES, timeout_s: float = READ_TIMEOUT_S
-) -> OutageList:
-    """Ask which services are down. Raises CommandFailed."""
+) -> JsonAnswer:
+    """Ask for the ``OutageList``. Raises CommandFailed."""
     path = path_of("outages", limit=limit)
-    answer = ask_upgraded(urls, "GET", path, has="down", timeout_s=timeout_s)
-    return answer.read(OutageList)
+    return ask_upgraded(urls, "GET", path, has="down", timeout_s=timeout_s)
+
+
+def ask_callers(
+    urls: list[str], name: str, timeout_s: float = READ_TIMEOUT_S
+) -> JsonAnswer:
+    """Ask for the ``ServiceCallers``; NO_CALLERS if there is no readable answer."""
+    path = path_of("services", name, "callers")
+    try:
+        answer = ask(urls, "GET", path, has="callers", timeout_s=timeout_s)
+        answer.read(ServiceCallers)
+    except CommandFailed:
+        return NO_CALLERS
+    return answer
 
 
 def callers_of(
     urls: list[str], name: str, timeout_s: float = READ_TIMEOUT_S
 ) -> ServiceCallers:
     """Ask for a service's outage and callers. Without an answer, all is empty."""
-    path = path_of("services", name, "callers")
-    try:
-        answer = ask(urls, "GET", path, has="callers", timeout_s=timeout_s)
-        return answer.read(ServiceCallers)
-    except CommandFailed:
-        return no_callers()
-
-
-def no_callers() -> ServiceCallers:
-    """Return an answer in which every field is empty, also the state."""
-    return read({"notes": []}, ServiceCallers)
+    return ask_callers(urls, name, timeout_s).read(ServiceCallers)
 
 
 # -- words
-
-
-def as_json(value: object) -> object:
-    """Return answers as they appear inside the JSON of `services` and `doctor`."""
-    if isinstance(value, Struct):
-        hidden = _NOT_IN_JSON.get(type(value), ())
-        return {k: as_json(v) for k, v in asdict(value).items() if k not in hidden}
-    return list(map(as_json, value)) if isinstance(value, list) else value
 
 
 def down_lines(down: DownService, *, is_dismissed: bool = False) -> list[str]:
@@ -143,7 +129,7 @@ def together_line(group: Together) -> str:
 
 
 def unknown_text(error: CommandFailed) -> str:
-    """Say why `outages_of` has failed."""
+    """Say why `ask_outages` has failed."""
     reason = error.message.partition("\n")[0]
     return f"{UNKNOWN}: {reason}"
 

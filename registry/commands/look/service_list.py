@@ -6,19 +6,16 @@ problems go to stderr; so does a terminal if the replicas know no states.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-
-from msgspec.structs import asdict
+from dataclasses import dataclass, field
 
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
-from registry.commands.asking.answer import read_as
+from registry.commands.asking.answer import as_sent, read_as
 from registry.commands.asking.replicas import ask_pages
 from registry.commands.failures import CommandFailed
 from registry.commands.look.outages import (
     NO_OUTAGES,
-    as_json,
+    ask_outages,
     down_lines,
-    outages_of,
     say_problem,
     together_line,
     unknown_lines,
@@ -65,6 +62,8 @@ class _Problems:
     states: HealthList | None = None
     # Why the replica has not sent the outages; empty if it has.
     unknown: str = ""
+    # The bodies from which ``outages`` and ``states`` were read.
+    sent: dict[str, object] = field(default_factory=dict)
 
 
 def list_services(
@@ -89,9 +88,10 @@ def list_services(
     shown = _troubled(urls, listed) if troubled else listed
     found = _problems(urls, is_wanted)
     if output == "json":
-        fields = {"outages": None if found.unknown else as_json(found.outages)}
+        outages = None if found.unknown else found.outages
         services = [sent[one.service_name] for one in shown]
-        print_json({"services": services, **fields, "states": as_json(found.states)})
+        document = {"services": services, "outages": outages, "states": found.states}
+        print_json(as_sent(document, found.sent))
         return
     if found.unknown:
         note(f"registry: {found.unknown}")
@@ -162,11 +162,15 @@ def _troubled(urls: list[str], listed: Sequence[ServiceCounts]) -> list[ServiceC
 
 def _problems(urls: list[str], is_wanted: Callable[[str], bool]) -> _Problems:
     try:
-        found = _Problems(outages_of(urls).only(is_wanted))
+        answer = ask_outages(urls)
+        outages = answer.read(OutageList).only(is_wanted)
+        found = _Problems(outages, sent={"outages": answer.body})
     except CommandFailed as error:
         return _Problems(NO_OUTAGES, unknown=unknown_text(error))
     with suppress(CommandFailed):
-        found.states = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S).only(is_wanted)
+        answer = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S)
+        found.states = answer.read(HealthList).only(is_wanted)
+        found.sent["states"] = answer.body
     return found
 
 
@@ -228,7 +232,7 @@ def _row(
 
 
 def _sum_up(states: HealthList, healthy: int, *, is_short: bool) -> None:
-    counts = asdict(states.counts) | {HealthState.HEALTHY: healthy}
+    counts = states.counts | {HealthState.HEALTHY: healthy}
     text = ", ".join(f"{count} {word}" for word, count in counts.items() if count)
     worst = next((word for word in COLOURS if counts.get(word)), "")
     if is_short:

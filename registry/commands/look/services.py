@@ -13,13 +13,13 @@ import click
 from registry.catalog.causes.cause_wording import cause_text
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import service_names
+from registry.commands.asking.answer import as_sent
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.look.outages import (
-    as_json,
+    NO_CALLERS,
+    ask_callers,
     caller_names,
-    callers_of,
-    no_callers,
     outage_lines,
     say_problem,
 )
@@ -125,14 +125,16 @@ def services(
     state = state_of(urls, name)
     health = state.health if state else None
     is_up = health != HealthState.DOWN and any(map(_gets_calls, found))
-    known = no_callers() if is_up else callers_of(urls, name)
+    callers = NO_CALLERS if is_up else ask_callers(urls, name)
+    known = callers.read(ServiceCallers)
     if output == "json":
         sent = compress(answer.items("instances"), wanted)
         fields = answer.fields() | {"instances": list(sent)}
         if health:
             fields["health"] = health
         if known.outage:
-            fields |= {"state": known.state, "outage": as_json(known.outage)}
+            outage = as_sent(known.outage, callers.field("outage"))
+            fields |= {"state": known.state, "outage": outage}
         print_json(fields)
         return
     is_told = is_terminal() and health not in (None, "unknown")

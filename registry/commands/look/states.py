@@ -18,20 +18,22 @@ from registry.catalog.causes.cause_wording import (
     without_codes,
 )
 from registry.client.asking.addresses import path_of
+from registry.commands.asking.answer import JsonAnswer
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.look.outages import (
     MAX_NAMED,
     READ_TIMEOUT_S,
     UNKNOWN,
+    ask_outages,
     ask_upgraded,
     caller_names,
-    outages_of,
     say_problem,
     services_are,
     some_of,
 )
 from registry.commands.printing.output import is_terminal, plain
 from registry.model import CUT_OFF, Status
+from registry.wire.outages import OutageList
 from registry.wire.states import HealthList, HealthState, ServiceHealth
 from registry.wording.phrases import ago
 
@@ -43,11 +45,10 @@ COLOURS = {"down": "red", "degraded": "yellow", "healthy": "green"}
 # -- asking
 
 
-def ask_states(urls: list[str], limit: int, timeout_s: float) -> HealthList:
-    """Ask which services are not healthy. Raises CommandFailed."""
+def ask_states(urls: list[str], limit: int, timeout_s: float) -> JsonAnswer:
+    """Ask for the ``HealthList``. Raises CommandFailed."""
     path = path_of("states", limit=limit)
-    answer = ask_upgraded(urls, "GET", path, has="counts", timeout_s=timeout_s)
-    return answer.read(HealthList)
+    return ask_upgraded(urls, "GET", path, has="counts", timeout_s=timeout_s)
 
 
 def state_of(
@@ -97,7 +98,7 @@ class Headlines:
         return NO_HEADLINE
 
     def _of_states(self, urls: list[str]) -> Headline:
-        found = ask_states(urls, 2 * MAX_NAMED, self._timeout_s)
+        found = ask_states(urls, 2 * MAX_NAMED, self._timeout_s).read(HealthList)
         down = count_line(found, HealthState.DOWN)
         degraded = count_line(found, HealthState.DEGRADED)
         # The whole text would push the rest of the line off the screen.
@@ -109,7 +110,7 @@ class Headlines:
         return Headline(text, COLOURS["down" if down else "degraded"])
 
     def _of_outages(self, urls: list[str]) -> Headline:
-        found = outages_of(urls, MAX_NAMED, self._timeout_s)
+        found = ask_outages(urls, MAX_NAMED, self._timeout_s).read(OutageList)
         down = services_are(found.down_count, HealthState.DOWN)
         names = some_of(found.names, found.down_count)
         return Headline(f"{down}: {names}" if found.down else "")

@@ -42,7 +42,6 @@ from registry.copying.importing.source import (
 )
 from registry.copying.importing.target_warnings import TargetWarnings
 from registry.outbound import client_tls
-from registry.wire.cluster import Cluster
 
 # An import reads all services, but calls none of them.
 AGENT = {"User-Agent": "registry-import", CALLER_HEADER: NO_CALLER}
@@ -150,7 +149,7 @@ async def _api_adapter(
     credentials = ConsulToken() if source.kind == CONSUL else Login(source.login)
     root = there = Side([source.root], to_source, credentials)
     here = Side([*options.urls], to_here, retries_s=ANSWER_S, is_ours=True)
-    own_id = (await here.ask("GET", "/cluster")).decoded(Cluster).cluster_id
+    own_id = (await here.ask("GET", "/cluster")).cluster_id()
     source_id = await root.cluster_id()
     if source_id == own_id:
         raise UnusableSetting(SAME_CLUSTER)

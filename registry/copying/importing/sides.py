@@ -82,6 +82,15 @@ class Reply:
         is_problem = "problem+json" in self.headers.get("Content-Type", "")
         return is_problem and b'"code"' in self.body
 
+    def cluster_id(self) -> str:
+        """Read the answer to `GET /cluster`. Raises Refused."""
+        # Other commands can do without the id, but an import marks its copies with it.
+        if self.decoded(dict).get("cluster_id") is None:
+            raise Refused(
+                f"{self.url} does not answer as {_OUR_API} does: it has no id"
+            )
+        return self.decoded(Cluster).cluster_id
+
     def decoded(self, shape: type[T], api: str = _OUR_API) -> T:
         """Return the body. Raises Refused if it has another shape."""
         try:
@@ -211,7 +220,7 @@ class Side:
             reply = await ask(also=DENIED)
             if reply.is_our_refusal and (bearer := self._bearer()):
                 reply = await ask(headers=bearer)
-            return reply.decoded(Cluster).cluster_id
+            return reply.cluster_id()
         return None
 
     async def linked(self) -> list[str]:

@@ -130,9 +130,8 @@ class TargetRegistry:
         except msgspec.DecodeError:
             raise Unavailable(NOT_A_REGISTRY) from None
         except Refused as error:
-            if error.field == "sync" and path.startswith(
-                path_of("syncs", link_name(""))
-            ):
+            is_link = path.startswith(path_of("syncs", link_name("")))
+            if error.field == "sync" and is_link:
                 detail = "a link needs replicas of version 0.4.0 or newer here"
                 raise Refused(detail, code=error.code) from None
             if hint := _HINTS.get(error.code):

@@ -138,9 +138,8 @@ class GuardedProgram(Program):
         signal.signal(signal.SIGTTIN, signal.SIG_IGN)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)
         self._loop.add_signal_handler(signal.SIGTSTP, self._refuse_suspension)
-        if (
-            self._terminal is None
-        ):  # The program's other groups can be found only if it has its own session.
+        # The program's other groups can be found only if it has its own session.
+        if self._terminal is None:
             self._wire_groups(FIRST_LOOK_S)
         return True
 

@@ -6,14 +6,14 @@ The doctor shows these first. They do not change its exit code.
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 from msgspec.structs import replace
 
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.asking.all_replicas import ClusterState
-from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.answer import JsonAnswer, as_sent
 from registry.commands.asking.replicas import ask
 from registry.commands.diagnose.doctor.services import (
     MAX_DESCRIBED,
@@ -26,9 +26,8 @@ from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.look.outages import (
     NO_OUTAGES,
     READ_TIMEOUT_S,
-    as_json,
+    ask_outages,
     down_lines,
-    outages_of,
     services_are,
     some_of,
     together_line,
@@ -55,6 +54,8 @@ class OutageReport:
     failures: JsonAnswer | None = None
     # None: unknown, as from an older replica.
     states: HealthList | None = None
+    # The bodies from which ``outages`` and ``states`` were read.
+    sent: dict[str, object] = field(default_factory=dict)
 
     @property
     def troubled(self) -> set[str]:
@@ -87,9 +88,9 @@ class OutageReport:
             left_out = states.left_out + len(states.services) - len(first)
             states = replace(states, services=first, left_out=left_out)
         return {
-            "outages": as_json(self.outages),
+            "outages": as_sent(self.outages, self.sent.get("outages")),
             "failure_summary": self.failures and self.failures.field("summary"),
-            "states": as_json(states),
+            "states": as_sent(states, self.sent.get("states")),
         }
 
     def notes(self) -> Iterator[ServiceNote]:
@@ -152,18 +153,20 @@ def outage_report(state: ClusterState, named: Sequence[str]) -> OutageReport:
     if not urls:
         return OutageReport()  # The note on services says why.
     try:
-        outages = outages_of(urls)
+        answer = ask_outages(urls)
+        outages, sent = answer.read(OutageList), {"outages": answer.body}
     except CommandFailed as error:
         return OutageReport(unknown=unknown_text(error), failures=_failures(urls))
     states, unknown = None, ""
     try:
-        states = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S)
+        answer = ask_states(urls, MAX_STATES, ANSWER_TIMEOUT_S)
+        states, sent["states"] = answer.read(HealthList), answer.body
     except Unavailable as error:
         reason = error.message.partition("\n")[0]
         unknown = f"it is unknown whether a service is degraded: {reason}"
     except CommandFailed:
         pass  # An older replica knows no states.
-    return OutageReport(outages, unknown, _failures(urls), states)
+    return OutageReport(outages, unknown, _failures(urls), states, sent)
 
 
 def _failures(urls: list[str]) -> JsonAnswer | None:

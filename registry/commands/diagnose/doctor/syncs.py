@@ -53,9 +53,7 @@ def sync_problems(state: ClusterState, named: Sequence[str]) -> Iterator[Finding
 def _default_name(urls: list[str]) -> Iterator[Finding]:
     default = ConsulConfig().datacenter
     with suppress(CommandFailed):
-        if (
-            ask(urls, "GET", "/cluster", has="node_id").read(Cluster).datacenter
-            == default
-        ):
+        cluster = ask(urls, "GET", "/cluster", has="node_id").read(Cluster)
+        if cluster.datacenter == default:
             text = f"this datacenter has links, but still the default name {default}"
             yield finding("default_datacenter", f"{text}, which others may have, too")

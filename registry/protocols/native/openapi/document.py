@@ -41,6 +41,7 @@ from registry.wire.instances import Service
 from registry.wire.policies import PolicyHeader
 from registry.wire.problems import Problem
 from registry.wire.references import TEMPLATE, reference
+from registry.wire.states import HealthCounts
 
 Schema = dict[str, Any]
 
@@ -271,7 +272,11 @@ def _answered() -> Iterator[type | GenericAlias]:
 def _schemas() -> dict[str, Schema]:
     """Return the schemas of answers, by name."""
     types = dict.fromkeys(_answered())
-    _, schemas = msgspec.json.schema_components(types, ref_template=TEMPLATE)
+    _, schemas = msgspec.json.schema_components(
+        [*types, HealthCounts], ref_template=TEMPLATE
+    )
+    # Commands read the counts as a mapping, but generated clients know their type.
+    schemas["HealthList"]["properties"]["counts"] = reference(HealthCounts.__name__)
     for schema in schemas.values():
         del schema["title"]  # It repeats the name.
     for answer in types:

@@ -17,7 +17,7 @@ from registry.commands.get_started.dev.demo.layout import (
 )
 from registry.commands.look.states import ask_states
 from registry.wire.instances import Service, Services
-from registry.wire.states import MAX_STATES, HealthState
+from registry.wire.states import MAX_STATES, HealthList, HealthState
 from registry.wire.traffic import ServiceTraffic
 
 TIMEOUT_S = 1.0
@@ -59,7 +59,7 @@ def _survey(url: str) -> Survey:
     def get(*segments: str, **query: object) -> JsonAnswer:
         return ask([url], "GET", path_of(*segments, **query), timeout_s=TIMEOUT_S)
 
-    states = ask_states([url], MAX_STATES, TIMEOUT_S)
+    states = ask_states([url], MAX_STATES, TIMEOUT_S).read(HealthList)
     troubled = {one.service_name: one for one in states.services}
     services = get("services").read(Services).services
     listed = {one.service_name: one.healthy for one in services}
