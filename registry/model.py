@@ -89,7 +89,7 @@ WRITTEN_AS = "written as "
 class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True):
     """One of several checks of a registration; all must pass. Schema 7.
 
-    Each has a result of its own: see ``catalog.named_checks``.
+    Each has a result of its own: see ``named_checks``.
     """
 
     # Unique within the registration.
@@ -178,7 +178,7 @@ class Copy(
 class Bar(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """A name that does not reach a registration: see ``catalog.name_claims``."""
+    """A name that does not reach a registration: see ``name_claims``."""
 
     # The claim that it did not get.
     name: ServiceName

@@ -181,7 +181,7 @@ def _with_errors(requests: Counts) -> Counts:
 
 
 def _panicking(catalog: Catalog) -> int:
-    names = {key[0] for key in list(catalog.breakers)}
+    names = {key[0] for key in catalog.breakers}
     return sum(map(catalog.is_panic, names))
 
 

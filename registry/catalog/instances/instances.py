@@ -340,4 +340,5 @@ class Instances(Store):
         self.addresses.discard(count)
         is_done = free(count, self.leases, self.names, self.remote_names)
         is_done &= free(count, self.substitutes.ids, *self.annotated.by_key.values())
-        return not self.slots and free(count, self.services) and is_done
+        is_done &= not self.slots and free(count, self.services)
+        return is_done and not self.addresses

@@ -40,7 +40,7 @@ class Instances(NamedTuple):
     names: Names
     # Empty: all instances.
     tag: str = ""
-    # What an instance must not be barred from: see ``catalog.name_claims``.
+    # What an instance must not be barred from: see ``name_claims``.
     claim: str = SPELLING
 
 

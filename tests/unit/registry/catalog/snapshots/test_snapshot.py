@@ -197,6 +197,18 @@ def test_replaced_states_are_freed_step_by_step() -> None:
         )
 
 
+def test_hosts_with_several_ports_are_freed_in_steps() -> None:
+    log = CatalogDriver()
+    for number in range(20):
+        log.register(f"id-{number}", host=f"host-{number // 2}", port=number + 1)
+    instances = log.machine.state.instances
+
+    while not instances.discard(3):
+        pass
+
+    assert not instances.addresses.hosts()
+
+
 def test_only_a_few_replaced_states_wait_to_be_freed() -> None:
     log = filled()
     chunks = log.snapshot()
