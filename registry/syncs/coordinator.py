@@ -597,8 +597,9 @@ class SyncWriter:
         Otherwise its next report would race with the sync that should have the name.
         """
         bar = SyncReport(kind="", holder="", ttl_seconds=BARRED_S, client=client)
-        syncs, ended = self._catalog.syncs, 0
+        ended = 0
         while True:
+            syncs = self._catalog.syncs  # A restore replaces the store.
             record = syncs.records.get(self._name)
             if record is not None and record.report.client != client:
                 return ended

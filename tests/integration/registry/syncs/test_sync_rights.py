@@ -159,6 +159,26 @@ async def test_an_administrator_takes_a_name_from_a_token(schema, copies, query)
         assert bed.listed() == [1]
 
 
+async def test_a_forced_removal_finishes_after_a_snapshot_is_installed(monkeypatch):
+    async with registry(gate=gate_of("ops")) as bed:
+        permit(bed, shop="shop")
+        await bed.process("east", "shop").has(SHOP)
+        machine, proposals = bed.api.cases.machine, bed.api.cases.context.proposals
+        propose, proposed = proposals.propose, []
+
+        async def restore_and_propose(command, **options):
+            proposed.append(command)
+            assert len(proposed) < 10, "the removal does not see its own writes"
+            list(machine.restore(iter(machine.snapshot())))
+            return await propose(command, **options)
+
+        monkeypatch.setattr(proposals, "propose", restore_and_propose)
+
+        assert (await remove(bed, "ops", "?force=true")).json.get("removed") == 1
+        assert proposed
+        assert bed.listed() == []
+
+
 async def test_the_copies_of_a_running_sync_end_only_by_an_administrators_force():
     async with registry(gate=gate_of("ops")) as bed:
         permit(bed, guest="*", shop="shop")
