@@ -179,9 +179,8 @@ class Listener:
 
     def _on_served(self, sock: socket.socket, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        if (
-            task.cancelled()
-        ):  # A task that is cancelled before its first step has closed nothing.
+        # A task that is cancelled before its first step has closed nothing.
+        if task.cancelled():
             sock.close()
 
     def _pause(self, listening: socket.socket) -> None:

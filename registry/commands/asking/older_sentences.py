@@ -42,6 +42,6 @@ def _add_trouble_codes(member: Member) -> None:
             if why.startswith("it has expired"):
                 codes.append(TroubleCode.CERTIFICATE_EXPIRED)
             return
-    # Skip the address, which may be hockey:8101.
-    if re.search("key|certificate", text.partition(": ")[2]):
+    # Skip the address, which may be hockey:8101. The result of a trial has none.
+    if re.search("key|certificate", text.split(": ", 1)[-1]):
         codes.append(TroubleCode.NOT_AUTHENTICATED)

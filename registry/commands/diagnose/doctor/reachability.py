@@ -288,7 +288,9 @@ def links(state: ClusterState) -> Iterator[Finding]:
         if frozenset((status.node_id, member.node_id)) in refused:
             continue
         text = f"{status.node_id} cannot reach {member.node_id} ({member.trouble})"
-        if _is_unauthenticated(member):
+        if TroubleCode.NOT_AUTHENTICATED in member.trouble_codes:
+            if member.connected:
+                text = f"{text}. Open connections stay, but new ones fail"
             yield finding("not_authenticated", text)
         elif member.node_id in running:
             yield finding("no_link", text)

@@ -66,7 +66,6 @@ DEFAULT_WAIT_S = 30.0
 MAX_WAIT_S = 600.0
 # Services that one stream of events can name.
 MAX_WATCHED = 100
-# The length of the question in ``GET /why``.
 MAX_CURSOR_CHARS = 1_024
 # Instances whose metadata tells what the unknown options of a read may mean.
 MAX_SAMPLED = 10

@@ -615,6 +615,17 @@ def test_both_sides_of_a_refused_certificate_are_one_finding() -> None:
     )
 
 
+@pytest.mark.parametrize("codes", [[], ["not_authenticated", "unknown_key"]])
+def test_connected_peer_that_lacks_our_key_is_not_blamed_on_the_port(codes) -> None:
+    a = members(c={"trouble": "it does not know our key", "trouble_codes": codes})
+    (found,) = findings_of(cluster({"a": a}))
+    if_silent = findings_of(cluster({"a": a, "c": "refused"}))
+
+    assert found.code == "not_authenticated"
+    assert found.text.endswith("Open connections stay, but new ones fail")
+    assert {one.code for one in if_silent} == {"not_authenticated", "out_of_reach"}
+
+
 @pytest.mark.parametrize("trouble", [TOLD, NO_KEY])
 @pytest.mark.parametrize(
     ("own", "effect"),
