@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 
-from registry.wording.hiding_files import hiding_files
+from registry.wording.shadowed_modules import hiding_files
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2

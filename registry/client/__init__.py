@@ -11,7 +11,7 @@ this package without waiting for the import of aiohttp.
 from importlib import import_module
 from importlib.util import find_spec
 
-from registry.wording.hiding_files import hiding_files
+from registry.wording.shadowed_modules import hiding_files
 
 # Not from `typing`: a user's typing.py would break this line.
 TYPE_CHECKING = False
