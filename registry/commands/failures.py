@@ -54,6 +54,12 @@ def silence_of(reasons: Iterable[object]) -> Silence:
     return found.pop() if len(found) == 1 else Silence.OTHER
 
 
+def code_of_try(tried: Mapping[str, object]) -> object:
+    """Return the error code in an item of ``tried``; None if the replica sent none."""
+    problem = tried.get("problem")
+    return problem.get("code") if isinstance(problem, dict) else None
+
+
 class CommandFailed(click.ClickException):
     """Ends the command with a message, or with a problem document for programs."""
 
@@ -69,6 +75,18 @@ class CommandFailed(click.ClickException):
         # Read now: when the error is shown, click has left the command.
         context = click.get_current_context(silent=True)
         self._as_json = context is not None and context.params.get("output") == "json"
+
+    @property
+    def status(self) -> int:
+        """The HTTP status of the refusal; 0 if this error is no refusal."""
+        status = self.problem.get("status")
+        return status if isinstance(status, int) else 0
+
+    def has_code(self, code: str) -> bool:
+        """True if the refusal, or the answer of any tried replica, has this code."""
+        tried = self.problem.get("tried")
+        codes = map(code_of_try, tried) if isinstance(tried, list) else ()
+        return self.problem.get("code") == code or code in codes
 
     def with_hint(self, hint: str) -> Self:
         """Return the same error with a line that says what else to try."""

@@ -42,6 +42,7 @@ from registry.commands.failures import (
     Silence,
     Unavailable,
     WrongSetting,
+    code_of_try,
     silence_of,
 )
 from registry.commands.printing.output import output_option, say
@@ -140,9 +141,8 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
 
 def _lacks_leader(error: Unavailable, url: str) -> bool:
     """Ask the replicas, unless the error tells: a write can also just time out."""
-    codes = {
-        str(one["url"]): _code(one) for one in objects_in(error.problem.get("tried"))
-    }
+    tried = objects_in(error.problem.get("tried"))
+    codes = {str(one["url"]): code_of_try(one) for one in tried}
     is_refusal = error.problem.get("detail") == Silence.REFUSED
     if is_refusal or NoAvailableInstance.code in codes.values():
         return False
@@ -388,7 +388,7 @@ def ask_pages(
 def no_answer(urls: list[str], tried: list[dict[str, object]]) -> Unavailable:
     """Make the error that lists why each replica gave no answer."""
     nothing_to_pick = [
-        t["detail"] for t in tried if _code(t) == NoAvailableInstance.code
+        t["detail"] for t in tried if code_of_try(t) == NoAvailableInstance.code
     ]
     if nothing_to_pick:  # The registry did answer: the service cannot take a call now.
         return Unavailable(str(nothing_to_pick[0]), tried=tried)
@@ -398,11 +398,6 @@ def no_answer(urls: list[str], tried: list[dict[str, object]]) -> Unavailable:
     # The user named no address, so perhaps the replicas are elsewhere.
     is_default = urls == parse_urls(DEFAULT_URL) and "problem" not in tried[0]
     return error.with_hint(ELSEWHERE) if is_default else error
-
-
-def _code(tried: dict[str, object]) -> object:
-    problem = tried.get("problem")
-    return problem.get("code") if isinstance(problem, dict) else None
 
 
 def request(

@@ -34,7 +34,7 @@ from registry.commands.printing.output import (
     print_table,
     say,
 )
-from registry.errors import NotFound
+from registry.errors import NotFound, PolicyChanged
 from registry.parsing.text_files import decode, parse_json
 from registry.routing.policies.document import Document, difference, full
 from registry.wire.explanations import Why
@@ -320,7 +320,7 @@ def edit(url: str, output: str) -> None:
         try:
             answer = _ask(urls, "PUT", wanted | {"position": position})
         except CommandFailed as error:
-            if "(policy_changed)" not in error.message:
+            if not error.has_code(PolicyChanged.code):
                 _keep(text)
                 raise
             answer = _ask(urls, "GET")
@@ -533,7 +533,7 @@ def _ask(
     try:
         return ask(urls, method, path, body, absent=absent, has="service_name")
     except CommandFailed as error:
-        if below and error.problem.get("code") == NotFound.code:
+        if below and error.has_code(NotFound.code):
             detail = f"this replica is too old for a policy's {below[0]}; upgrade it"
             raise CommandFailed(detail, error.problem) from None
         raise

@@ -27,6 +27,7 @@ from registry.commands.printing.output import (
     say,
     wide_option,
 )
+from registry.errors import NotDown
 from registry.wire.outages import Called, ServiceCallers
 from registry.wire.states import Caller, HealthState, ServiceHealth, ServiceProblem
 from registry.wire.traffic import Traffic
@@ -231,7 +232,7 @@ def _dismiss(urls: list[str], name: str) -> CommandFailed | None:
     except Unavailable:
         raise
     except CommandFailed as error:
-        if error.problem.get("code") != "not_down":
+        if not error.has_code(NotDown.code):
             return error
         found = callers_of(urls, name)
         # An earlier, unanswered try may have dismissed it.

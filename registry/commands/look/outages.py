@@ -13,6 +13,7 @@ from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask
 from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import plain, say
+from registry.errors import UpgradePending
 from registry.wire.outages import (
     MAX_OUTAGES,
     DownService,
@@ -52,7 +53,7 @@ def ask_upgraded(
             urls, method, path, body, absent=missing, has=has, timeout_s=timeout_s
         )
     except CommandFailed as error:
-        if "(upgrade_pending)" in error.message:
+        if error.has_code(UpgradePending.code):
             raise CommandFailed(NOT_FINALIZED.format(subject), error.problem) from None
         raise
     if answer.status == missing:

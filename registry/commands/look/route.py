@@ -21,6 +21,7 @@ from registry.commands.printing.output import (
     say,
     wide_option,
 )
+from registry.errors import UnknownService
 from registry.names.labels import PLAIN_NAMES
 from registry.wire.routing import Candidate, Picked
 
@@ -84,7 +85,7 @@ def route(
     try:
         answer = ask(urls, "GET", path, has="instance")
     except CommandFailed as error:
-        if output != "json" and error.problem.get("code") == "unknown_service":
+        if output != "json" and error.has_code(UnknownService.code):
             say_problem(outage_lines(callers_of(urls, name)))
         raise
     if output == "json":

@@ -37,6 +37,7 @@ from registry.commands.printing.output import (
     print_table,
     say,
 )
+from registry.errors import NotPermitted
 from registry.model import CUT_OFF
 from registry.names.remote_names import is_remote
 from registry.wire.instances import ServiceCounts
@@ -76,7 +77,7 @@ def list_services(
         listed, sent = _ask_services(urls, is_wanted)
     except CommandFailed as error:
         # A token for some services may not list all, but it may ask for its problems.
-        if error.problem.get("code") == "not_permitted" and output != "json":
+        if error.has_code(NotPermitted.code) and output != "json":
             found = _problems(urls, is_wanted)
             if found.states and is_terminal():
                 _show_states(None, found.states, found.outages, limit, wide=wide)

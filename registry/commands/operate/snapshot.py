@@ -34,6 +34,7 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.commands.printing.waiting import begin_notices
+from registry.errors import NoLeader
 from registry.locks.state.limits import MAX_TTL_S
 
 if TYPE_CHECKING:
@@ -517,7 +518,7 @@ def _download(
         question = f"/snapshot?{option}=true&confirm=true"
         ask(urls, "GET", question, read=read, timeout_s=SILENT_S, what="the snapshot")
     except Unavailable as error:
-        if "no_leader" not in error.message:
+        if not error.has_code(NoLeader.code):
             raise
         hint = "--stale saves what a replica has, also without a leader"
         raise error.with_hint(hint) from None

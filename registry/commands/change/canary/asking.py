@@ -82,15 +82,14 @@ def _calls(answer: JsonAnswer) -> int:
 
 def is_outdated(error: CommandFailed) -> bool:
     """True if a write found another policy: the leader's, a person's, or its own."""
-    return error.problem.get("status") == HTTPStatus.PRECONDITION_FAILED
+    return error.status == HTTPStatus.PRECONDITION_FAILED
 
 
 def is_temporary(error: CommandFailed) -> bool:
     """True if a later try may work. A write may have taken effect all the same."""
-    status = error.problem.get("status")
     return (
         isinstance(error, Unavailable)
         or is_outdated(error)
-        or status == HTTPStatus.TOO_MANY_REQUESTS
-        or (isinstance(status, int) and status >= HTTPStatus.INTERNAL_SERVER_ERROR)
+        or error.status == HTTPStatus.TOO_MANY_REQUESTS
+        or error.status >= HTTPStatus.INTERNAL_SERVER_ERROR
     )

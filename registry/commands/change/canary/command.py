@@ -17,6 +17,7 @@ from registry.commands.change.canary.steps import Steps
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.services import similar_names
 from registry.commands.printing.output import note, print_json, print_result
+from registry.errors import CanaryRefused
 from registry.names.remote_names import datacenter_of
 from registry.parsing import scalars
 from registry.wire.traffic import (
@@ -197,7 +198,7 @@ def _written(
             look = words.command_line(service.name)
             raise error.with_hint(f"it may have taken effect; see: {look}") from None
         except CommandFailed as error:
-            if error.problem.get("code") == "canary_refused":
+            if error.has_code(CanaryRefused.code):
                 raise _with_way_out(error, traffic, goal) from None
             if not is_outdated(error):
                 raise
