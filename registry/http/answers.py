@@ -180,6 +180,13 @@ def struct_response(
     return json_response(orjson.dumps(msgspec.to_builtins(answer)), headers)
 
 
+def fast_struct_response(
+    answer: msgspec.Struct, headers: dict[str, str] | None = None
+) -> web.Response:
+    """Like ``struct_response``, but only for an answer without users' metadata."""
+    return json_response(msgspec.json.encode(answer), headers)
+
+
 def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Response:
     """Return a 200 with a JSON body in pieces. A large one is not joined."""
     return Reply(200, (*headers.items(), JSON_TYPE), body_of(pieces)).response()

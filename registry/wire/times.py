@@ -1,6 +1,7 @@
 """Times in answers. They are texts, so that a command prints what it got."""
 
 from datetime import UTC, datetime
+from functools import lru_cache
 
 # A time in RFC 3339.
 Time = str
@@ -8,4 +9,9 @@ Time = str
 
 def time_of(at_ms: int) -> Time:
     """Return a wall time in RFC 3339, in whole seconds."""
-    return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return _time_of_second(at_ms // 1000)
+
+
+@lru_cache(maxsize=8192)  # Lists have two times for each instance.
+def _time_of_second(at_s: int) -> Time:
+    return datetime.fromtimestamp(at_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

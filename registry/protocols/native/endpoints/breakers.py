@@ -21,9 +21,9 @@ from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
-from registry.protocols.native.messages.render import timestamp
 from registry.syncs.linked import refuse_copy
 from registry.wire import routing as wire
+from registry.wire.times import time_of
 
 
 class BreakerApi(Endpoints):
@@ -82,7 +82,7 @@ def _breaker_of(instance: Instance) -> wire.Breaker:
         state=breaker.state,
         cause=breaker.cause,
         cause_kind=kind_of(breaker.cause),
-        since=timestamp(breaker.since_ms) if breaker.since_ms else None,
+        since=time_of(breaker.since_ms) if breaker.since_ms else None,
         ejections=breaker.ejections,
         open_ms=breaker.open_ms,
         limit_ms=breaker.limit_ms if breaker.state in _LIMITED else 0,
@@ -101,7 +101,7 @@ def _until(breaker: Breaker) -> str | None:
     lasts_ms = breaker.limit_ms
     if breaker.state in (BreakerState.OPEN, BreakerState.MONITOR):
         lasts_ms = breaker.open_ms
-    return timestamp(breaker.since_ms + lasts_ms) if lasts_ms else None
+    return time_of(breaker.since_ms + lasts_ms) if lasts_ms else None
 
 
 _NEVER = Breaker(BreakerState.CLOSED, BreakerCause.NEVER_OPEN.value, 0, 0)

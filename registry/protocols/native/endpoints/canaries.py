@@ -6,7 +6,6 @@ Each changes only the split of the policy, and may be repeated.
 from collections.abc import Callable
 from functools import partial
 
-import msgspec
 from aiohttp import web
 
 from registry.canaries.keeper import planner_of
@@ -14,7 +13,7 @@ from registry.canaries.plans import Plan, Planner
 from registry.discovery.reads import CONSISTENT
 from registry.errors import PolicyChanged, UnknownService, UpgradePending
 from registry.http.access.grants import Right
-from registry.http.answers import INDEX_HEADER, json_response
+from registry.http.answers import INDEX_HEADER, fast_struct_response
 from registry.http.guard import may, permit
 from registry.http.warnings import warn
 from registry.names.nearest import nearest_names
@@ -27,8 +26,6 @@ from registry.routing.policies.policies import NONE, WHATEVER
 
 # How often a step without If-Match is planned again after another change of the policy.
 MAX_TRIES = 3
-
-_encode = msgspec.json.Encoder().encode
 
 
 class CanaryApi(Endpoints):
@@ -93,7 +90,7 @@ class CanaryApi(Endpoints):
                 if not left:
                     raise
         answer = await traffic_answer(context, request, name, max_instances=0)
-        return json_response(_encode(answer), {INDEX_HEADER: str(catalog.index)})
+        return fast_struct_response(answer, {INDEX_HEADER: str(catalog.index)})
 
     async def _unknown(self, request: web.Request, name: str) -> UnknownService:
         sees = partial(may, request, Right.DISCOVER)

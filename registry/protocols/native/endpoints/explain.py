@@ -40,7 +40,6 @@ from registry.protocols.native.messages.explained import (
 )
 from registry.protocols.native.messages.render import (
     cause_fields,
-    timestamp,
     without_secrets,
 )
 from registry.protocols.registrations.checks import lenient_fields
@@ -51,6 +50,7 @@ from registry.wire import explanations as wire
 from registry.wire.instances import Drain as ShownDrain
 from registry.wire.instances import Registered, Registrations
 from registry.wire.states import HealthState
+from registry.wire.times import time_of
 from registry.wording.redaction import redact_url
 
 MAX_HISTORY = 50
@@ -209,7 +209,7 @@ def _living(
         probes=probes_of(instance.registration, why) or UNSET,
         lease=wire.Lease(
             ttl_seconds=lease.registration.ttl_seconds,
-            last_heartbeat=timestamp(lease.heartbeat_ms),
+            last_heartbeat=time_of(lease.heartbeat_ms),
             expired=lease.expired,
             renewed_index=lease.renewed_at >> POSITION_BITS,
         ),
@@ -227,9 +227,9 @@ def _gone(gone: Gone, why: Why, sees: Sees) -> wire.Gone:
         port=r.port,
         status="gone",
         **cause_fields(cause_for(gone.cause, sees)),
-        at=timestamp(gone.at_ms),
-        last_heartbeat=timestamp(gone.heartbeat_ms),
-        registered_at=timestamp(r.registered_at_ms),
+        at=time_of(gone.at_ms),
+        last_heartbeat=time_of(gone.heartbeat_ms),
+        registered_at=time_of(r.registered_at_ms),
         revivable=why.catalog.holder(r.service_id) is not None,
         sync=r.copy.sync if r.copy else UNSET,
         origin=r.copy.origin if r.copy else UNSET,
@@ -285,7 +285,7 @@ def _found(instance: Instance, of: Explanation, why: Why) -> wire.Found:
 
 def _line(line: Transition) -> wire.Transition:
     return wire.Transition(
-        at=timestamp(line.at_ms),
+        at=time_of(line.at_ms),
         service_id=line.service_id,
         host=line.host,
         port=line.port,
@@ -300,7 +300,7 @@ def _drain(drain: Drain, service_id: str | UnsetType = UNSET) -> ShownDrain:
     return ShownDrain(
         service_id=service_id,
         reason=drain.reason,
-        at=timestamp(drain.at_ms),
+        at=time_of(drain.at_ms),
         limit_seconds=drain.limit_seconds,
     )
 
@@ -308,4 +308,4 @@ def _drain(drain: Drain, service_id: str | UnsetType = UNSET) -> ShownDrain:
 def _refusal(refusal: Refusal, *, if_empty: str | UnsetType) -> wire.Refusal:
     fields: dict[str, Any] = {k: v or if_empty for k, v in asdict(refusal).items()}
     del fields["at_ms"]
-    return wire.Refusal(at=timestamp(refusal.at_ms), **fields)
+    return wire.Refusal(at=time_of(refusal.at_ms), **fields)

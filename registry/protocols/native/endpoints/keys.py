@@ -22,8 +22,8 @@ from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options
-from registry.protocols.native.messages.render import timestamp
 from registry.wire.keys import KeyFolder, KeyHolder, KeyName, Keys, KeySession, Sessions
+from registry.wire.times import time_of
 
 # The default limit of a page.
 SHOWN = 100
@@ -115,7 +115,7 @@ class KeysApi(Endpoints):
             checks=list(dict.fromkeys(checks)),
             endless=not session.can_end,
             deletes_keys=terms.deletes_keys,
-            created=timestamp(session.created_ms),
+            created=time_of(session.created_ms),
             keys=named,
             key_count=len(held),
         )

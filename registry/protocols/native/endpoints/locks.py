@@ -18,7 +18,7 @@ from registry.http.answers import (
     INDEX_HEADER,
     Answer,
     Held,
-    json_response,
+    fast_struct_response,
     read_headers,
 )
 from registry.http.guard import judged_grant, may, permit
@@ -35,8 +35,6 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import locks, options, parameters
 from registry.wire.locks import Lock, LockList
-
-_encode = msgspec.json.Encoder().encode
 
 
 class LocksApi(Endpoints):
@@ -107,9 +105,8 @@ class LocksApi(Endpoints):
             permit(request, Right.DISCOVER if service else Right.LOCK, service or name)
         headers = await self._reach(request)
         changed_at = self._context.lock_watches.changed_at(name)
-        return self._held(request, (Kind.SESSION, name), changed_at) or json_response(
-            _encode(self._shown(request, name)), headers
-        )
+        held = self._held(request, (Kind.SESSION, name), changed_at)
+        return held or fast_struct_response(self._shown(request, name), headers)
 
     @handles("GET /locks")
     async def locks(self, request: web.Request) -> Answer:
@@ -133,7 +130,7 @@ class LocksApi(Endpoints):
             all_delayed=EVERY_LOCK in store.delays,
             next=names[limit - 1] if len(names) > limit else None,
         )
-        return json_response(_encode(page), headers)
+        return fast_struct_response(page, headers)
 
     def _shown(self, request: web.Request, name: str) -> Lock:
         """Only an election has readers that neither contend nor discover everything."""
@@ -195,7 +192,7 @@ class LocksApi(Endpoints):
 
     def _written(self, lock: Lock) -> web.Response:
         headers = {INDEX_HEADER: str(self._context.catalog.index)}
-        return json_response(_encode(lock), headers)
+        return fast_struct_response(lock, headers)
 
 
 def _sees(request: web.Request, name: str) -> bool:

@@ -14,7 +14,12 @@ from registry.catalog.outcomes import Code
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import NotDown, UpgradePending
 from registry.http.access.grants import Right
-from registry.http.answers import INDEX_HEADER, json_response, read_headers
+from registry.http.answers import (
+    INDEX_HEADER,
+    fast_struct_response,
+    json_response,
+    read_headers,
+)
 from registry.http.guard import judged_grant, may
 from registry.machines.failures import failures_of
 from registry.names.hidden_names import Sees
@@ -43,7 +48,6 @@ _NOTHING_TO_DISMISS = {
     HealthState.UNKNOWN: "is not down: no service has this name, and no caller asks"
     " for it",
 }
-_encode = msgspec.json.Encoder().encode
 
 
 class OutagesApi(Endpoints):
@@ -63,7 +67,7 @@ class OutagesApi(Endpoints):
         nearest = await self._nearest(request, *names)
         for one, name in zip(found.unknown_names, nearest, strict=True):
             one.nearest = name
-        return json_response(_encode(found), headers)
+        return fast_struct_response(found, headers)
 
     @handles("GET /services/{service_name}/callers")
     async def callers(self, request: web.Request) -> web.Response:
@@ -72,13 +76,13 @@ class OutagesApi(Endpoints):
         found = await self._of(request).of_service(name)
         if found.state is ServiceState.UNKNOWN:
             (found.nearest,) = await self._nearest(request, name)
-        return json_response(_encode(found), headers)
+        return fast_struct_response(found, headers)
 
     @handles("GET /dependencies")
     async def dependencies(self, request: web.Request) -> web.Response:
         limit = options.DEPENDENCIES_LIMIT.read(request.query) or SHOWN_DEPENDENCIES
         headers = await self._reach(options.consistency(request.rel_url))
-        return json_response(_encode(await self._of(request).edges(limit)), headers)
+        return fast_struct_response(await self._of(request).edges(limit), headers)
 
     @handles("GET /failures")
     async def failures(self, request: web.Request) -> web.Response:
@@ -87,7 +91,7 @@ class OutagesApi(Endpoints):
         context, rights = self._context, _rights(request)
         body, until_s = self._failures.get(rights, (b"", 0.0))
         if context.clock.now_s() >= until_s:
-            body = _encode(await failures_of(context, _sees(request)))
+            body = msgspec.json.encode(await failures_of(context, _sees(request)))
             kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances.count)
             self._failures.put(rights, (body, context.clock.now_s() + kept_s), 1)
         return json_response(body, headers)
@@ -117,8 +121,8 @@ class OutagesApi(Endpoints):
             changes = "returned, failed or taken the lead"
             raise NotDown(f"an instance of {name} has {changes} meanwhile")
         health = verdict_of(context.catalog, context.versions, name, at_ms).health
-        body = _encode(Dismissed(name, "dismissed", health))
-        return json_response(body, {INDEX_HEADER: str(context.catalog.index)})
+        answer = Dismissed(name, "dismissed", health)
+        return fast_struct_response(answer, {INDEX_HEADER: str(context.catalog.index)})
 
     async def _reach(self, wanted: Consistency) -> dict[str, str]:
         provenance, catalog = await self._context.reach(wanted), self._context.catalog

@@ -25,7 +25,13 @@ from registry.errors import (
     UpgradePending,
 )
 from registry.http.access.grants import Right
-from registry.http.answers import INDEX_HEADER, age_headers, is_unchanged, json_response
+from registry.http.answers import (
+    INDEX_HEADER,
+    age_headers,
+    fast_struct_response,
+    is_unchanged,
+    json_response,
+)
 from registry.http.guard import may, permit
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
@@ -40,12 +46,12 @@ from registry.protocols.native.endpoints.policy_conditions import (
     expected_of,
 )
 from registry.protocols.native.messages import options, orders, parameters
-from registry.protocols.native.messages.render import timestamp
 from registry.routing.policies.document import full
 from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, parsed
 from registry.routing.policies.preview import Previewer
 from registry.wire.policies import PolicyHeader
+from registry.wire.times import time_of
 
 # Fields that an answer has in addition to the policy.
 _ANSWERED = Names((*PolicyHeader.__struct_fields__, "warnings"))
@@ -121,7 +127,7 @@ class PolicyApi(Endpoints):
         headers[INDEX_HEADER] = str(context.catalog.index)
         strategy = context.config.load_balancing.strategy
         preview = await Previewer(context, name, policy, strategy).preview()
-        return json_response(msgspec.json.encode(preview), headers)
+        return fast_struct_response(preview, headers)
 
     @handles("GET /services/{service_name}/policy/history")
     async def history(self, request: web.Request) -> web.Response:
@@ -164,8 +170,8 @@ class PolicyApi(Endpoints):
         self, request: web.Request, name: ServiceName, headers: Mapping[str, str]
     ) -> web.Response:
         catalog, author = self._context.catalog, authors_for(request, name)
-        body = msgspec.json.encode(history_of(catalog, name, author))
-        return json_response(body, {**headers, INDEX_HEADER: str(catalog.index)})
+        headers = {**headers, INDEX_HEADER: str(catalog.index)}
+        return fast_struct_response(history_of(catalog, name, author), headers)
 
     def _guard_name(self, request: web.Request, name: str) -> None:
         """A policy makes a name exist for xDS, so it could take a service's calls."""
@@ -229,7 +235,7 @@ def _document(name: ServiceName, record: PolicyRecord | None) -> bytes:
         service_name=name,
         default=record is None,
         position=NONE if record is None else record.position,
-        updated_at=msgspec.UNSET if record is None else timestamp(record.at_ms),
+        updated_at=msgspec.UNSET if record is None else time_of(record.at_ms),
     )
     policy = DEFAULT if record is None else record.policy
     return orjson.dumps(msgspec.to_builtins(header) | full(policy))

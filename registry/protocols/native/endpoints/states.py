@@ -2,14 +2,17 @@
 
 from functools import partial
 
-import msgspec
 from aiohttp import web
 
 from registry.catalog.commands import Expect
 from registry.catalog.outcomes import Code
 from registry.errors import TooManyExpectations
 from registry.http.access.grants import Right
-from registry.http.answers import INDEX_HEADER, json_response, read_headers
+from registry.http.answers import (
+    INDEX_HEADER,
+    fast_struct_response,
+    read_headers,
+)
 from registry.http.guard import may
 from registry.http.warnings import warn
 from registry.model import ServiceName
@@ -21,8 +24,6 @@ from registry.wire.states import Expectation
 
 SHOWN_STATES = 100
 
-_encode = msgspec.json.Encoder().encode
-
 
 class StatesApi(Endpoints):
     """Handlers for states and expectations."""
@@ -31,20 +32,20 @@ class StatesApi(Endpoints):
     async def states(self, request: web.Request) -> web.Response:
         limit = options.STATES_LIMIT.read(request.query) or SHOWN_STATES
         headers = await self._reach(request)
-        return json_response(_encode(await self._of(request).unwell(limit)), headers)
+        return fast_struct_response(await self._of(request).unwell(limit), headers)
 
     @handles("GET /services/{service_name}/state")
     async def state(self, request: web.Request) -> web.Response:
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
-        return json_response(_encode(self._of(request).of(name)), headers)
+        return fast_struct_response(self._of(request).of(name), headers)
 
     @handles("GET /expectations")
     async def expectations(self, request: web.Request) -> web.Response:
         headers = await self._reach(request)
         sees = partial(may, request, Right.DISCOVER)
         found = await expectations_of(self._context, sees)
-        return json_response(_encode(found), headers)
+        return fast_struct_response(found, headers)
 
     @handles("PUT /services/{service_name}/expectation")
     async def expect(self, request: web.Request) -> web.Response:
@@ -67,7 +68,7 @@ class StatesApi(Endpoints):
                 "no more services can have an expectation: remove one that is obsolete"
             )
         headers = {INDEX_HEADER: str(context.catalog.index)}
-        return json_response(_encode(Expectation(name, instances)), headers)
+        return fast_struct_response(Expectation(name, instances), headers)
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         provenance = await self._context.reach(options.consistency(request.rel_url))

@@ -2,12 +2,11 @@
 
 from functools import partial
 
-import msgspec
 from aiohttp import web
 
 from registry.errors import UpgradePending
 from registry.http.access.grants import Right
-from registry.http.answers import json_response, read_headers
+from registry.http.answers import fast_struct_response, read_headers
 from registry.http.guard import may
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
@@ -22,8 +21,6 @@ from registry.wire.traffic import ServiceTraffic
 
 SHOWN_INSTANCES = 1_000
 
-_encode = msgspec.json.Encoder().encode
-
 
 class TrafficApi(Endpoints):
     """Handlers for the traffic of one service."""
@@ -35,7 +32,7 @@ class TrafficApi(Endpoints):
         headers = await self._reach(request)
         limit = SHOWN_INSTANCES if limit is None else limit
         found = await traffic_answer(context, request, name, limit)
-        return json_response(_encode(found), headers)
+        return fast_struct_response(found, headers)
 
     @handles("GET /services/{service_name}/traffic/history")
     async def history(self, request: web.Request) -> web.Response:
@@ -43,7 +40,7 @@ class TrafficApi(Endpoints):
         headers = await self._reach(request)
         author = authors_for(request, name)
         found = await self._context.last_hour.of(name, author)
-        return json_response(_encode(found), headers)
+        return fast_struct_response(found, headers)
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         provenance = await self._context.reach(options.consistency(request.rel_url))

@@ -19,11 +19,11 @@ from registry.protocols.native.messages.render import (
     cause_fields,
     check_fields,
     instance_fields,
-    timestamp,
 )
 from registry.wire import machines as wire
 from registry.wire.explanations import Probe
 from registry.wire.instances import Explained, Registered
+from registry.wire.times import time_of
 
 # How many of its instances the answer about one machine has.
 MAX_ON_MACHINE = 1_000
@@ -59,7 +59,7 @@ def explained(kind: type[E], instance: Instance, why: Why, **more: Any) -> E:
         **cause_fields(instance.cause, instance.status),
         service_name=r.name,
         # The time is 0 if an older version has written the instance.
-        since=timestamp(instance.since_ms) if instance.since_ms else UNSET,
+        since=time_of(instance.since_ms) if instance.since_ms else UNSET,
         registrations=instance.registrations,
         client_id=why.client_id(r.service_id) or UNSET,
         instances_at_address=at_address if at_address > 1 else UNSET,
@@ -106,7 +106,7 @@ def machine_details(machine: Machine, why: Why) -> wire.Machine:
         metadata={k: v for r in described for k, v in r.metadata.items()},
         checks=[one for record in machine.records for one in _checks(record, why)],
         maintenance=[
-            wire.Maintenance(held.reason, timestamp(held.at_ms), list(record.services))
+            wire.Maintenance(held.reason, time_of(held.at_ms), list(record.services))
             for record in machine.records
             if (held := record.maintenance) is not None
         ],

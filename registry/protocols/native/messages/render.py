@@ -1,7 +1,6 @@
 """Renders instances, services and the cluster as JSON."""
 
 from collections.abc import Callable
-from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
 
@@ -19,6 +18,7 @@ from registry.model import (
 )
 from registry.names.labels import labels_of
 from registry.protocols.registrations.checks import fields_of
+from registry.wire.times import time_of
 from registry.wording.redaction import redact_url
 
 # Returns the fields of one instance.
@@ -30,16 +30,6 @@ SERVICE_END = b"]}"
 _CLOSED = BreakerState.CLOSED
 
 
-@lru_cache(maxsize=8192)
-def _timestamp(at_s: int) -> str:
-    return datetime.fromtimestamp(at_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
-def timestamp(at_ms: int) -> str:
-    """Return a wall time as text, in whole seconds (UTC)."""
-    return _timestamp(at_ms // 1000)
-
-
 def instance_fields(instance: Instance) -> dict[str, Any]:
     """Return the fields of an instance, without empty ones."""
     registration = instance.registration
@@ -48,7 +38,7 @@ def instance_fields(instance: Instance) -> dict[str, Any]:
         "host": registration.host,
         "port": registration.port,
         "status": instance.status.value,
-        "last_heartbeat": timestamp(instance.last_heartbeat_ms),
+        "last_heartbeat": time_of(instance.last_heartbeat_ms),
     }
     if instance.breaker is not None and instance.breaker.state is not _CLOSED:
         fields["breaker"] = instance.breaker.state.value
@@ -72,7 +62,7 @@ def instance_fields(instance: Instance) -> dict[str, Any]:
         fields["checks"] = list(
             map(check_fields, registration.checks, instance.results)
         )
-    fields["registered_at"] = timestamp(registration.registered_at_ms)
+    fields["registered_at"] = time_of(registration.registered_at_ms)
     fields["generation"] = registration.generation
     if registration.is_separate:
         fields["separate"] = True
@@ -99,7 +89,7 @@ def check_fields(check: NamedCheck, result: CheckResult) -> dict[str, Any]:
         "kind": check.kind,
         "state": result.state.value,
         "output": result.output,
-        "since": timestamp(result.since_ms),
+        "since": time_of(result.since_ms),
     }
 
 
@@ -123,11 +113,11 @@ def detailed_fields(instance: Instance, drain: Drain | None) -> dict[str, object
         fields["breaker_cause"] = instance.breaker.cause
     # 0: an older version, which did not record it, has written this instance.
     if instance.since_ms:
-        fields["since"] = timestamp(instance.since_ms)
+        fields["since"] = time_of(instance.since_ms)
     if drain is not None:
         details: dict[str, object] = {
             "reason": drain.reason,
-            "since": timestamp(drain.at_ms),
+            "since": time_of(drain.at_ms),
         }
         if drain.limit_seconds:
             details["limit_seconds"] = drain.limit_seconds

@@ -23,6 +23,7 @@ from registry.discovery.reads import InstanceFilter, listed_in
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance
 from registry.protocols.native.messages import render
+from registry.wire.times import time_of
 
 # The instances of a service that is rendered at once: about a millisecond.
 MAX_INSTANCES = 250
@@ -101,7 +102,7 @@ class ShortList:
                 if not is_same or new.results != former.results:
                     return False
                 at = text.index(_HEARTBEAT, start) + len(_HEARTBEAT)
-                time = render.timestamp(new.last_heartbeat_ms).encode()
+                time = time_of(new.last_heartbeat_ms).encode()
                 text[at : at + len(time)] = time
             start = end
         self._text = bytes(text)

@@ -44,10 +44,10 @@ from registry.names.remote_names import (
     plain_name,
     remote_name,
 )
-from registry.protocols.native.messages.render import timestamp
 from registry.protocols.registrations import registration, shared_annotations
 from registry.syncs.coordinator import age_s, state_of, sync_findings
 from registry.wire.syncs import Sync
+from registry.wire.times import time_of
 
 _MAX_NUMBER = 2**63 - 1
 _SHORT = text(limits.MAX_LABEL_LENGTH, 1)
@@ -341,7 +341,7 @@ def sync_of(catalog: Catalog, name: str, now_ms: int) -> Sync:
         state=state_of(record, now_ms),
         copies=len(catalog.syncs.copies_of(name)),
         holder=last.holder,
-        reported_at=timestamp(record.at_ms),
+        reported_at=time_of(record.at_ms),
         age_seconds=round(age_s(record, now_ms)),
         ttl_seconds=last.ttl_seconds,
         source_error=last.source_error,
