@@ -373,6 +373,7 @@ class BreakerState(StrEnum):
     MONITOR = "monitor"
 
 
+FORCED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 CUT_OFF = frozenset(
     (BreakerState.OPEN, BreakerState.HALF_OPEN, BreakerState.FORCED_OPEN)
 )

@@ -1,6 +1,9 @@
 """Reads a health check from the options of a command or the labels of a container."""
 
 CHECK_KINDS = ("http", "tcp", "grpc")
+# The bounds of a check's interval and time-out.
+INTERVAL_S = (0.1, 86_400.0)
+TIMEOUT_S = (0.05, 300.0)
 
 
 def check_of(

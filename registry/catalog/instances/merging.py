@@ -20,10 +20,8 @@ from registry.catalog.commands import Key
 from registry.catalog.interning import shared_host
 from registry.catalog.records import Slot, When
 from registry.catalog.state import State
-from registry.model import CUT_OFF, Breaker, BreakerState, ServiceId, Status
+from registry.model import CUT_OFF, FORCED, Breaker, BreakerState, ServiceId, Status
 from registry.names.addresses import canonical_host
-
-_FORCED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 
 
 def canonical(key: Key) -> Key:
@@ -113,7 +111,7 @@ def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) 
     found = [b for b in map(state.breakers.get, (key, target)) if b is not None]
     if not found:
         return
-    forced = [breaker for breaker in found if breaker.state in _FORCED]
+    forced = [breaker for breaker in found if breaker.state in FORCED]
     breaker = state.breakers.get(better)
     if forced:
         breaker = max(forced, key=lambda each: each.epoch)

@@ -8,11 +8,10 @@ from typing import NamedTuple
 
 from registry.catalog.commands import Key
 from registry.catalog.views import Catalog
-from registry.model import BreakerState, ServiceName
+from registry.model import FORCED, ServiceName
 from registry.names.addresses import host_port
 
 COMPARED = "instances, policies, drains, maintenance, forced breakers and expectations"
-_FORCED = (BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 
 
 class Difference(NamedTuple):
@@ -67,7 +66,7 @@ def _forced(catalog: Catalog) -> dict[Key, object]:
     for key in catalog.breakers:
         instance = catalog.shown(key)
         breaker = None if instance is None else instance.breaker
-        if breaker is not None and breaker.state in _FORCED:
+        if breaker is not None and breaker.state in FORCED:
             found[key] = breaker.state.value
     return found
 

@@ -8,13 +8,9 @@ import click
 from registry.commands.failures import WrongSetting
 from registry.names.labels import LABELS
 from registry.parsing import scalars
-from registry.parsing.check_settings import CHECK_KINDS, check_of
+from registry.parsing.check_settings import CHECK_KINDS, INTERVAL_S, TIMEOUT_S, check_of
 
 F = TypeVar("F", bound=Callable[..., object])
-
-# The bounds of the API. Its parser takes too long to import; a test compares them.
-INTERVAL_S = (0.1, 86_400.0)
-TIMEOUT_S = (0.05, 300.0)
 
 
 class _InSeconds:

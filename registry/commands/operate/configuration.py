@@ -16,9 +16,8 @@ from registry.config.load import load
 from registry.config.settings import ConfigMistakes, Loaded
 from registry.config.table import SETTINGS, default_of, render, value_of
 from registry.parsing.pem_files import CERTIFICATE, require_pem
-from registry.wording.redaction import redact_all
+from registry.wording.redaction import HIDDEN, redact_all
 
-HIDDEN = "(hidden)"
 NOT_CHECKED = (
     "not checked: whether the ports are free, whether other machines can be reached,"
     " and whether another user can read the files"

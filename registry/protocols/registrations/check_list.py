@@ -56,11 +56,11 @@ EXAMPLE = '[{"id": "db", "kind": "http", "path": "/health/db"}]'
 _HTTP = (DEFAULT_KIND,)
 _PROBED = (DEFAULT_KIND, "tcp", "grpc")
 _KINDS = (*_PROBED, REPORTED_KIND)
-# The name of a header (RFC 9110).
-_TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+# A method or the name of a header (RFC 9110).
+HTTP_TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _METHOD = re.compile(r"[A-Za-z][A-Za-z_-]{0,15}")
 # The probe frames its request itself.
-_FRAMING = frozenset(("content-length", "transfer-encoding", "trailer"))
+FRAMING_HEADERS = frozenset(("content-length", "transfer-encoding", "trailer"))
 _RESULT_FIELDS = frozenset(("id", "name", "kind", "state", "output", "since"))
 
 
@@ -76,9 +76,9 @@ def _headers(value: object, field: str, _: object) -> tuple[tuple[str, str], ...
         raise invalid(field, f"must be an object with at most {MAX_HEADERS} headers")
     headers = []
     for name, sent in value.items():
-        if _TOKEN.fullmatch(name) is None:
+        if HTTP_TOKEN.fullmatch(name) is None:
             raise invalid(field, "has an invalid header name")
-        if name.lower() in _FRAMING:
+        if name.lower() in FRAMING_HEADERS:
             raise invalid(field, f"must not have {name}: the probe sets it")
         for one in sent if isinstance(sent, list) else [sent]:
             if not isinstance(one, str) or not one.isprintable():

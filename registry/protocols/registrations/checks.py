@@ -37,14 +37,13 @@ from registry.http.reading.known_fields import KnownFields, parse_leniently
 from registry.http.warnings import Warn
 from registry.model import Check, OtherProbe
 from registry.names.addresses import canonical_host, host_port, is_loopback, is_wildcard
+from registry.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 from registry.parsing.spelling import Names
 from registry.registration.registrar import DEFAULT_KIND
 from registry.wording.redaction import redact_url
 
 # Bounds of the fields.
 MAX_KIND_LENGTH = 32
-INTERVAL_S = (0.1, 86_400.0)
-TIMEOUT_S = (0.05, 300.0)
 # The bound of ``failures`` and ``successes``.
 MAX_TIMES = 1_000
 HTTP_STATUS = (100, 599)

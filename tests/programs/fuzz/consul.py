@@ -10,9 +10,9 @@ from registry.catalog.rules import rules_of
 from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import NamedCheck, RegistrationRequest
+from registry.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 from registry.protocols.consul.writing import changes, ids, services, spelling
 from registry.protocols.consul.writing.document import Document, go_seconds
-from registry.protocols.registrations.checks import INTERVAL_S, TIMEOUT_S
 
 AGENT = (
     b'{"ID":"eu/web@1","Name":"web","Tags":["a",""],"Address":"fd00::a","Port":80,'

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from registry.catalog import limits
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
+from registry.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 from registry.protocols.consul.writing.definitions import with_definition
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import (
@@ -18,7 +19,8 @@ from registry.protocols.probe_urls import (
     target_of,
     with_alias,
 )
-from registry.protocols.registrations.checks import INTERVAL_S, MAX_TIMES, TIMEOUT_S
+from registry.protocols.registrations.check_list import FRAMING_HEADERS, HTTP_TOKEN
+from registry.protocols.registrations.checks import MAX_TIMES
 
 # These are Consul's values. Its users rely on MIN_REMOVE_AFTER_S: they ask for removal
 # after a few seconds, which would end a service that is still starting.
@@ -55,10 +57,6 @@ _NOT_OFFERED = {
 }
 _NOT_OFFERED_KEYS = key_set(_NOT_OFFERED)
 _LAYOUT = re.compile(r"\r?\n|\t")
-# A method or the name of a header (RFC 9110).
-_TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
-# These headers are dropped: the probe frames its request itself, as Go does.
-_FRAMING = frozenset(("content-length", "transfer-encoding", "trailer"))
 
 
 def of_service(
@@ -245,7 +243,7 @@ def _target(
 
 def _method(definition: Document) -> str:
     method = definition.text("Method", MAX_METHOD_LENGTH).upper() or "GET"
-    if _TOKEN.fullmatch(method) is None or method == "CONNECT":
+    if HTTP_TOKEN.fullmatch(method) is None or method == "CONNECT":
         raise definition.invalid("Method", "must be a method such as GET or POST")
     return "" if method == "GET" else method
 
@@ -253,14 +251,14 @@ def _method(definition: Document) -> str:
 def _headers(definition: Document) -> tuple[tuple[str, str], ...]:
     headers = []
     for name, sent in definition.mapping("Header").items():
-        if _TOKEN.fullmatch(name) is None:
+        if HTTP_TOKEN.fullmatch(name) is None:
             raise definition.invalid("Header", "has an invalid header name")
         values = [] if sent is None else sent if isinstance(sent, list) else [sent]
         for value in values:
             if not isinstance(value, str) or not value.isprintable():
                 rule = "must hold lists of strings with printable characters only"
                 raise definition.invalid("Header", rule)
-            if name.lower() not in _FRAMING:
+            if name.lower() not in FRAMING_HEADERS:
                 headers.append((name, value.strip()))
             else:
                 definition.changed("Header", f"{name} is left out: the probe sets it")

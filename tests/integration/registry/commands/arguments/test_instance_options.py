@@ -4,8 +4,6 @@ import asyncio
 
 import pytest
 
-from registry.commands.arguments import options
-from registry.protocols.registrations import checks
 from tests.support.command_line import run, unused_url
 from tests.support.fakes.scripted_registry import scripted_registry
 
@@ -52,8 +50,3 @@ def test_senseless_options_are_refused_at_once(line: str, told: str) -> None:
 
     assert result.exit_code == 2
     assert told in result.stderr
-
-
-def test_the_bounds_are_those_of_the_api() -> None:
-    assert options.INTERVAL_S == checks.INTERVAL_S
-    assert options.TIMEOUT_S == checks.TIMEOUT_S
