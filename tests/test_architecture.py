@@ -5,13 +5,21 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import cause_rules, import_rules, name_rules, suite_rules
+from registry.protocols.native.openapi.operations import OPERATIONS
+from registry.wire.locks import Lock
+from tests.support import cause_rules, import_rules, name_rules, suite_rules, wire_rules
 from tests.support.import_rules import OWN, Module, Rule, circles
 
 # In one worker, which parses the project once.
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("architecture")]
 
-RULES = (*import_rules.RULES, *cause_rules.RULES, *name_rules.RULES, *suite_rules.RULES)
+RULES = (
+    *import_rules.RULES,
+    *cause_rules.RULES,
+    *name_rules.RULES,
+    *suite_rules.RULES,
+    *wire_rules.RULES,
+)
 TOP = Path(__file__).parent.parent
 
 
@@ -51,6 +59,19 @@ def test_the_console_decides_nothing_by_the_text_of_a_cause() -> None:
     assert len(scripts) > 20
     for file in scripts:
         assert not search(file.read_text()), f"{file.name} must decide by cause_kind"
+
+
+def test_every_answer_has_a_wire_type() -> None:
+    operations = [one for group in OPERATIONS.values() for one in group.values()]
+    answers = tuple((one.answer, *one.others.values()) for one in operations)
+
+    assert len(answers) > 50
+    assert wire_rules.types_outside_wire(answers) == []
+
+
+@pytest.mark.parametrize("answer", [Module, list[Module], (Lock, Module)])
+def test_a_planted_answer_type_is_found(answer) -> None:
+    assert wire_rules.types_outside_wire(answer) == [Module]
 
 
 def test_a_circle_is_found_also_through_a_third_module() -> None:
@@ -184,6 +205,10 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/catalog/x.py", '"@" in one.service_id'),
         ("registry/syncs/x.py", 'name.split("@")'),
         ("registry/syncs/x.py", 'f"{name}@{datacenter}"'),
+    ],
+    "commands_define_no_structs": [
+        ("registry/commands/look/x.py", "class Answer(Struct, frozen=True): pass"),
+        ("registry/commands/x.py", "def f():\n class Page(msgspec.Struct): pass"),
     ],
     "no_file_imports_a_test": [
         ("tests/e2e/test_a.py", "from tests.e2e.test_b import cluster"),
