@@ -190,10 +190,9 @@ class CommandQueue:
 class BatchInFlight:
     """One numbered batch from its first attempt to its end."""
 
-    __slots__ = ("attempt", "maybe_logged", "number", "open", "payload", "waiters")
+    __slots__ = ("attempt", "maybe_logged", "open", "payload", "waiters")
 
-    def __init__(self, number: int, payload: bytes, waiters: list[Waiter]) -> None:
-        self.number = number
+    def __init__(self, payload: bytes, waiters: list[Waiter]) -> None:
         self.payload = payload
         self.waiters = waiters
         self.attempt = 0
@@ -366,7 +365,7 @@ class Batcher:
             commands,
             raise_to,
         )
-        self._flight = BatchInFlight(self._number, encode_batch(batch), waiters)
+        self._flight = BatchInFlight(encode_batch(batch), waiters)
         self._attempt()
 
     def _attempt(self) -> None:

@@ -44,13 +44,6 @@ class WorkQueue(Generic[K, V]):
         """Tell if a key is waiting or in flight."""
         return key in self._waiting or key in self._in_flight
 
-    def is_in_flight(self, key: K) -> bool:
-        return key in self._in_flight
-
-    def waiting(self, key: K) -> V | None:
-        """Return the work that is waiting under a key."""
-        return self._waiting.get(key, self._postponed.get(key))
-
     def put(self, key: K, value: V) -> None:
         """Add work. A key that is waiting keeps its place and gets the new value."""
         if key in self._in_flight:

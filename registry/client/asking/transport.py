@@ -65,7 +65,6 @@ class ReplicaResponse:
     index: int = 0
     # How old the answer may be; above 0 if the replica hears no leader.
     age_ms: int = 0
-    etag: str = ""
     # The ``Date`` header: the time of the replica.
     date: str = ""
     # True if the service that was read has a policy for callers, or instances that
@@ -129,7 +128,6 @@ class HttpTransport:
                 content,
                 index=_number(response, "X-Registry-Index"),
                 age_ms=_number(response, "X-Registry-Age-Ms"),
-                etag=response.headers.get("ETag", ""),
                 date=response.headers.get("Date", ""),
                 has_routing="X-Registry-Policy" in response.headers
                 or "X-Registry-Hidden" in response.headers,

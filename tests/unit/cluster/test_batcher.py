@@ -132,7 +132,7 @@ async def test_a_first_command_fits_whatever_its_size() -> None:
 
 async def test_a_barrier_never_expires_as_unknown() -> None:
     barrier, command = await waiter(None), await waiter(b"x")
-    flight = BatchInFlight(1, b"", [barrier, command])
+    flight = BatchInFlight(b"", [barrier, command])
     assert flight.expire(2.0, NoLeader("late"))[0] == 2
 
     assert isinstance(barrier.future.exception(), NoLeader)

@@ -82,8 +82,7 @@ async def test_a_key_is_not_handled_twice_at_the_same_time() -> None:
     async with _running(queue.run(handler.one, in_flight=10)):
         await asyncio.sleep(0.1)
         queue.put(1, "second")
-        assert queue.is_in_flight(1)
-        assert queue.waiting(1) == "second"
+        assert handler.begun == [(0.0, ["first"])]
         await asyncio.sleep(2.0)
         assert 1 not in queue
 
