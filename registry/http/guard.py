@@ -35,6 +35,7 @@ from registry.http.mounts import Mount, Route, RouteHandler
 from registry.http.request import Caller, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
+from registry.names.hidden_names import Sees
 from registry.syncs.linked import refuse_copy
 
 
@@ -265,6 +266,11 @@ def may(request: Request, right: Right, service: str) -> bool:
     """Return True if the client may do this, for answers that depend on it."""
     grant = judged_grant(request)
     return grant is None or grant.allows(right, service)
+
+
+def seen_by(request: Request) -> Sees:
+    """Return a function that tells whether the client may discover a service."""
+    return partial(may, request, Right.DISCOVER)
 
 
 def judged_grant(request: Request) -> Grant | None:

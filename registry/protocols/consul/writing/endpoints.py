@@ -12,7 +12,7 @@ from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Reply
 from registry.http.callers import sender_of
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import may
+from registry.http.guard import may, seen_by
 from registry.http.mounts import Route, RouteHandler
 from registry.http.reading import explanations, parse
 from registry.http.request import Request
@@ -129,7 +129,7 @@ class Writes:
         try:
             await write(sent)
         except UnknownServiceId:
-            remote.refuse_id(self._context.catalog, sent, _may_see(request))
+            remote.refuse_id(self._context.catalog, sent, seen_by(request))
             covers = partial(may, request, Right.REGISTER)
             meant = await self._context.short_ids.meant(sent, covers)
             if not meant or meant == sent:
@@ -156,7 +156,7 @@ class Writes:
                 f"{shown(node)} is a replica: use `registry member remove`",
                 field="node",
             )
-        remote.refuse_node(self._context.catalog, node, _may_see(request))
+        remote.refuse_node(self._context.catalog, node, seen_by(request))
         writer = self._writer(request, node)
         doubt = await leaving.leave(writer)
         return Reply(200, await end_sessions(request, writer, doubt))
@@ -219,7 +219,7 @@ class Writes:
             )
         except UnknownCheck:
             consul_id = finding.check_id.removeprefix(checks.ID_PREFIX)
-            remote.refuse_id(self._context.catalog, consul_id, _may_see(request))
+            remote.refuse_id(self._context.catalog, consul_id, seen_by(request))
             self._context.new_cluster.note_heartbeat(request.remote, finding.check_id)
             raise
         return Reply()
@@ -250,7 +250,7 @@ class Writes:
         self._warn_of_unread(body)
         if consul_id and check_id:
             body.changed("CheckID", "has no effect beside ServiceID")
-        remote.refuse_node(self._context.catalog, node, _may_see(request))
+        remote.refuse_node(self._context.catalog, node, seen_by(request))
         # A replica's node also shows what is at its host, so ids are searched there.
         hosts = [
             host
@@ -296,10 +296,6 @@ class Writes:
 
     async def _body(self, request: Request, judge: _Judge) -> Document:
         return _judged(request, await self._context.read_body(request), judge)
-
-
-def _may_see(request: Request) -> Callable[[str], bool]:
-    return partial(may, request, Right.DISCOVER)
 
 
 def _judged(request: Request, sent: bytes, judge: _Judge) -> Document:

@@ -15,7 +15,7 @@ from registry.http.access.rules import KNOWN
 from registry.http.answers import Headers, Reply, Source, body_of
 from registry.http.callers import note
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import judged_grant, may
+from registry.http.guard import judged_grant, may, seen_by
 from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.protocols.eureka.conventions import refuse_if_cut_off
@@ -174,7 +174,7 @@ class Reads:
             entry
             for entry in self._mirror.find(term_of(By.ID, wanted))
             if app.upper() in ("", entry.names.identity[0])
-            and entry.names.is_shown_to(partial(may, request, Right.DISCOVER))
+            and entry.names.is_shown_to(seen_by(request))
         ]
         if not found:
             raise _not_found(By.ID, wanted)

@@ -14,7 +14,7 @@ from registry.discovery.reads import CONSISTENT
 from registry.errors import PolicyChanged, UnknownService, UpgradePending
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, fast_struct_response
-from registry.http.guard import may, permit
+from registry.http.guard import permit, seen_by
 from registry.http.warnings import warn
 from registry.names.nearest import nearest_names
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -93,8 +93,7 @@ class CanaryApi(Endpoints):
         return fast_struct_response(answer, {INDEX_HEADER: str(catalog.index)})
 
     async def _unknown(self, request: web.Request, name: str) -> UnknownService:
-        sees = partial(may, request, Right.DISCOVER)
-        names = filter(sees, self._context.catalog.names())
+        names = filter(seen_by(request), self._context.catalog.names())
         lane = self._context.pacer.lane("suggestions")
         nearest = await nearest_names(name, names, 1, lane)
         hint = f"; did you mean {nearest[0]}?" if nearest else ""

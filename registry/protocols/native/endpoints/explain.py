@@ -24,7 +24,7 @@ from registry.fields import ANY_NAME
 from registry.health.plan import Plan
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import json_response, read_headers, struct_response
-from registry.http.guard import may, permit, permit_found
+from registry.http.guard import may, permit, permit_found, seen_by
 from registry.http.problems import problem_response
 from registry.http.warnings import warn
 from registry.model import Drain, Instance, Transition
@@ -131,7 +131,7 @@ class ExplainApi(Endpoints):
         if gone is None:
             error = UnknownServiceId("no present or recent registration has this id")
             return problem_response(error, headers)
-        return struct_response(_gone(gone, why, _sees(request)), headers)
+        return struct_response(_gone(gone, why, seen_by(request)), headers)
 
     @handles("GET /why")
     async def why(self, request: web.Request) -> web.Response:
@@ -140,14 +140,14 @@ class ExplainApi(Endpoints):
         why, is_exact = self._context.why, bool(options.EXACT.read(request.query))
         explanation = await why.explain(
             asked,
-            _sees(request),
+            seen_by(request),
             is_exact=is_exact,
             may_set_policy=may(request, Right.POLICY, asked),
         )
         if explanation.matched == "nothing":
             # The question may match something that the client is not allowed to see.
             permit(request, Right.DISCOVER, _service_of(asked))
-        sees = _sees(request)
+        sees = seen_by(request)
         known = Dependencies(self._context, self._context.versions, sees)
         answer = _why(explanation, why)
         if explanation.links:
@@ -185,11 +185,7 @@ class ExplainApi(Endpoints):
 
 def _line_for(request: web.Request, name: str, line: Transition) -> wire.Transition:
     may_set_policy = may(request, Right.POLICY, name)
-    return _line(line_for(line, _sees(request), may_set_policy=may_set_policy))
-
-
-def _sees(request: web.Request) -> Sees:
-    return partial(may, request, Right.DISCOVER)
+    return _line(line_for(line, seen_by(request), may_set_policy=may_set_policy))
 
 
 def _service_of(query: str) -> str:

@@ -6,7 +6,6 @@ need them while there is no leader. So they take no barrier unless the client as
 
 from bisect import bisect_right
 from collections.abc import Sequence
-from functools import partial
 from heapq import nsmallest
 from itertools import islice
 from operator import attrgetter
@@ -15,7 +14,7 @@ from aiohttp import web
 
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import read_headers, struct_response
-from registry.http.guard import judged_grant, may
+from registry.http.guard import judged_grant, may, seen_by
 from registry.keys.folders import Folders
 from registry.keys.state.records import Pair, Session
 from registry.names.hidden_names import token_name_for
@@ -101,7 +100,7 @@ class KeysApi(Endpoints):
             async for key in self._lane.paced(held)
             if may(request, Right.READ_KEYS, key)
         ]
-        grant, sees = judged_grant(request), partial(may, request, Right.DISCOVER)
+        grant, sees = judged_grant(request), seen_by(request)
         named = nsmallest(MAX_NAMED_KEYS, seen)
         shares_right = (grant is not None and grant.name == terms.owner) or any(
             may(request, Right.WRITE_KEYS, key) for key in (EVERY, *named)

@@ -21,7 +21,7 @@ from registry.http.answers import (
     fast_struct_response,
     read_headers,
 )
-from registry.http.guard import judged_grant, may, permit
+from registry.http.guard import judged_grant, may, permit, seen_by
 from registry.http.reading.parse import SUBJECT
 from registry.http.request import Client
 from registry.http.warnings import warn
@@ -137,9 +137,8 @@ class LocksApi(Endpoints):
         lock = self._context.lock_service.describe(name)
         if not lock.client or not (service := elected_service(name)):
             return lock
-        sees = partial(may, request, Right.DISCOVER)
         may_lead = may(request, Right.REGISTER, service)
-        client = token_name_for(lock.client, sees, shares_right=may_lead)
+        client = token_name_for(lock.client, seen_by(request), shares_right=may_lead)
         return msgspec.structs.replace(lock, client=client)
 
     def _has(self, request: web.Request, name: str, search: str) -> bool:

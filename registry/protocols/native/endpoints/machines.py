@@ -14,13 +14,12 @@ from msgspec.structs import asdict
 from registry.catalog.indexes import host_value
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, NotPermitted, UnknownMachine, UpgradePending
-from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
     read_headers,
     struct_response,
 )
-from registry.http.guard import may
+from registry.http.guard import seen_by
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
 from registry.machines.listing import MachineList
@@ -56,7 +55,7 @@ class MachinesApi(Endpoints):
         with_hosts = bool(options.HOSTS.read(request.query))
         provenance = await self._context.reach(consistency)
         headers = read_headers(self._context.catalog.index, provenance)
-        machines = MachineList(self._context, _sees(request))
+        machines = MachineList(self._context, seen_by(request))
         answer = Machines([])
         async for machine in machines.after(
             page.after, with_hosts=with_hosts, only_troubled=only_troubled
@@ -73,7 +72,7 @@ class MachinesApi(Endpoints):
     async def machine(self, request: web.Request) -> web.Response:
         word = parameters.MACHINE.read(request)
         provenance = await self._context.reach(options.consistency(request.rel_url))
-        machine, why = self._find(word, _sees(request)), self._context.why
+        machine, why = self._find(word, seen_by(request)), self._context.why
         if not machine.records and not machine.instances:
             raise UnknownMachine(f"no machine has the name or address {word}")
         headers = read_headers(why.catalog.index, provenance)
@@ -136,7 +135,7 @@ class MachinesApi(Endpoints):
         machine, writer, deadline_s = await self._to_write(request)
         if not machine.records:
             # The client may read a record that it cannot change.
-            machine = self._find(machine.name, _sees(request))
+            machine = self._find(machine.name, seen_by(request))
         if not machine.records:
             raise UnknownMachine(f"no machine has a record as {machine.name}")
         records = writer.reached(parameters.MACHINE.read(request))
@@ -197,10 +196,6 @@ def _tell_of_staying(
             warn(request, f"{text} {_WIDER} {verb} it")
         else:
             raise NotPermitted(f"{text} {_WIDER} {verb} it")
-
-
-def _sees(request: web.Request) -> Sees:
-    return partial(may, request, Right.DISCOVER)
 
 
 def _written(name: str, index: int, **counts: int) -> web.Response:

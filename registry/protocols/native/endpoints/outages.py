@@ -1,7 +1,6 @@
 """Services that are down, who calls whom, and where the failures are."""
 
 from collections.abc import Hashable
-from functools import partial
 
 import msgspec
 from aiohttp import web
@@ -20,9 +19,8 @@ from registry.http.answers import (
     json_response,
     read_headers,
 )
-from registry.http.guard import judged_grant, may
+from registry.http.guard import judged_grant, seen_by
 from registry.machines.failures import failures_of
-from registry.names.hidden_names import Sees
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, parameters
@@ -91,7 +89,7 @@ class OutagesApi(Endpoints):
         context, rights = self._context, _rights(request)
         body, until_s = self._failures.get(rights, (b"", 0.0))
         if context.clock.now_s() >= until_s:
-            body = msgspec.json.encode(await failures_of(context, _sees(request)))
+            body = msgspec.json.encode(await failures_of(context, seen_by(request)))
             kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances.count)
             self._failures.put(rights, (body, context.clock.now_s() + kept_s), 1)
         return json_response(body, headers)
@@ -133,14 +131,10 @@ class OutagesApi(Endpoints):
         return read_headers(catalog.index, provenance)
 
     def _of(self, request: web.Request) -> Dependencies:
-        return Dependencies(self._context, self._context.versions, _sees(request))
+        return Dependencies(self._context, self._context.versions, seen_by(request))
 
     async def _nearest(self, request: web.Request, *names: str) -> list[str | None]:
-        return await self._suggestions.of(names, _rights(request), _sees(request))
-
-
-def _sees(request: web.Request) -> Sees:
-    return partial(may, request, Right.DISCOVER)
+        return await self._suggestions.of(names, _rights(request), seen_by(request))
 
 
 def _rights(request: web.Request) -> Hashable:

@@ -12,7 +12,7 @@ from registry.fields import STRING, Kind, one_of, pattern_schema
 from registry.http.access.gate import LOCAL
 from registry.http.access.grants import Right
 from registry.http.answers import without_encoding
-from registry.http.guard import judged_grant, may
+from registry.http.guard import judged_grant, may, seen_by
 from registry.model import ServiceName
 from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
@@ -107,6 +107,6 @@ def author_of(request: web.Request) -> str:
 
 def authors_for(request: web.Request, service: str) -> Callable[[str], str]:
     """Return a function that shows an author of a policy as the client may see it."""
-    sees = partial(may, request, Right.DISCOVER)
+    sees = seen_by(request)
     shares_right = may(request, Right.POLICY, service)
     return partial(token_name_for, sees=sees, shares_right=shares_right)

@@ -7,13 +7,12 @@ from aiohttp import web
 from registry.catalog.commands import Expect
 from registry.catalog.outcomes import Code
 from registry.errors import TooManyExpectations
-from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
     fast_struct_response,
     read_headers,
 )
-from registry.http.guard import may
+from registry.http.guard import seen_by
 from registry.http.warnings import warn
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -43,8 +42,7 @@ class StatesApi(Endpoints):
     @handles("GET /expectations")
     async def expectations(self, request: web.Request) -> web.Response:
         headers = await self._reach(request)
-        sees = partial(may, request, Right.DISCOVER)
-        found = await expectations_of(self._context, sees)
+        found = await expectations_of(self._context, seen_by(request))
         return fast_struct_response(found, headers)
 
     @handles("PUT /services/{service_name}/expectation")
@@ -75,5 +73,4 @@ class StatesApi(Endpoints):
         return read_headers(self._context.catalog.index, provenance)
 
     def _of(self, request: web.Request) -> States:
-        sees = partial(may, request, Right.DISCOVER)
-        return States(self._context, self._context.versions, sees)
+        return States(self._context, self._context.versions, seen_by(request))

@@ -1,13 +1,10 @@
 """The calls of a service, by version and by instance."""
 
-from functools import partial
-
 from aiohttp import web
 
 from registry.errors import UpgradePending
-from registry.http.access.grants import Right
 from registry.http.answers import fast_struct_response, read_headers
-from registry.http.guard import may
+from registry.http.guard import seen_by
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -57,7 +54,7 @@ async def traffic_answer(
 ) -> ServiceTraffic:
     """Return the traffic of a service. Its canary and its ETag are of one moment."""
     instances = await context.versions.last_minute.of_instances(name, max_instances)
-    sees = partial(may, request, Right.DISCOVER)
+    sees = seen_by(request)
     callers = await Dependencies(context, context.versions, sees).without_policies(name)
     etag = present_etag(context, name)
     return context.versions.of(name, instances=instances, callers=callers, etag=etag)
