@@ -1,8 +1,10 @@
 """The content of the annotation `eureka`. The log stores it, and links copy it."""
 
+from collections.abc import Collection
 from enum import StrEnum
 
 import msgspec
+from msgspec.structs import replace
 
 
 class EurekaStatus(StrEnum):
@@ -66,3 +68,11 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
             "secureHealthCheckUrl": self.secure_health_check_url,
         }
         return {field: url for field, url in urls.items() if url}
+
+    def without_vips(self, barred: Collection[str]) -> "Original":
+        """Return a copy without these VIP addresses, which are given in lower case."""
+        plain, secure = (
+            ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)
+            for vips in (self.vip_address, self.secure_vip_address)
+        )
+        return replace(self, vip_address=plain, secure_vip_address=secure)

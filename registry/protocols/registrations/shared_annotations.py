@@ -70,13 +70,8 @@ def exported(instance: Instance) -> dict[str, str]:
 
 
 def _public(said: Original, barred: Collection[str]) -> Original:
-    def kept(vips: str) -> str:
-        return ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)
-
     return replace(
-        said,
-        vip_address=kept(said.vip_address),
-        secure_vip_address=kept(said.secure_vip_address),
+        said.without_vips(barred),
         home_page_url=redact_url(said.home_page_url),
         status_page_url=redact_url(said.status_page_url),
         health_check_url=redact_url(said.health_check_url),

@@ -167,16 +167,7 @@ def _without_barred_vips(said: Original, registration: Registration) -> Original
     """Clients sort instances by their VIP addresses, so a barred one must not show."""
     if not registration.bars:
         return said
-    barred = _seniors(registration).keys() - {said.app.lower()}
-
-    def kept(vips: str) -> str:
-        return ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)
-
-    return msgspec.structs.replace(
-        said,
-        vip_address=kept(said.vip_address),
-        secure_vip_address=kept(said.secure_vip_address),
-    )
+    return said.without_vips(_seniors(registration).keys() - {said.app.lower()})
 
 
 def _status(sighting: Sighting, own: EurekaStatus) -> EurekaStatus:
