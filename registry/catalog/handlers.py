@@ -994,8 +994,15 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
     when = When(position, command.at_ms)
     state.changes.policies.append(name)
     if state.rules.policy_history:
-        known = (command.by, command.is_automatic, command.release, command.restores)
-        change = PolicyChange(position, command.at_ms, policy, *known)
+        change = PolicyChange(
+            position,
+            command.at_ms,
+            policy,
+            by=command.by,
+            is_automatic=command.is_automatic,
+            release=command.release,
+            restores=command.restores,
+        )
         replaced = NEVER_SET if former is None else former.as_change()
         state.policies.history.add(name, change, replaced)
         cause = cause_texts.policy_changed(cause, change, replaced.policy)

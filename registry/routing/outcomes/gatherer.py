@@ -134,9 +134,14 @@ class OutcomeGatherer(Listener):
         state = BreakerState.CLOSED if breaker is None else breaker.state
         settings = self.settings(key[0])
         is_on = is_judged(settings, is_enabled=self._is_enabled)
-        is_counted = is_on and state not in NOT_COUNTED
-        known = (is_counted, state in ON_TRIAL, instance.registration.version)
-        return Target(key, epoch_of(instance), settings, *known)
+        return Target(
+            key,
+            epoch_of(instance),
+            settings,
+            is_counted=is_on and state not in NOT_COUNTED,
+            is_on_trial=state in ON_TRIAL,
+            version=instance.registration.version,
+        )
 
     def add_at(
         self, now_s: float, target: Target, reporter: str, counts: Counts
