@@ -50,7 +50,8 @@ from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, 
 from registry.traffic.counter import CallCounter
 from registry.wire.routing import ReportAnswer
 
-CUT_OFF = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
+# Reports are ignored in these states. Trial calls of a half-open breaker do count.
+_OPEN = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 # From here on, a status may be an error by the policy of a service that is not known.
 FIRST_ERROR_STATUS = 400
 # Traffic is shown for this time. Of a report about a longer one, only a share counts.
@@ -338,7 +339,7 @@ class Reports(Listener):
         if instance is None or lease.epoch != epoch_of(instance):
             return "accepted" if lease.epoch == REMOTE_EPOCH else "ignored"
         self._gatherer.add_leased(lease, reporter, counts)
-        return "ignored" if _is_cut_off(instance) else "accepted"
+        return "ignored" if _has_open_breaker(instance) else "accepted"
 
     def _without_lease(self, report: Report, others: frozenset[str]) -> str:
         pick = report.pick
@@ -376,7 +377,7 @@ class Reports(Listener):
     ) -> str:
         if instance is None:
             return "unknown"
-        if _is_cut_off(instance):
+        if _has_open_breaker(instance):
             return "ignored"
         key = key_of(instance.registration)
         counts = self._counts(report, self._gatherer.settings(key[0]))
@@ -451,5 +452,5 @@ def _is_on_trial(breaker: Breaker | None) -> bool:
     return breaker is not None and breaker.state in ON_TRIAL
 
 
-def _is_cut_off(instance: Instance) -> bool:
-    return instance.breaker is not None and instance.breaker.state in CUT_OFF
+def _has_open_breaker(instance: Instance) -> bool:
+    return instance.breaker is not None and instance.breaker.state in _OPEN
