@@ -122,11 +122,7 @@ class ExplainApi(Endpoints):
         instance, lease = registered_as(service_id, why), catalog.lease(service_id)
         if instance is not None and lease is not None:
             drain = self._context.discovery.drain(instance)
-            fields = msgspec.to_builtins(_living(instance, lease, drain, why))
-            if instance.registration.check is None:
-                # Released versions send a check that was not registered near the end.
-                fields |= {name: fields.pop(name) for name in ("check", "drain")}
-            return json_response(orjson.dumps(fields), headers)
+            return json_response(_living_body(instance, lease, drain, why), headers)
         gone = catalog.tombstones.get(service_id)
         if gone is None:
             error = UnknownServiceId("no present or recent registration has this id")
@@ -194,11 +190,11 @@ def _service_of(query: str) -> str:
     return query if is_name and _IP.match(query) is None else EVERY
 
 
-def _living(
+def _living_body(
     instance: Instance, lease: Lease, drain: Drain | None, why: Why
-) -> wire.Living:
+) -> bytes:
     plans = why.plans(replace(lease.registration, checks=()))
-    return explained(
+    living = explained(
         wire.Living,
         instance,
         why,
@@ -212,6 +208,14 @@ def _living(
         check=_plan(plans[0]) if plans else None,
         drain=None if drain is None else _drain(drain),
     )
+    fields = msgspec.to_builtins(living)
+    if plans and (plan := plans[0]).is_lenient:
+        # One field is named after the kind that the client sent, which may be any text.
+        fields["check"] |= without_secrets(lenient_fields(plan.other, plan.host))
+    if instance.registration.check is None:
+        # Released versions send a check that was not registered near the end.
+        fields |= {name: fields.pop(name) for name in ("check", "drain")}
+    return orjson.dumps(fields)
 
 
 def _gone(gone: Gone, why: Why, sees: Sees) -> wire.Gone:
@@ -234,7 +238,6 @@ def _gone(gone: Gone, why: Why, sees: Sees) -> wire.Gone:
 
 
 def _plan(plan: Plan) -> wire.Plan:
-    lenient = lenient_fields(plan.other, plan.host) if plan.is_lenient else {}
     return wire.Plan(
         kind=plan.kind,
         path=redact_url(plan.path),
@@ -243,7 +246,6 @@ def _plan(plan: Plan) -> wire.Plan:
         failures=plan.failures,
         successes=plan.successes,
         expected_status=plan.expected_status,
-        **without_secrets(lenient),
     )
 
 

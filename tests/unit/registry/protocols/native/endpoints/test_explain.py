@@ -8,7 +8,7 @@ from aiohttp.test_utils import make_mocked_request
 from registry.catalog.commands import Drain
 from registry.discovery.reads import Discovery
 from registry.errors import InvalidField, NotCaughtUp
-from registry.model import ServiceName, Status
+from registry.model import Check, OtherProbe, ServiceName, Status
 from registry.protocols.native.endpoints.explain import ExplainApi
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
@@ -139,3 +139,14 @@ async def test_a_replica_that_has_not_caught_up_answers_only_stale_requests() ->
     with pytest.raises(NotCaughtUp):
         await api.why(get("/why?q=a"))
     assert document(await api.why(get("/why?q=a&stale=1")))["matched"] == "nothing"
+
+
+@pytest.mark.parametrize("kind", ["tcp", "udp"])
+async def test_second_probe_of_a_lenient_check_may_have_any_kind(kind: str) -> None:
+    asked = Asked()
+    check = Check(kind="http", is_lenient=True, other=OtherProbe(kind, 53, ""))
+    asked.driver.register("a", "web", "h", 80, check=check)
+    shown = document(await api_of(asked).instance(get("/x", service_id="a")))["check"]
+
+    assert isinstance(shown, dict)
+    assert [*shown.items()][-2:] == [("lenient", True), (kind, f"{kind}://h:53/")]
