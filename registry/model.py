@@ -5,7 +5,7 @@ status. All registrations of a service at one address (host, port) form one inst
 except *separate* ones: each of those is an instance of its own.
 """
 
-from enum import StrEnum
+from enum import StrEnum, auto
 from operator import attrgetter
 from typing import NewType
 
@@ -355,6 +355,17 @@ class Transition(
     # cause has changed.
     after: str
     cause: str
+
+
+class LockEnd(StrEnum):
+    """Why a holder has lost its lock. The words are a stored format."""
+
+    RELEASED = auto()
+    NOT_RENEWED = auto()
+    # Its instance has failed, was drained or cut off, or has left.
+    NOT_LISTED = auto()
+    BROKEN = auto()
+    RESTORED = auto()
 
 
 class BreakerState(StrEnum):

@@ -29,7 +29,6 @@ from registry.catalog.commands import (
 from registry.catalog.event_log import CatalogEvent, EventLog
 from registry.catalog.failovers import failing_over
 from registry.catalog.instances import leads
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.instances.new_instances import is_register, register_new
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.outages import caller_handlers, state_handlers
@@ -41,7 +40,7 @@ from registry.catalog.state import State
 from registry.catalog.stores import STORES
 from registry.catalog.syncs import sync_handlers
 from registry.catalog.views import Catalog
-from registry.model import ServiceName, Status
+from registry.model import LockEnd, ServiceName, Status
 
 # How many entries of a replaced state are freed with each applied log entry, which
 # takes a fraction of a millisecond.

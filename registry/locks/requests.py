@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
-from registry.catalog.instances.elections import LockEnd, claimant
+from registry.catalog.instances.elections import claimant
 from registry.catalog.instances.name_claims import rights_that_matter
 from registry.catalog.outcomes import Code
 from registry.errors import (
@@ -34,7 +34,7 @@ from registry.keys.barriers import SharedBarriers
 from registry.keys.state.records import Session, Terms, Tie
 from registry.locks.state.commands import BreakLock, ReleaseLock, RenewLock, TakeLock
 from registry.locks.state.limits import MAX_TTL_S, elected_service
-from registry.model import ServiceId
+from registry.model import LockEnd, ServiceId
 from registry.names.addresses import host_port
 from registry.replication.command_groups import CommandGroups
 from registry.replication.context import ReplicaContext

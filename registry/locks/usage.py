@@ -6,11 +6,11 @@ all replicas add up. If the leader changes at that moment, both may do so, or ne
 
 import structlog
 
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.records import When
 from registry.keys.state.records import Session
 from registry.locks.state.limits import elected_service
 from registry.locks.state.machine import EVERY_LOCK
+from registry.model import LockEnd
 from registry.replication.context import ReplicaContext
 from registry.wire.cluster import LockUsage
 

@@ -22,7 +22,6 @@ from registry.canaries.versions import Versions
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_texts import LEAD_ENDED
 from registry.catalog.failovers.failovers import Failover
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.outages.caller_handlers import outage_of
 from registry.catalog.outages.declarations import Expectation
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
@@ -31,7 +30,7 @@ from registry.catalog.outages.setbacks import began_ms
 from registry.catalog.policies.policy import Route
 from registry.catalog.records import Service, is_forced_open
 from registry.catalog.views import Catalog, is_panic
-from registry.model import Instance, Registration, ServiceName, Status
+from registry.model import Instance, LockEnd, Registration, ServiceName, Status
 from registry.names.addresses import host_port
 from registry.names.remote_names import is_remote
 from registry.selection.steps import is_in, subsets_of

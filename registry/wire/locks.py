@@ -4,7 +4,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from registry.catalog.instances.elections import LockEnd
+from registry.model import LockEnd
 from registry.wire.reading import Essential
 
 

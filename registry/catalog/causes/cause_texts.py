@@ -6,12 +6,11 @@ programs compare it. A new cause also needs its kind in ``cause_kinds``.
 
 from enum import StrEnum
 
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.policies import policy_texts
 from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.policy_history import PolicyChange
-from registry.model import CheckResult, Drain, Status
+from registry.model import CheckResult, Drain, LockEnd, Status
 
 REGISTERED = "registered"
 REVIVED = "revived by heartbeat"

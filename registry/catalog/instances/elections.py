@@ -14,8 +14,6 @@ shows its holder, with the tag ``leader``.
    may still work at the former one, and the process at the new one has no lock.
 """
 
-from enum import StrEnum, auto
-
 import msgspec
 from msgspec.structs import replace
 
@@ -23,23 +21,12 @@ from registry.catalog.commands import Key
 from registry.catalog.instances.name_claims import Claim, NameClaims, barred_by
 from registry.catalog.records import When
 from registry.catalog.store import Store, free, getter
-from registry.model import Bar, Registration, ServiceId, ServiceName
+from registry.model import Bar, LockEnd, Registration, ServiceId, ServiceName
 from registry.names.addresses import canonical_host
 
 LEADER = "leader"
 # In a service's history: whether it has a leader.
 ELECTED, VACANT = "leader:elected", "leader:none"
-
-
-class LockEnd(StrEnum):
-    """Why a holder has lost its lock. The words are a stored format."""
-
-    RELEASED = auto()
-    NOT_RENEWED = auto()
-    # Its instance has failed, was drained or cut off, or has left.
-    NOT_LISTED = auto()
-    BROKEN = auto()
-    RESTORED = auto()
 
 
 class Election(

@@ -7,13 +7,12 @@ from registry.catalog.instances.elections import (
     ELECTED,
     VACANT,
     Election,
-    LockEnd,
     is_leader_tag,
 )
 from registry.catalog.outages import following
 from registry.catalog.records import When
 from registry.catalog.state import State
-from registry.model import ServiceId, ServiceName
+from registry.model import LockEnd, ServiceId, ServiceName
 from registry.names.addresses import host_port
 
 

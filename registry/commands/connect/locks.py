@@ -5,7 +5,6 @@ from functools import partial
 
 import click
 
-from registry.catalog.instances.elections import LockEnd
 from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.known_names import lock_names
@@ -27,6 +26,7 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.locks.state.limits import ELECTION_PREFIX, MAX_TTL_S, elected_service
+from registry.model import LockEnd
 from registry.wire.locks import Lock, LockList
 from registry.wording.phrases import age
 

@@ -18,7 +18,6 @@ from msgspec.structs import replace
 
 from registry.catalog import outcomes
 from registry.catalog.instances import leads
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State
@@ -42,6 +41,7 @@ from registry.locks.state.limits import (
     MAX_TTL_S,
     elected_service,
 )
+from registry.model import LockEnd
 
 # The id of the delay that a restore puts on all locks. No lock has this name.
 EVERY_LOCK = "*"

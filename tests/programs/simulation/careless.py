@@ -31,7 +31,6 @@ from registry.catalog import handlers, machine, records
 from registry.catalog.commands import EndSync, Key, Outcomes
 from registry.catalog.failovers import failing_over
 from registry.catalog.failovers.failovers import Failovers
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.instances.history import History as CatalogHistory
 from registry.catalog.instances.name_claims import NameClaims
 from registry.catalog.outages import caller_handlers, following, state_handlers
@@ -60,7 +59,7 @@ from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.locks.requests import Locks
 from registry.locks.state.commands import ExpireLocks, ReleaseLock, TakeLock
 from registry.locks.state.machine import LocksMachine
-from registry.model import Breaker, Status
+from registry.model import Breaker, LockEnd, Status
 from registry.protocols.consul.keys import session_terms
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating

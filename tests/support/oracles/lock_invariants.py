@@ -1,8 +1,8 @@
 """The locks agree with each other, and with the leaders that the catalog shows."""
 
-from registry.catalog.instances.elections import LockEnd
 from registry.locks.state.limits import elected_service
 from registry.locks.state.machine import EVERY_LOCK
+from registry.model import LockEnd
 from registry.names.addresses import canonical_host
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.support.oracles import key_invariants

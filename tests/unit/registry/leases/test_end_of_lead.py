@@ -13,7 +13,6 @@ from registry.catalog.commands import (
     SetMaintenance,
     SyncReport,
 )
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.limits import LIMITS
 from registry.catalog.policies.policy import Policy
 from registry.keys.state.records import Terms, Tie
@@ -26,6 +25,7 @@ from registry.model import (
     CheckFinding,
     CheckState,
     Copy,
+    LockEnd,
     NamedCheck,
     Status,
 )

@@ -8,10 +8,9 @@ import pytest
 from registry.catalog.causes import cause_texts as texts
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_wording import cause_text, without_codes
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.policy_history import PolicyChange
-from registry.model import CheckResult, CheckState, Drain, Status
+from registry.model import CheckResult, CheckState, Drain, LockEnd, Status
 
 # As releases have stored them. A row that changes would make replicas differ.
 STORED = {

@@ -6,10 +6,10 @@ import pytest
 
 from cluster.offline import RESTORED_BEYOND
 from registry.catalog.commands import KEYS, SCHEMA
-from registry.catalog.instances.elections import LockEnd
 from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.locks.state.commands import BreakLock, ReleaseLock, RenewLock
 from registry.locks.state.limits import MAX_TTL_S
+from registry.model import LockEnd
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.leases.sessions import session_world as sessions
 from tests.unit.registry.locks.state.driver import take_command

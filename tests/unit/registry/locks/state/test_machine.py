@@ -4,10 +4,10 @@ import pytest
 
 from cluster.offline import RESTORED_BEYOND
 from registry.catalog.commands import KEYS, SCHEMA, Deregister
-from registry.catalog.instances.elections import LockEnd
 from registry.catalog.outcomes import Code
 from registry.keys.state.commands import DestroySession, RenewSession
 from registry.locks.state.machine import EVERY_LOCK
+from registry.model import LockEnd
 from tests.unit.registry.locks.state.driver import LEAD, NOW_MS, LockDriver, restored
 
 
