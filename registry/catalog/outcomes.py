@@ -43,7 +43,7 @@ class Code(IntEnum):
     TOO_MANY_SYNCS = 19
     TOO_MANY_EXPECTATIONS = 20
 
-    # The other codes are those of `registry/keys/state/` and `registry/locks/state/`.
+    # Codes 21 to 35 are those of `registry/keys/state/` and `registry/locks/state/`.
     UNKNOWN_KEY = 21
     KEY_EXISTS = 22
     # The key was not last modified at the position that the client has named.

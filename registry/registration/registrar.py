@@ -28,7 +28,6 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
-from registry.catalog.instances.elections import LEADER, without_leader_tag
 from registry.catalog.instances.name_claims import rights_that_matter
 from registry.catalog.instances.named_checks import (
     failing_probes,
@@ -72,6 +71,7 @@ from registry.model import (
     description_of,
 )
 from registry.names.addresses import canonical_host
+from registry.names.leader_tag import LEADER, without_leader_tag
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
 from registry.ports import Clock

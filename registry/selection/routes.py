@@ -11,8 +11,8 @@ from itertools import accumulate, pairwise
 from struct import Struct
 from typing import NamedTuple
 
-from registry.catalog.instances.elections import LEADER
 from registry.catalog.policies.policy import Route, Subset, attribute_name
+from registry.names.leader_tag import LEADER
 from registry.names.remote_names import is_remote
 
 # Splits are exact to a thousandth of a percent.

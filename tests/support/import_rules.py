@@ -89,6 +89,7 @@ PURE = (
     "registry/balancing/",
     "registry/selection/",
     "registry/names/labels.py",
+    "registry/names/leader_tag.py",
     "registry/model.py",
     "registry/names/addresses.py",
     "registry/names/prefix_patterns.py",
@@ -104,6 +105,7 @@ PURE_LIBRARIES = (
     "registry.names.prefix_patterns", "registry.names.remote_names",
     "registry.selection",
     "os.path.commonprefix", "sortedcontainers", "copy", "weakref",
+    "registry.names.leader_tag",
 )  # fmt: skip
 
 CLUSTER_USERS = (
@@ -117,12 +119,12 @@ CLIENT_USERS = ("registry/commands/", "registry/copying/")
 CLIENT_LIBRARIES = (
     "registry.names.addresses",
     "registry.balancing",
-    "registry.catalog.instances.elections",
     "registry.catalog.policies.policy",
     "registry.catalog.records",
     "registry.client",
     "registry.outbound",
     "registry.names.labels",
+    "registry.names.leader_tag",
     "registry.model",
     "registry.names.remote_names",
     "registry.selection",

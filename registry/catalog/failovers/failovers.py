@@ -24,7 +24,6 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.commands import Key
-from registry.catalog.instances.elections import without_leader_tag
 from registry.catalog.instances.name_claims import NameClaims
 from registry.catalog.records import Service
 from registry.catalog.store import Store, free, getter
@@ -38,6 +37,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
+from registry.names.leader_tag import without_leader_tag
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import (
     datacenter_of,

@@ -23,8 +23,8 @@ from registry.catalog.records import When
 from registry.catalog.store import Store, free, getter
 from registry.model import Bar, LockEnd, Registration, ServiceId, ServiceName
 from registry.names.addresses import canonical_host
+from registry.names.leader_tag import LEADER, without_leader_tag
 
-LEADER = "leader"
 # In a service's history: whether it has a leader.
 ELECTED, VACANT = "leader:elected", "leader:none"
 
@@ -123,16 +123,6 @@ class Elections(Store):
 
 def _claims_of(name: ServiceName, election: Election) -> tuple[Claim, ...]:
     return () if election.bars else ((name, LEADER),)
-
-
-def without_leader_tag(tags: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the tags that an election leaves alone."""
-    return tuple([tag for tag in tags if not is_leader_tag(tag)])
-
-
-def is_leader_tag(tag: str) -> bool:
-    """Consul's API and DNS ignore the letter case of tags."""
-    return tag.lower() == LEADER
 
 
 def claimant(name: ServiceName, bars: tuple[Bar, ...] = ()) -> Registration:

@@ -3,17 +3,13 @@
 from msgspec.structs import replace
 
 from registry.catalog.causes.cause_texts import lead_ended, lead_taken
-from registry.catalog.instances.elections import (
-    ELECTED,
-    VACANT,
-    Election,
-    is_leader_tag,
-)
+from registry.catalog.instances.elections import ELECTED, VACANT, Election
 from registry.catalog.outages import following
 from registry.catalog.records import When
 from registry.catalog.state import State
 from registry.model import LockEnd, ServiceId, ServiceName
 from registry.names.addresses import host_port
+from registry.names.leader_tag import is_leader_tag
 
 
 def elect(

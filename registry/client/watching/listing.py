@@ -6,10 +6,10 @@ from typing import Self
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.instances.elections import without_leader_tag
 from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.client.instance import Instance
 from registry.model import CUT_OFF, BreakerState, Status
+from registry.names.leader_tag import without_leader_tag
 
 # Events lack the other fields, and both sources must give equal lists.
 _LASTING = [

@@ -14,7 +14,6 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.catalog.instances.elections import LEADER
 from registry.client.asking.asker import TRY_S, Asker, decoded, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.asking.queries import service_path
@@ -23,6 +22,7 @@ from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.watching.listing import Listing, RoutingAnswer
+from registry.names.leader_tag import LEADER
 
 WAIT_S = 15
 # Shorter waits are no better than plain reads.

@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 import click
 
-from registry.catalog.instances.elections import LEADER
 from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
 from registry.client.presence.switch import is_off, off_notice
@@ -54,6 +53,7 @@ from registry.commands.printing.output import say, show_warnings
 from registry.commands.printing.waiting import waiting_for
 from registry.locks.state.limits import DEFAULT_TTL_S, MAX_TTL_S
 from registry.names.addresses import is_wildcard
+from registry.names.leader_tag import LEADER
 
 if TYPE_CHECKING:
     from registry.client.presence.claim import Details

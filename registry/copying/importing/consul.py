@@ -23,7 +23,6 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.catalog.instances.elections import LEADER
 from registry.catalog.instances.named_checks import NOT_REPORTED, no_report_for
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.client import Refused
@@ -40,6 +39,7 @@ from registry.copying.importing.sides import DENIED, ApiAdapter, Side
 from registry.copying.importing.source import TOKEN_SETTING
 from registry.model import COPY_MARK, EXPORT_MARK
 from registry.names.addresses import canonical_host, is_wildcard
+from registry.names.leader_tag import LEADER
 from registry.protocols.consul.writing.ids import Client, plain_id, private_id
 from registry.wording.visible import visible
 

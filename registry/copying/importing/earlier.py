@@ -13,7 +13,6 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.catalog.instances.elections import LEADER
 from registry.client import Refused, RegistryError
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import ReplicaResponse, Transport
@@ -30,6 +29,7 @@ from registry.copying.importing.adapter import (
 )
 from registry.copying.importing.losses import GONE
 from registry.names.labels import PLAIN_NAMES
+from registry.names.leader_tag import LEADER
 from registry.names.remote_names import is_remote
 from registry.parsing.spelling import Names
 from registry.wire.explanations import Why

@@ -13,7 +13,6 @@ import aiohttp
 import msgspec
 from yarl import URL
 
-from registry.catalog.instances.elections import LEADER
 from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
 from registry.client.asking.reasons import reason
@@ -35,6 +34,7 @@ from registry.copying.importing.adapter import (
 )
 from registry.copying.importing.losses import GONE, can_separate
 from registry.copying.importing.source import ConsulToken, Login, Source
+from registry.names.leader_tag import LEADER
 from registry.wire.cluster import Cluster, Upgrade
 from registry.wire.explanations import Gone
 from registry.wire.instances import Service

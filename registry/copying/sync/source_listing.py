@@ -10,7 +10,7 @@ import msgspec
 
 from registry.catalog import limits
 from registry.catalog.indexes import host_value
-from registry.catalog.instances.elections import is_leader_tag
+from registry.names.leader_tag import is_leader_tag
 from registry.names.remote_names import datacenter_of, remote_name
 from registry.parsing import scalars
 from registry.wire.syncs import Copy

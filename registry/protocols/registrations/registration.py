@@ -13,7 +13,6 @@ import msgspec
 import orjson
 
 from registry.catalog import commands, limits
-from registry.catalog.instances.elections import LEADER
 from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import InvalidField
 from registry.fields import (
@@ -59,6 +58,7 @@ from registry.model import (
 )
 from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.names.labels import PLAIN_NAMES, ZONE
+from registry.names.leader_tag import LEADER
 from registry.protocols.registrations import check_list, checks
 from registry.protocols.registrations.typical_registration import typical
 from registry.registration.registrar import DEFAULT_KIND, Settings

@@ -18,7 +18,6 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from registry.catalog import limits
-from registry.catalog.instances.elections import without_leader_tag
 from registry.copying.sync.datacenter.replicas import Replicas, Unreadable
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.source_listing import (
@@ -27,6 +26,7 @@ from registry.copying.sync.source_listing import (
     digest_of,
     stored,
 )
+from registry.names.leader_tag import without_leader_tag
 from registry.names.remote_names import LINK_KIND, link_name, plain_name, remote_name
 from registry.wire.syncs import Copy, Export, ExportedInstance
 from registry.wording.visible import visible

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from registry.catalog import limits
 from registry.catalog.causes.cause_kinds import SAID, kind_of
-from registry.catalog.instances.elections import is_leader_tag, without_leader_tag
 from registry.catalog.records import Slot
 from registry.catalog.rules import SchemaRules
 from registry.fields import invalid
@@ -25,6 +24,7 @@ from registry.model import (
     description_of,
 )
 from registry.names.addresses import canonical_host
+from registry.names.leader_tag import is_leader_tag, without_leader_tag
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import is_made_up
 from registry.protocols.consul.writing.definitions import without_definition

@@ -9,12 +9,12 @@ from typing import Any, TypeVar
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
-from registry.catalog.instances.elections import LEADER
 from registry.catalog.records import key_of
 from registry.diagnosis.why.explainer import Why
 from registry.diagnosis.why.findings import is_well
 from registry.machines.records import Machine, Record
 from registry.model import Instance, Registration, Status
+from registry.names.leader_tag import LEADER
 from registry.protocols.native.messages.render import (
     cause_fields,
     check_fields,

@@ -9,12 +9,12 @@ from msgspec import UNSET, UnsetType
 
 from registry.catalog import limits
 from registry.catalog.commands import Key
-from registry.catalog.instances.elections import is_leader_tag
 from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT
 from registry.catalog.views import Catalog, is_listed
 from registry.fields import FLAG, Kind, invalid, list_schema, text
 from registry.model import Instance, Registration, Status
 from registry.names.labels import labels_of
+from registry.names.leader_tag import is_leader_tag
 from registry.names.remote_names import plain_name
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN

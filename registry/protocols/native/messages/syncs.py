@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from registry.catalog import limits
 from registry.catalog.commands import Fence, SyncReport
-from registry.catalog.instances.elections import LEADER
 from registry.catalog.views import Catalog
 from registry.fields import (
     ANY_ID,
@@ -37,6 +36,7 @@ from registry.http.reading.explanations import Explained, explanation, parsed
 from registry.http.reading.json_body import json_object
 from registry.http.warnings import Warn, ignore
 from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, Status
+from registry.names.leader_tag import LEADER
 from registry.names.remote_names import (
     LINK_KIND,
     datacenter_of,

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 
 from registry.budgets.cache import Cache
 from registry.budgets.pacer import Pacer
-from registry.catalog.instances.elections import LEADER
 from registry.catalog.policies.policy import Policy
 from registry.catalog.records import key_of
 from registry.catalog.views import is_listed
@@ -19,6 +18,7 @@ from registry.discovery.reads import EVERY, Discovery
 from registry.discovery.watch import Change, is_policy
 from registry.model import Instance, Status
 from registry.names.hidden_names import Sees, cause_for, sees_all
+from registry.names.leader_tag import LEADER
 from registry.protocols.native.stream.event_text import (
     data_of,
     gone_event,
