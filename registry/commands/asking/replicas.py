@@ -54,7 +54,7 @@ from registry.commands.printing.waiting import (
 )
 from registry.config.env_values import plain_value
 from registry.config.parsers import NO_LOGIN, items, parse_advertise
-from registry.errors import NoAvailableInstance, NoLeader, TokenRequired
+from registry.errors import NoAvailableInstance, NoLeader, TokenRequired, UpgradePending
 from registry.wire.cluster import Cluster
 from registry.wording.enumerations import listed
 from registry.wording.redaction import redact_address
@@ -341,6 +341,27 @@ def ask(
         )
         return newest
     raise no_answer(urls, tried)
+
+
+def ask_upgraded(
+    urls: list[str], method: str, path: str, body: object = None,
+    *, has: str, timeout_s: float, subject: str = "outages and callers",
+) -> JsonAnswer:  # fmt: skip
+    """Like `ask`, for a path that older replicas lack. Raises CommandFailed."""
+    missing = HTTPStatus.NOT_FOUND
+    try:
+        answer = ask(
+            urls, method, path, body, absent=missing, has=has, timeout_s=timeout_s
+        )
+    except CommandFailed as error:
+        if error.has_code(UpgradePending.code):
+            text = f"{subject} are known only after `registry upgrade finalize`"
+            raise CommandFailed(text, error.problem) from None
+        raise
+    if answer.status == missing:
+        text = f"this replica is too old to know {subject}"
+        raise CommandFailed(text, answer.document(), detail=text)
+    return answer
 
 
 def _send_slowly(send: Callable[[], tuple[int, bytes]]) -> tuple[int, bytes]:

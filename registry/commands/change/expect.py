@@ -10,9 +10,8 @@ from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.known_names import expected_names
 from registry.commands.arguments.login_files import to_copy
-from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
 from registry.commands.failures import WrongSetting
-from registry.commands.look.outages import ask_upgraded
 from registry.commands.look.services import similar_names
 from registry.commands.look.states import say_state, state_of
 from registry.commands.printing.output import (

@@ -12,11 +12,11 @@ from registry.commands.asking.replicas import (
     MAX_PAGES,
     PAGE,
     ask,
+    ask_upgraded,
     parse_urls,
     target_options,
 )
 from registry.commands.failures import CommandFailed, WrongSetting
-from registry.commands.look.outages import ask_upgraded
 from registry.commands.printing.output import (
     note,
     plain,

@@ -7,10 +7,9 @@ import click
 from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.known_names import called_names, dismissable_names
-from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.outages import (
-    ask_upgraded,
     caller_names,
     callers_of,
     outage_lines,

@@ -10,10 +10,9 @@ from http import HTTPStatus
 from registry.catalog.causes.cause_wording import without_codes
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.answer import JsonAnswer
-from registry.commands.asking.replicas import ask
+from registry.commands.asking.replicas import ask, ask_upgraded
 from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import plain, say
-from registry.errors import UpgradePending
 from registry.wire.outages import (
     MAX_OUTAGES,
     DownService,
@@ -28,8 +27,6 @@ from registry.wording.phrases import ago
 READ_TIMEOUT_S = 3.0
 MAX_NAMED = 5
 UNKNOWN = "it is unknown whether a service is down"
-TOO_OLD = "this replica is too old to know {}"
-NOT_FINALIZED = "{} are known only after `registry upgrade finalize`"
 NO_OUTAGES = OutageList([], 0, [], 0, None)
 # Reads as ``ServiceCallers`` in which every field is empty, also the state.
 NO_CALLERS = JsonAnswer(HTTPStatus.OK, {"notes": []})
@@ -40,26 +37,6 @@ _REMARKS = {
 
 
 # -- asking
-
-
-def ask_upgraded(
-    urls: list[str], method: str, path: str, body: object = None,
-    *, has: str, timeout_s: float, subject: str = "outages and callers",
-) -> JsonAnswer:  # fmt: skip
-    """Like `ask`, for a path that older replicas lack. Raises CommandFailed."""
-    missing = HTTPStatus.NOT_FOUND
-    try:
-        answer = ask(
-            urls, method, path, body, absent=missing, has=has, timeout_s=timeout_s
-        )
-    except CommandFailed as error:
-        if error.has_code(UpgradePending.code):
-            raise CommandFailed(NOT_FINALIZED.format(subject), error.problem) from None
-        raise
-    if answer.status == missing:
-        text = TOO_OLD.format(subject)
-        raise CommandFailed(text, answer.document(), detail=text)
-    return answer
 
 
 def ask_outages(

@@ -19,13 +19,13 @@ from registry.catalog.causes.cause_wording import (
 )
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask_upgraded
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.look.outages import (
     MAX_NAMED,
     READ_TIMEOUT_S,
     UNKNOWN,
     ask_outages,
-    ask_upgraded,
     caller_names,
     say_problem,
     services_are,

@@ -6,9 +6,8 @@ from http import HTTPStatus
 from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.asking.answer import JsonAnswer
-from registry.commands.asking.replicas import ask
+from registry.commands.asking.replicas import ask, ask_upgraded
 from registry.commands.failures import CommandFailed, Unavailable
-from registry.commands.look.outages import ask_upgraded
 from registry.wire.traffic import ServiceTraffic
 
 # The field by which an answer is recognized.
