@@ -14,7 +14,7 @@ import msgspec
 ServiceId = NewType("ServiceId", str)
 ServiceName = NewType("ServiceName", str)
 
-# The name of a registration that describes a machine: see ``catalog.machines``.
+# The name of a registration that describes a machine: see ``instances.machines``.
 NO_SERVICE = ServiceName("")
 
 # It joins a name and its datacenter: see ``remote_names``.
@@ -433,7 +433,7 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     # One for each of ``registration.checks``, in their order.
     results: tuple[CheckResult, ...] = ()
     # It leads its service. ``registration`` then has the tag ``leader``, which is not
-    # stored: see ``catalog.elections``.
+    # stored: see ``instances.elections``.
     is_elected: bool = False
 
     @property

@@ -1,4 +1,4 @@
-"""Records who looks each service up, and which look-ups get no instance.
+"""Records the callers of each service, and which look-ups get no instance.
 
 requests -> lookups -> reporter -> NoteCallers (log) -> catalog
 

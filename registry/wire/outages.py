@@ -90,7 +90,7 @@ class Called(Struct, omit_defaults=True):
 
 
 class ServiceCallers(Struct):
-    """Who calls a service, and what it calls. `has_more`: a limit was reached."""
+    """A service's callers, and what it calls. `has_more`: a limit was reached."""
 
     service_name: str
     state: ServiceState
@@ -121,7 +121,7 @@ class Edge(Struct):
 
 
 class Edges(Struct):
-    """Who calls whom. `total` counts also those beyond the limit."""
+    """Pairs of a caller and a service. `total` counts also those beyond the limit."""
 
     dependencies: list[Edge]
     total: int

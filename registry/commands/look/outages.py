@@ -1,4 +1,4 @@
-"""Asks which services are down and who calls them, and puts the answers into words.
+"""Asks for the services that are down and their callers, and words the answers.
 
 Most commands only add this to what they show. They must keep working if the replicas
 are too old to know it, or if the token may not ask.

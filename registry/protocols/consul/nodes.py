@@ -1,4 +1,4 @@
-"""Consul's nodes, as records of machines (see ``catalog.machines``). Pure.
+"""Consul's nodes, as records of machines (see ``catalog.instances.machines``). Pure.
 
 ``catalog/register`` names its node. On the agent's paths the node is the client's
 machine, and its name is the client's address.
