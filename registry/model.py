@@ -19,6 +19,8 @@ NO_SERVICE = ServiceName("")
 
 # It joins a name and its datacenter: see ``remote_names``.
 MARK = "@"
+# The annotation behind ``is_held_back``.
+HELD_BACK_MARK = ("link.held_back", "true")
 
 MetadataValue = str | int | float | bool
 # Metadata keys of the registrations that `registry import` makes. On a copy here, the
@@ -233,6 +235,11 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     def datacenter(self) -> str:
         """The datacenter that a link has copied it from; empty: it is ours."""
         return "" if self.copy is None else self.copy.sync.partition(MARK)[2]
+
+    @property
+    def is_held_back(self) -> bool:
+        """True if its own datacenter has rolled back or retired this copy's version."""
+        return HELD_BACK_MARK in self.annotations
 
     @property
     def is_machine(self) -> bool:

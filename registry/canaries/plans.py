@@ -27,7 +27,7 @@ from registry.model import Status
 from registry.parsing.spelling import Names
 from registry.routing.policies import rules
 from registry.selection.shares import weight_of
-from registry.selection.steps import is_in
+from registry.selection.subsets import is_in
 from registry.traffic.splits import ANY, canary_of, split_of
 from registry.wording.enumerations import listed
 

@@ -8,8 +8,9 @@ from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
 from registry.catalog.commands import VersionCounts
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.replication.context import ReplicaContext
+from registry.selection.destinations import ORDINARY, Callee, destinations, taker
 from registry.selection.shares import shares_of
-from registry.selection.steps import is_in, subsets_of
+from registry.selection.subsets import is_in, subsets_of
 from registry.traffic.last_minute import Instances, LastMinute
 from registry.traffic.latencies import add_latencies, percentile_ms
 from registry.traffic.meter import Counted, TrafficMeter, summed
@@ -74,7 +75,10 @@ class Versions:
         view, policy = catalog.own_service(name), catalog.policies.in_force(name)
         every = Counter(i.registration.version for i in view.instances) if view else {}
         listed = Counter(i.registration.version for i in view.listed) if view else {}
-        shares = shares_of(view, policy, self._strategy)
+        shares = shares_of(
+            taker(destinations(Callee(name, view, policy), ORDINARY, lambda _: None)),
+            self._strategy,
+        )
         subsets = [
             s for route in policy.routes if route.match for s in subsets_of(route)
         ]

@@ -170,6 +170,10 @@ class Catalog(Stores):
         is_healthy = found is not None and found.status is Status.HEALTHY
         return failover.stand_in(found) if found and is_healthy else None
 
+    def vacated(self, name: str) -> frozenset[tuple[str, int]]:
+        """Return the addresses that a service has left, and that must get no call."""
+        return frozenset(key[1:] for key in self.drains.entries if key[0] == name)
+
     def view_number(self, name: str) -> int:
         """Return a number that only the service's present view has; 0: none is built.
 

@@ -46,6 +46,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     cause: str = ""
     # The linked datacenter that it runs in; empty: ours.
     datacenter: str = ""
+    # True if that datacenter has rolled back or retired its version.
+    held_back: bool = False
 
     @property
     def address(self) -> str:

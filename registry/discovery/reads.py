@@ -25,7 +25,7 @@ from registry.model import Drain, Instance, MetadataValue, Status
 from registry.names.remote_names import datacenter_of, is_among
 from registry.ports import Consensus
 from registry.replication.readiness import answer_age_ms, not_caught_up
-from registry.selection.steps import has_tags
+from registry.selection.subsets import has_tags
 from registry.wire.instances import ServiceCounts, Services
 
 

@@ -1,4 +1,4 @@
-"""From the pools of a service to one instance, and to alternates in case it fails.
+"""From a group of instances to one instance, and to alternates in case it fails.
 
 The policy's choice may be excluded by the caller, or skipped because this replica saw
 it fail before the cluster has decided. Then the policy chooses again. With a key it
@@ -6,7 +6,6 @@ uses one that is derived from it, so that every replica comes to the same next i
 """
 
 from collections.abc import Callable, Iterator
-from typing import Protocol
 
 import msgspec
 
@@ -14,8 +13,8 @@ from registry.balancing import POLICIES
 from registry.balancing.policy import Pool
 from registry.catalog.commands import Key
 from registry.model import Instance
-from registry.selection.pools import Filter, PickPool, ServicePools
-from registry.selection.routes import Part, Parts
+from registry.selection.destinations import Destination, Group
+from registry.selection.pools import PickPool, ServicePools
 
 # How often a policy chooses again, before the least loaded instance is taken.
 TRIES = 8
@@ -23,28 +22,12 @@ TRIES = 8
 NEED_KEYS = frozenset(n for n, make in POLICIES.items() if make(lambda: 0.0).needs_key)
 
 
-class Wanted(Protocol):
-    """What a caller asks of a pick."""
-
-    @property
-    def key(self) -> str:
-        """The user or session that is served."""
-
-    @property
-    def zone(self) -> str:
-        """The caller's zone."""
-
-    @property
-    def filters(self) -> Filter:
-        """The caller's conditions."""
-
-
 class Choice(msgspec.Struct, frozen=True, gc=False):
     """An instance, and where it came from."""
 
     service: ServicePools
-    parts: Parts
-    part: Part
+    destination: Destination
+    share: int
     pool: PickPool | None
     side: PickPool | None
     policy: str
@@ -65,72 +48,33 @@ class Chooser:
     def choose(
         self,
         service: ServicePools,
-        parts: Parts,
-        wanted: Wanted,
-        *,
+        destination: Destination,
+        group: Group,
         policy: str,
+        key: str,
         excluded: frozenset[str],
         now_s: float,
     ) -> Choice | None:
-        """Choose from the first part with an instance; parts in panic come last.
-
-        Stale pools only serve the usual case. For any other, this returns None.
-        """
-        if service.is_stale:
-            pool = service.pool(parts[0], wanted.filters, wanted.zone, now_s)
-            if pool is None or pool.is_panic:
-                return None
-            return self._from(service, parts, parts[0], pool, wanted, policy, excluded)
-        last_resorts: list[tuple[Part, PickPool]] = []
-        for part in parts:
-            pool = service.pool(part, wanted.filters, wanted.zone, now_s)
-            if pool is None:
-                continue
-            if pool.is_last_resort:
-                last_resorts.append((part, pool))
-                continue
-            choice = self._from(service, parts, part, pool, wanted, policy, excluded)
-            if choice is not None:
-                return choice
-        for part, pool in last_resorts:
-            choice = self._from(service, parts, part, pool, wanted, policy, excluded)
-            if choice is not None:
-                return choice
-        return None
-
-    def _from(
-        self,
-        service: ServicePools,
-        parts: Parts,
-        part: Part,
-        pool: PickPool,
-        wanted: Wanted,
-        policy: str,
-        excluded: frozenset[str],
-    ) -> Choice | None:
-        sides = (pool,) if pool.near is None else self._sides(service, pool, wanted.key)
+        """Choose from one group of a destination; None if no instance is allowed."""
+        pool = service.pool(group, now_s)
+        sides = (pool,) if pool.near is None else self._sides(service, pool, key)
         for take_skipped in (False,) if service.is_stale else (False, True):
             for side in sides:
                 place = self._place(
-                    service,
-                    side,
-                    policy,
-                    wanted.key,
-                    excluded,
-                    take_skipped=take_skipped,
+                    service, side, policy, key, excluded, take_skipped=take_skipped
                 )
                 if place is not None:
                     used = side.nominal if policy in NEED_KEYS else side.effective
                     return Choice(
                         service,
-                        parts,
-                        part,
+                        destination,
+                        group.share,
                         pool,
                         side,
                         policy,
                         side.instances[place],
                         used.candidates[place].weight,
-                        pool.is_panic or take_skipped,
+                        group.is_panic or take_skipped,
                     )
         return None
 
@@ -139,7 +83,7 @@ class Chooser:
     ) -> tuple[PickPool, ...]:
         assert pool.near is not None
         assert pool.far is not None
-        if service.routes.stays_near(key, pool.share):
+        if service.stays_near(key, pool.group.near_fraction):
             return pool.near, pool.far
         return pool.far, pool.near
 

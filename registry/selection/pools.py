@@ -1,6 +1,6 @@
 """The instances that a pick may fall on, kept ready for the next pick. Bounded.
 
-    ServicePools -> PickPool, by part of the service, filters and zone
+    ServicePools -> PickPool, one for each group of a destination
                         |-- near: the caller's zone, far: the other zones
 
 A pool is valid while the index of its service stays the same: a status, a breaker or
@@ -16,17 +16,16 @@ call a moment later.
 
 import math
 from collections import OrderedDict
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Hashable
 
 from registry.balancing import POLICIES
 from registry.balancing.policy import BalancingPolicy, Candidate, Pool
 from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.policies.policy import DEFAULT, Policy, ZoneUse
-from registry.catalog.records import ServiceView, instance_key, key_of
+from registry.catalog.policies.policy import DEFAULT
+from registry.catalog.records import instance_key, key_of
 from registry.model import Instance
-from registry.selection.routes import Part, RouteTable, subset_of
-from registry.selection.steps import Sifted, is_in, local_share, sift, warmth
+from registry.selection.destinations import Callee, Group
+from registry.selection.routes import points_of
 
 # Pools of one service. Beyond it, the one that was used longest ago is dropped.
 MAX_OF_SERVICE = 64
@@ -42,21 +41,8 @@ REST_S = 50e-6
 # How often the weights of starting instances grow.
 WEIGHED_EACH_S = 1.0
 ROUND_ROBIN, WEIGHTED = "round_robin", "weighted"
-
-
-class Filter(Protocol):
-    """The caller's own conditions on instances. Hashable."""
-
-    @property
-    def is_empty(self) -> bool:
-        """True if every instance matches."""
-
-    def matches(self, instance: Instance) -> bool:
-        """Return whether the caller accepts an instance."""
-
-
-# The last part is the caller's zone, if the service's policy uses zones.
-PoolKey = tuple[Part, Filter, str]
+# A weight is never 0.
+_LEAST_WARMTH = 0.001
 
 
 class PickPool:
@@ -70,36 +56,31 @@ class PickPool:
         "effective",
         "effective_unweighted",
         "far",
+        "group",
         "index",
         "instances",
         "is_far",
-        "is_last_resort",
-        "is_panic",
-        "key",
         "keys",
         "near",
         "nominal",
-        "share",
         "since_s",
         "weighed_at_s",
         "window_s",
     )
 
     def __init__(
-        self, index: int, key: PoolKey, sifted: Sifted, *, is_far: bool = False
+        self, index: int, group: Group, instances: tuple[Instance, ...]
     ) -> None:
         # Log index of the service's last change.
         self.index = index
-        self.key, self.is_far = key, is_far
-        self.instances, self.is_panic, self.is_last_resort = sifted
+        self.group, self.instances = group, instances
+        self.is_far = instances is group.far
         self.keys: tuple[Key, ...] = tuple(
             [key_of(instance.registration) for instance in self.instances]
         )
         # The caller's zone and the others; None unless both have instances.
         self.near: PickPool | None = None
         self.far: PickPool | None = None
-        # The share of the picks that stays in ``near``.
-        self.share = 1.0
         self.balancers: dict[str, tuple[BalancingPolicy, Pool]] = {}
         # The candidates with their registered weights.
         self.nominal = self._pool([1.0] * len(self.instances))
@@ -139,6 +120,16 @@ class PickPool:
             self.effective_unweighted = self._pool(shares, is_weighted=False)
 
 
+def warmth(since_s: float, now_s: float, window_s: float, least: float) -> float:
+    """Return the share of its weight that a starting instance has, in (0, 1].
+
+    It grows linearly from ``least``, as Envoy's slow start does with aggression 1.
+    """
+    if now_s - since_s >= window_s:
+        return 1.0
+    return max(least, _LEAST_WARMTH, (now_s - since_s) / window_s)
+
+
 def address_of(key: Key) -> str:
     """Return the id of an instance within its service."""
     return f"{key[1]}:{key[2]}"
@@ -166,9 +157,8 @@ class ServicePools:
         self.name = name
         self.index = -1
         self.policy = DEFAULT
-        self.routes = RouteTable(name, (), random)
-        self.instances: tuple[Instance, ...] = ()
-        self._view: ServiceView | None = None
+        self.callee = Callee(name, None, DEFAULT)
+        self._zone_point_of = points_of(name, b"zone")
         self.load = load
         # The service has changed since, so each pick needs ``is_current``.
         self.is_stale = False
@@ -179,31 +169,24 @@ class ServicePools:
         self._since_s = since_s
         self._random = random
         self._resized = resized
-        # Zones with instances; empty if the policy ignores zones.
-        self._zones: set[str] = set()
-        self._pools: OrderedDict[PoolKey, PickPool | None] = OrderedDict()
-        self._balancers: dict[tuple[PoolKey, bool, str], BalancingPolicy] = {}
+        self._pools: OrderedDict[Group, PickPool] = OrderedDict()
+        self._balancers: dict[tuple[Hashable, bool, str], BalancingPolicy] = {}
 
-    def update(self, view: ServiceView, policy: Policy, now_s: float) -> None:
+    def update(self, callee: Callee, now_s: float) -> None:
         """Drop all pools, and take over the present state of the service."""
         self.clear()
         self.is_stale = False
-        if len(view.instances) > SMALL:
+        self.callee, self.policy, view = callee, callee.policy, callee.view
+        self.index = view.index if view else -1
+        if view and len(view.instances) > SMALL:
             self.rest_until_s = now_s + REST_S * len(view.instances)
-        self.index, self.instances = view.index, view.instances
-        self._view = view
-        if policy.routes is not self.policy.routes:
-            self.routes = RouteTable(self.name, policy.routes, self._random)
-        self.policy = policy
-        self._zones = set()
-        if policy.balancing.zone is not ZoneUse.IGNORE:
-            self._zones = {i.registration.zone for i in view.every()}
 
     def clear(self) -> None:
         """Drop all pools."""
         size = sum(map(_size, self._pools.values()))
         self._resized(-len(self._pools), -size)
         self._pools.clear()
+        self.callee.kept.clear()
 
     def can_restart(self) -> bool:
         """True if new balancers would be as fair: round robin begins at random."""
@@ -222,55 +205,31 @@ class ServicePools:
             and now.breaker == was.breaker
         )
 
-    def instances_for(
-        self, part: Part, filters: Filter, zone: str
-    ) -> tuple[Instance, ...]:
-        """Return one instance for each address: one that suits a pick, if any does."""
-        if self._view is None:
-            return ()
-        subset = subset_of(self.policy.routes, part)
-        is_required = bool(zone) and self.policy.balancing.zone is ZoneUse.REQUIRE
-
-        def suits(instance: Instance) -> bool:
-            registration = instance.registration
-            return (
-                (subset is None or is_in(registration, subset))
-                and filters.matches(instance)
-                and (not is_required or registration.zone == zone)
-            )
-
-        return self._view.preferring(suits).instances
+    def stays_near(self, key: str, fraction: float) -> bool:
+        """Decide whether a call is among those that the caller's zone keeps."""
+        point = self._zone_point_of(key) if key else 100 * self._random()
+        return point < 100 * fraction
 
     def released(self, address: str) -> None:
         """Tell the balancers that a call to an instance has ended."""
         for balancer in self._balancers.values():
             balancer.released(address)
 
-    def pool(
-        self, part: Part, filters: Filter, zone: str, now_s: float
-    ) -> PickPool | None:
-        """Return the pool for a pick; None if it would be empty."""
-        if zone and zone not in self._zones:
-            if self.policy.balancing.zone is ZoneUse.REQUIRE:
-                return None
-            zone = ""  # All zones serve a zone without instances.
-        key = (part, filters, zone)
-        try:
-            pool = self._pools[key]
-        except KeyError:
-            pool = self._add(key, now_s)
-        if len(self._pools) > 1:
-            self._pools.move_to_end(key)
-        if (
-            pool is not None
-            and pool.since_s
-            and now_s - pool.weighed_at_s >= WEIGHED_EACH_S
-        ):
+    def pool(self, group: Group, now_s: float) -> PickPool:
+        """Return the pool for a group of this service."""
+        pool = self._pools.get(group)
+        if pool is None:
+            return self._add(group, now_s)
+        self._pools.move_to_end(group)
+        if pool.since_s and now_s - pool.weighed_at_s >= WEIGHED_EACH_S:
             self._weigh(pool, now_s)
         return pool
 
-    def _add(self, key: PoolKey, now_s: float) -> PickPool | None:
-        pool = self._pools[key] = self._build(key, now_s)
+    def _add(self, group: Group, now_s: float) -> PickPool:
+        pool = self._pools[group] = self._build(group, group.instances, now_s)
+        if group.near:
+            pool.near = self._build(group, group.near, now_s)
+            pool.far = self._build(group, group.far, now_s)
         if len(self._pools) > MAX_OF_SERVICE:
             _, oldest = self._pools.popitem(last=False)
             self._resized(-1, -_size(oldest))
@@ -287,7 +246,11 @@ class ServicePools:
         if name == ROUND_ROBIN and side.since_s:
             # Round robin ignores weights, so slow start needs the weighted policy.
             name, candidates = WEIGHTED, side.effective_unweighted
-        place = (side.key, side.is_far, policy if name == policy else f"{policy}*")
+        place = (
+            side.group.key,
+            side.is_far,
+            policy if name == policy else f"{policy}*",
+        )
         balancer = self._balancers.get(place)
         if balancer is None:
             if len(self._balancers) >= self._max_balancers():
@@ -301,57 +264,31 @@ class ServicePools:
         return found
 
     def _max_balancers(self) -> int:
-        fitting = MAX_REMEMBERED // max(1, len(self.instances))
+        view = self.callee.view
+        fitting = MAX_REMEMBERED // max(1, len(view.instances) if view else 0)
         return min(MAX_BALANCERS, max(LEAST_BALANCERS, fitting))
 
     def _drop_balancers(self) -> None:
         # All balancers are dropped, as any single one may be in use by a pool.
         self._balancers.clear()
-        for pool in filter(None, self._pools.values()):
+        for pool in self._pools.values():
             for side in filter(None, (pool, pool.near, pool.far)):
                 side.balancers.clear()
 
-    def _build(self, key: PoolKey, now_s: float) -> PickPool | None:
-        part, filters, zone = key
-        balancing = self.policy.balancing
-        subset = subset_of(self.policy.routes, part)
-        matches = None if filters.is_empty else filters.matches
-        instances = self.instances_for(part, filters, zone)
-        if zone and balancing.zone is ZoneUse.REQUIRE:
-            instances = tuple([i for i in instances if i.registration.zone == zone])
-        sifted = sift(instances, subset, matches, panic_pct=balancing.panic_pct)
-        if not sifted.instances:
-            return None
-        pool = PickPool(self.index, key, sifted)
-        self._start_slowly(pool, now_s)
-        if not zone or balancing.zone is ZoneUse.REQUIRE or sifted.is_panic:
-            return pool  # In panic, the caller's zone cannot serve its calls alone.
-        near = tuple([i for i in pool.instances if i.registration.zone == zone])
-        far = tuple([i for i in pool.instances if i.registration.zone != zone])
-        if near and far:
-            in_zone = sum(
-                i.registration.zone == zone
-                and (subset is None or is_in(i.registration, subset))
-                and filters.matches(i)
-                for i in instances
-            )
-            pool.share = local_share(len(near), in_zone, balancing.spill_factor)
-            pool.near = PickPool(self.index, key, Sifted(near))
-            pool.far = PickPool(self.index, key, Sifted(far), is_far=True)
-            for side in (pool.near, pool.far):
-                self._start_slowly(side, now_s)
-        return pool
-
-    def _start_slowly(self, pool: PickPool, now_s: float) -> None:
+    def _build(
+        self, group: Group, instances: tuple[Instance, ...], now_s: float
+    ) -> PickPool:
+        pool = PickPool(self.index, group, instances)
         pool.window_s = self.policy.balancing.slow_start_ms / 1_000
         if not pool.window_s:
-            return
+            return pool
         for place, key in enumerate(pool.keys):
             since_s = self._since_s(key)
             if since_s is not None and now_s - since_s < pool.window_s:
                 pool.since_s[place] = since_s
         if pool.since_s:
             self._weigh(pool, now_s)
+        return pool
 
     def _weigh(self, pool: PickPool, now_s: float) -> None:
         least = self.policy.balancing.slow_start_min_pct / 100
@@ -360,7 +297,5 @@ class ServicePools:
                 side.weigh(now_s, least)
 
 
-def _size(pool: PickPool | None) -> int:
-    if pool is None:
-        return 0
+def _size(pool: PickPool) -> int:
     return len(pool.instances) * (1 if pool.near is None else 2)

@@ -33,7 +33,7 @@ from registry.catalog.views import Catalog, is_panic
 from registry.model import Instance, LockEnd, Registration, ServiceName, Status
 from registry.names.addresses import host_port
 from registry.names.remote_names import is_remote
-from registry.selection.steps import is_in, subsets_of
+from registry.selection.subsets import is_in, subsets_of
 from registry.service_states.standby import (
     has_standby,
     is_called,

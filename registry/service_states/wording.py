@@ -7,7 +7,7 @@ from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.policies.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE
-from registry.selection.steps import subsets_of
+from registry.selection.subsets import subsets_of
 from registry.service_states.verdict import Problem, ServiceVerdict
 from registry.wire.states import HealthState, ProblemCode
 from registry.wording.phrases import age

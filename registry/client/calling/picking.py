@@ -31,6 +31,13 @@ class _Default(str):
 BY_POLICY: str = _Default(ROUND_ROBIN)
 
 
+class Tried(list[str]):
+    """The addresses that a call has tried. As ``exclude``, it makes a pick a retry."""
+
+    # Those of them that took no connection.
+    unreached: tuple[str, ...] = ()
+
+
 class Headers(Protocol):
     """The headers of a request, in the class of any library."""
 

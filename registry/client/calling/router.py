@@ -1,15 +1,16 @@
 """Picks by the policy of a service, with the registry's own code: ``selection``.
 
-    headers, attributes, key --RouteTable--> parts --Chooser--> pool --balancer--> one
-                                               '----- _Lane -----'
+    call --destinations--> groups --Chooser--> pool --balancer--> instance
+        '-------------------- _Lane ------------------'
 
-While no instance is left out, the same parts lead to the same pool. A lane remembers
-that way until the service changes, so most picks do not need the chooser.
+While no instance is left out, the same share of a split leads to the same pool. A lane
+remembers that way until the service changes, so most picks do not need the chooser.
 """
 
 import math
 import time
 from collections.abc import Callable, Collection, Mapping
+from typing import cast
 
 import msgspec
 
@@ -32,24 +33,18 @@ from registry.client.calling.picking import (
 )
 from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing
-from registry.selection.choosing import NEED_KEYS, Choice, Chooser
-from registry.selection.pools import (
-    WEIGHED_EACH_S,
-    Filter,
-    PickPool,
-    ServicePools,
-    address_of,
+from registry.selection.choosing import NEED_KEYS, Chooser
+from registry.selection.destinations import (
+    Callee,
+    CallKind,
+    Destination,
+    Group,
+    TagFilter,
 )
-from registry.selection.routes import (
-    UNROUTED,
-    Parts,
-    asks_for_leader,
-    subset_of,
-    trial_parts,
-)
-from registry.selection.steps import has_tags, is_in
+from registry.selection.pools import WEIGHED_EACH_S, PickPool, ServicePools, address_of
+from registry.selection.routes import Split
 
-# A policy has at most 512 parts.
+# A policy has at most 512 shares.
 MAX_LANES = 1_024
 _HEADER = "header."
 _NO_ATTRIBUTES: Mapping[str, str] = {}
@@ -60,30 +55,18 @@ _CUT_OFF = {state.value: model.Breaker(state, "", 0, 0) for state in model.CUT_O
 _Side = tuple[BalancingPolicy, Pool, list[Instance]]
 
 
-class _Filter(msgspec.Struct, frozen=True):
-    tags: Tags
-    only_reserve: bool
+class _Registration(model.Registration, frozen=True, kw_only=True):
+    """An instance in the form that ``selection`` reads."""
+
+    instance: Instance
 
     @property
-    def is_empty(self) -> bool:
-        return not (self.tags or self.only_reserve)
+    def datacenter(self) -> str:
+        return self.instance.datacenter
 
-    def matches(self, instance: model.Instance) -> bool:
-        registration = instance.registration
-        if self.only_reserve and (registration.weight or instance.is_cut_off):
-            return False
-        return not self.tags or has_tags(registration.tags, self.tags)
-
-
-def _filters(tags: Tags) -> tuple[Filter, ...]:
-    """Instances of weight 0 also take the calls for which all others have failed."""
-    return _Filter(tags, only_reserve=False), _Filter(tags, only_reserve=True)
-
-
-class _Wanted(msgspec.Struct):
-    key: str
-    zone: str
-    filters: Filter
+    @property
+    def is_held_back(self) -> bool:
+        return self.instance.held_back
 
 
 class _Lane(msgspec.Struct):
@@ -107,6 +90,7 @@ class Router:
         self._routing = routing
         # False until the first pick after a change.
         self._is_current = False
+        self._random = random
         self._load = picker.load
         self._unreachable = picker.unreachable
         self._chooser = Chooser(random, lambda _: False)
@@ -115,132 +99,120 @@ class Router:
             ServicePools(name, since_s=self._since_s, random=random, load=picker.load)
             for _ in range(2)
         )
-        # By the identity of the parts, the balancing policy, the zone and the tags.
-        self._lanes: dict[tuple[int, str, str, Tags], _Lane] = {}
-        self._allowed: dict[tuple[int, str, Tags], set[str]] = {}
-        self._has_elected = False
+        # By the split and its share, the balancing policy, the zone and the tags.
+        self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
+        self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
         self._failed: list[Instance] = []
         self._failed_keys = _NOBODY
-        # By the ``generation`` of their models.
-        self._instances: list[Instance] = []
         # The attribute for each header in a route, by its name in lower case.
-        self._headers: dict[str, str] = {}
+        self.headers: dict[str, str] = {}
         self._with_key = self._without_key = ROUND_ROBIN
 
     def update(self, routing: Routing) -> None:
         """Use a newer state of the service."""
         self._routing, self._is_current = routing, False
 
+    def callee(self) -> Callee:
+        """Return the service as it is now."""
+        if not self._is_current:
+            self._adopt()
+        return self._pools.callee
+
     def pick(
         self,
         policy: str,
         key: str,
         zone: str,
-        exclude: Collection[str],
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
         tags: Tags,
-        avoids_unreachable: bool = True,
     ) -> Instance | None:
-        """Return an instance, if the policy allows any. See ``View.pick``."""
+        """Pick from a call's first destination, while no instance is left out."""
         if not self._is_current:
             self._adopt()
-        if policy is not BY_POLICY:
-            if policy in NEED_KEYS:
-                check_key(policy, key)
-            key = str(key or "")
-        elif key:
-            policy, key = self._with_key, str(key)
+        if policy is not BY_POLICY or key:
+            policy, key = self._policy_for(policy, key), str(key or "")
         else:
             policy = self._without_key
-        known = _NO_ATTRIBUTES
-        if attributes or (self._headers and headers is not None):
-            known = self._attributes(headers, attributes)
+        known, callee = _NO_ATTRIBUTES, self._pools.callee
+        if attributes or (self.headers and headers is not None):
+            known = attributes_of(self.headers, headers, attributes)
         if tags:
-            parts = self._parts(known, key, tags)
+            split = callee.split_for(CallKind(TagFilter(tags), zone, known))
         else:  # The usual case, without a further call.
-            parts = self._pools.routes.parts(known, key)
-        if exclude or self._unreachable.avoided:
-            excluded = self._excluded(exclude, avoids_unreachable)
-            pools = self._retry_pools if exclude else self._pools
-            return self._instance(
-                self._choose(pools, parts, policy, key, zone, tags, excluded)
-            )
-        lane = self._lanes.get((id(parts), policy, zone, tags))
+            split = callee.routes.split_for(known)
+        share = split.draw(key, self._random)
+        lane = self._lanes.get((split, share, policy, zone, tags))
         if lane is None or (lane.until_s and lane.until_s <= time.monotonic()):
-            choice = self._choose(self._pools, parts, policy, key, zone, tags, _NOBODY)
             if len(self._lanes) >= MAX_LANES:
                 self._lanes.clear()
-            self._lanes[id(parts), policy, zone, tags] = self._lane(choice)
-            return self._instance(choice)
+            first = callee.destination(CallKind(TagFilter(tags), zone, known))
+            lane = self._lane(next(first.groups(share), None), policy)
+            self._lanes[split, share, policy, zone, tags] = lane
         side = lane.near
         if side is None:
             return None
-        if lane.far and not self._pools.routes.stays_near(key, lane.share):
+        if lane.far and not self._pools.stays_near(key, lane.share):
             side = lane.far
         balancer, candidates, instances = side
         return instances[balancer.pick(candidates, key=key, load=self._load)]
 
-    def count(
+    def pick_from(
         self,
-        zone: str,
+        at: Destination,
+        group: Group,
+        policy: str,
+        key: str,
         exclude: Collection[str],
-        headers: Headers | None,
-        attributes: Mapping[str, object] | None,
-        tags: Tags,
-    ) -> int:
-        """Return how many instances the policy allows for such a call."""
-        if not self._is_current:
-            self._adopt()
-        parts = self._parts(self._attributes(headers, attributes), "", tags)
-        keys = self._allowed.get((parts[0].route, zone, tags))
+        *,
+        avoids_unreachable: bool,
+        is_repeated: bool,
+    ) -> Instance | None:
+        """Pick from a group of this service; None if all of it is left out."""
+        policy = self._policy_for(policy, key)
+        excluded = self._excluded(exclude, avoids_unreachable)
+        pools = self._retry_pools if is_repeated else self._pools
+        choice = self._chooser.choose(
+            pools, at, group, policy, str(key or ""), excluded, time.monotonic()
+        )
+        return _instance(choice.instance) if choice else None
+
+    def count(self, found: tuple[Destination, ...], exclude: Collection[str]) -> int:
+        """Return how many instances these destinations of this service have."""
+        keys = self._keys.get(found)
         if keys is None:
-            if len(self._allowed) >= MAX_LANES:
-                self._allowed.clear()
-            now_s = time.monotonic()
-            pools = (
-                self._pools.pool(part, filters, zone, now_s)
-                for part in parts
-                for filters in _filters(tags)
-            )
-            keys = {key for pool in pools if pool for key in pool.nominal.ids}
-            self._allowed[parts[0].route, zone, tags] = keys
+            if len(self._keys) >= MAX_LANES:
+                self._keys.clear()
+            groups = (group for one in found for group in one.groups(0))
+            keys = {key_of(_instance(i)) for group in groups for i in group.instances}
+            self._keys[found] = keys
         return len(keys) - len(keys & self._excluded(exclude, False))
 
     def suitable_for_trial(
-        self,
-        policy: str,
-        key: str,
-        zone: str,
-        headers: Headers | None,
-        attributes: Mapping[str, object] | None,
-        tags: Tags,
+        self, policy: str, key: str, call: CallKind
     ) -> Callable[[Instance], bool]:
         """Return a test: whether such a call may go to a half-open instance.
 
         A trial call keeps to the routes, the tags and the caller's zone, and takes no
         key away from its instance.
         """
-        if not self._is_current:
-            self._adopt()
-        if policy is BY_POLICY:
-            policy = self._with_key if key else self._without_key
-        if policy in NEED_KEYS or policy not in POLICIES:
+        first = self.callee().destination(call)
+        if self._policy_for(policy, key) in NEED_KEYS:
             return lambda _: False
-        key, in_force = str(key or ""), self._routing.policy
-        parts = self._parts(self._attributes(headers, attributes), key, tags)
-        routes = in_force.routes
-        subsets = [subset_of(routes, part) for part in trial_parts(routes, parts, key)]
-        is_zoned = bool(zone) and in_force.balancing.zone is not ZoneUse.IGNORE
+        key = str(key or "")
+        share = first.split.draw(key, self._random)
+        is_zoned = bool(call.zone) and first.policy.balancing.zone is not ZoneUse.IGNORE
+        # Without a trial call, the calls would stay with a failover.
+        is_zoned &= any(
+            not group.instances[0].registration.datacenter for group in first.groups(0)
+        )
 
         def is_suitable(instance: Instance) -> bool:
-            if (is_zoned and instance.zone != zone) or not has_tags(
-                instance.tags, tags
-            ):
+            if is_zoned and instance.zone != call.zone:
                 return False
-            registration = self._registration(instance, 0)
-            return any(s is None or is_in(registration, s) for s in subsets)
+            known = self._model(instance, Entry(instance), 0)
+            return first.trial_share(known, share, key) is not None
 
         return is_suitable
 
@@ -254,23 +226,13 @@ class Router:
             for balancer, _, _ in filter(None, (lane.near, lane.far)):
                 balancer.released(key)
 
-    def _parts(self, attributes: Mapping[str, str], key: str, tags: Tags) -> Parts:
-        if self._has_elected and asks_for_leader(tags):
-            return UNROUTED
-        return self._pools.routes.parts(attributes, key)
-
-    def _attributes(
-        self, headers: Headers | None, attributes: Mapping[str, object] | None
-    ) -> dict[str, str]:
-        known, wanted = {}, self._headers
-        if wanted and headers is not None:
-            for name, value in headers.items():
-                lower = (name if type(name) is str else _text(name)).lower()
-                if lower in wanted:
-                    known[wanted[lower]] = _text(value)
-        if attributes:
-            known |= {attribute_name(n): _text(v) for n, v in attributes.items()}
-        return known
+    def _policy_for(self, policy: str, key: str) -> str:
+        if policy is BY_POLICY:
+            return self._with_key if key else self._without_key
+        check_policy(policy)
+        if policy in NEED_KEYS:
+            check_key(policy, key)
+        return policy
 
     def _excluded(self, exclude: Collection[str], avoids: bool) -> frozenset[str]:
         """Return the keys of the instances to leave out."""
@@ -293,43 +255,18 @@ class Router:
             )
         return self._failed_keys
 
-    def _choose(
-        self,
-        pools: ServicePools,
-        parts: Parts,
-        policy: str,
-        key: str,
-        zone: str,
-        tags: Tags,
-        excluded: frozenset[str],
-    ) -> Choice | None:
-        check_policy(policy)
-        for filters in _filters(tags):
-            wanted, now_s = _Wanted(key, zone, filters), time.monotonic()
-            choice = self._chooser.choose(
-                pools, parts, wanted, policy=policy, excluded=excluded, now_s=now_s
-            )
-            if choice is not None:
-                return choice
-        return None
-
-    def _instance(self, choice: Choice | None) -> Instance | None:
-        if choice is None:
-            return None
-        return self._instances[choice.instance.registration.generation]
-
-    def _lane(self, choice: Choice | None) -> _Lane:
-        if choice is None or (pool := choice.pool) is None:
+    def _lane(self, group: Group | None, policy: str) -> _Lane:
+        if group is None:
             return _Lane()
+        pool = self._pools.pool(group, time.monotonic())
 
         def side(of: PickPool) -> _Side:
-            listed = [self._instances[i.registration.generation] for i in of.instances]
-            return *self._pools.balancer(of, choice.policy), listed
+            return *self._pools.balancer(of, policy), [*map(_instance, of.instances)]
 
         return _Lane(
             side(pool.near or pool),
-            side(pool.far) if pool.far and pool.share < 1 else None,
-            pool.share,
+            side(pool.far) if pool.far and group.near_fraction < 1 else None,
+            group.near_fraction,
             pool.weighed_at_s + WEIGHED_EACH_S if pool.since_s else 0.0,
         )
 
@@ -340,14 +277,19 @@ class Router:
         """Give the present state to the pools."""
         policy = _in_force(self._routing.policy)
         self._entries = {one.instance.address: one for one in self._routing.entries}
-        self._has_elected = any(one.is_elected for one in self._routing.entries)
-        service = self._service()
+        callee = Callee(
+            self._name,
+            self._service(),
+            policy,
+            uses_reserve=True,
+            former=self._pools.callee,
+        )
         for pools in (self._pools, self._retry_pools):
-            pools.update(service, policy, time.monotonic())
+            pools.update(callee, time.monotonic())
         self._lanes.clear()
-        self._allowed.clear()
-        names = (name for name in self._pools.routes.names if name.startswith(_HEADER))
-        self._headers = {name.removeprefix(_HEADER): name for name in names}
+        self._keys.clear()
+        names = (name for name in callee.routes.names if name.startswith(_HEADER))
+        self.headers = {name.removeprefix(_HEADER): name for name in names}
         named = policy.balancing.policy
         self._with_key = named if named in POLICIES else ROUND_ROBIN
         self._without_key = ROUND_ROBIN if named in NEED_KEYS else self._with_key
@@ -355,18 +297,21 @@ class Router:
 
     def _service(self) -> ServiceView:
         """Return the service in the form that a replica has."""
-        self._instances, representatives, crowds = [], [], {}
+        representatives, crowds = [], {}
         for entry in self._routing.entries:
             # The representative comes last, so it counts as the newest.
             first = entry.instance
-            crowd = [self._model(one, entry) for one in (*entry.others[::-1], first)]
+            members = enumerate((*entry.others[::-1], first))
+            crowd = [self._model(one, entry, number) for number, one in members]
             representatives.append(crowd[-1])
             if entry.others:
                 crowds[self._name, first.host, first.port] = tuple(crowd)
         return view_of(self._name, 0, tuple(representatives), crowds)
 
-    def _registration(self, instance: Instance, generation: int) -> model.Registration:
-        return model.Registration(
+    def _model(
+        self, instance: Instance, entry: Entry, generation: int
+    ) -> model.Instance:
+        registration = _Registration(
             self._name,
             instance.host,
             instance.port,
@@ -379,15 +324,36 @@ class Router:
             generation=generation,
             registered_at_ms=0,
             ttl_seconds=0.0,
+            instance=instance,
         )
-
-    def _model(self, instance: Instance, entry: Entry) -> model.Instance:
-        registration = self._registration(instance, len(self._instances))
-        self._instances.append(instance)
         is_healthy = instance.status == model.Status.HEALTHY
         status = model.Status.HEALTHY if is_healthy else model.Status.UNHEALTHY
         breaker = _CUT_OFF.get(entry.breaker)
-        return model.Instance(registration, status, "", 0, 1, breaker=breaker)
+        leads = entry.is_elected and instance is entry.instance
+        return model.Instance(
+            registration, status, "", 0, 1, breaker=breaker, is_elected=leads
+        )
+
+
+def _instance(known: model.Instance) -> Instance:
+    return cast("_Registration", known.registration).instance
+
+
+def attributes_of(
+    wanted: Mapping[str, str],
+    headers: Headers | None,
+    attributes: Mapping[str, object] | None,
+) -> dict[str, str]:
+    """Return the attributes of a call. ``wanted``: see ``Router.headers``."""
+    known = {}
+    if wanted and headers is not None:
+        for name, value in headers.items():
+            lower = (name if type(name) is str else _text(name)).lower()
+            if lower in wanted:
+                known[wanted[lower]] = _text(value)
+    if attributes:
+        known |= {attribute_name(n): _text(v) for n, v in attributes.items()}
+    return known
 
 
 def _in_force(policy: Policy) -> Policy:

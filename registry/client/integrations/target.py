@@ -21,7 +21,7 @@ from registry.catalog.policies.policy import DEFAULT, Retry
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.outcomes import NOT_CONNECTED, RESET
-from registry.client.calling.picking import Tags, check_policy
+from registry.client.calling.picking import Tags, Tried, check_policy
 from registry.client.errors import NoInstance
 from registry.client.watching.view import HAND_OVER_S, View
 
@@ -112,7 +112,7 @@ class Attempts:
         self._hint = hint
         self._retry = view.retry
         retry = view.retry if _sets_rules(view.retry) else None
-        self._tried: list[str] = []
+        self._tried = Tried()
         choice: dict[str, Any] = {**options, "headers": headers, "exclude": self._tried}
         if key := headers.get(KEY_HEADER):
             choice["key"] = key.decode("latin-1") if isinstance(key, bytes) else key
@@ -219,6 +219,7 @@ class Attempts:
             self._waited_s += call.took_s
         else:
             self._connecting_s += call.took_s
+            self._tried.unreached += (call.instance.address,)
         if (
             len(self._tried) >= self._most
             or 0 in (self.connect_left_s, _left(self._answer_s, self._waited_s))

@@ -103,6 +103,8 @@ class Routing(msgspec.Struct, frozen=True):
     entries: Sequence[Entry]
     # When instances became available, by ``key_of``, in monotonic time.
     since_s: Mapping[str, float] = {}
+    # See ``destinations``.
+    vacated: frozenset[tuple[str, int]] = frozenset()
 
     @classmethod
     def of(cls, instances: Iterable[Instance], policy: Policy = DEFAULT) -> Self:

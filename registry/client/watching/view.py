@@ -6,10 +6,17 @@ import math
 import random
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Collection,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Self
 
 from msgspec.structs import replace
@@ -21,16 +28,26 @@ from registry.client.calling.picking import (
     Headers,
     Picker,
     Tags,
+    Tried,
     without,
 )
 from registry.client.calling.retry_budget import RetryBudget
-from registry.client.calling.router import Router
+from registry.client.calling.router import Router, attributes_of
 from registry.client.errors import NoInstance
 from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing
 from registry.model import Status
-from registry.selection.routes import may_fail_over
-from registry.selection.steps import has_tags
+from registry.names.remote_names import is_remote
+from registry.selection.destinations import (
+    CallKind,
+    Destination,
+    Rank,
+    TagFilter,
+    destinations,
+    stays_local,
+)
+from registry.selection.retries import groups_to_try
+from registry.selection.subsets import has_tags
 
 # A replica sends a sign of life every 15 s.
 SIGN_S = 20.0
@@ -158,6 +175,7 @@ class View:
         self._changed = asyncio.Event()
         self._picker = Picker(random.random)
         self._router: Router | None = None
+        self._is_plain = True
         # Reentrant: the garbage collector may end an abandoned call at any moment.
         self._lock = threading.RLock()
         # All addresses of the service, and the tags of its healthy instances.
@@ -262,37 +280,70 @@ class View:
         with self._lock:
             if tags and (wait_s := min(wait_s, self._hand_over_left_s())) > 0:
                 self._retagged.wait_for(lambda: self._has(tags), wait_s)
-            if tags or self.policy is not None:
-                router = self._router or self._new_router()
-                found = router.pick(
-                    policy, key, zone, exclude, headers, attributes, tags
-                )
-                if found is not None:
-                    return self, found
-            elif self.instances:
+            if self._is_plain and not tags and self.instances:
                 return self, self._picker.pick(
                     self.instances, policy, key, zone, exclude, time.monotonic()
                 )
-            views = standbys = self._standbys_for(tags)
+            if not (exclude or self._picker.unreachable.avoided):
+                router = self._router or self._new_router()
+                if found := router.pick(policy, key, zone, headers, attributes, tags):
+                    return self, found
+        views, find = self._destinations(zone, headers, attributes, tags)
+        is_retry = isinstance(exclude, Tried) and bool(exclude)
+        unreached = exclude.unreached if isinstance(exclude, Tried) else ()
         # An instance that has failed, and then an excluded one, is better than none.
         for left_out in (exclude, ()) if exclude else ((),):
             for avoids in (True, False):
-                for view in views:
+                for at, group, repeats in groups_to_try(
+                    find(), str(key or ""), random.random, is_retry=is_retry
+                ):
+                    view, router = views[at.name]
+                    self.has_run_out |= at.rank is not Rank.READY
                     with view._lock:
-                        found = (view._router or view._new_router()).pick(
+                        found = router.pick_from(
+                            at,
+                            group,
                             policy,
                             key,
-                            zone,
-                            left_out,
-                            headers,
-                            attributes,
-                            tags,
-                            avoids,
+                            unreached if repeats else left_out,
+                            avoids_unreachable=avoids,
+                            is_repeated=bool(exclude),
                         )
                     if found is not None:
                         return view, found
-                views, self.has_run_out = (self, *standbys), True
-        raise NoInstance(self._why_none(zone, tags), code="no_instance")
+                self.has_run_out = True
+        raise NoInstance(self._why_none(next(find()), zone), code="no_instance")
+
+    def _destinations(
+        self,
+        zone: str,
+        headers: Headers | None,
+        attributes: Mapping[str, object] | None,
+        tags: Tags,
+    ) -> tuple[dict[str, tuple["View", Router]], Callable[[], Iterator[Destination]]]:
+        """Return the views by name, and a function that gives a call's destinations."""
+        views, callees = {}, {}
+        wanted: dict[str, str] = {}
+
+        def add(view: View) -> None:
+            with view._lock:
+                router = view._router or view._new_router()
+                views[view.name], callees[view.name] = (view, router), router.callee()
+                wanted.update(router.headers)
+
+        with self._lock:  # The standbys must be those of this policy.
+            add(self)
+            standbys, routing = self.standbys, self._latest[1]
+        # Only one lock is held at a time, as two services may name each other.
+        for standby in standbys:
+            add(standby)
+        call = CallKind(
+            TagFilter(tags), zone, attributes_of(wanted, headers, attributes)
+        )
+        vacated = routing.vacated if routing else ()
+        return views, partial(
+            destinations, callees[self.name], call, callees.get, vacated
+        )
 
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
         """Wait as ``choose`` does, but on the loop of the view."""
@@ -318,8 +369,10 @@ class View:
         """Return a test: whether such a call may go to a half-open instance."""
         with self._lock:
             router = self._router or self._new_router()
+            router.callee()
+            known = attributes_of(router.headers, headers, attributes)
             return router.suitable_for_trial(
-                policy, key, zone, headers, attributes, tags
+                policy, key, CallKind(TagFilter(tags), zone, known)
             )
 
     def count_left(
@@ -332,24 +385,24 @@ class View:
         tags: Tags = (),
     ) -> int:
         """Return how many instances could take such a call, failover included."""
-        if self.policy is None and not tags:
+        if self._is_plain and not tags:
             return len(without(self.instances, exclude) if exclude else self.instances)
-        count = 0
-        for view in (self, *self._standbys_for(tags)):
+        views, find = self._destinations(zone, headers, attributes, tags)
+        count, found = 0, list(find())
+        for name, (view, router) in views.items():
             with view._lock:
-                router = view._router or view._new_router()
-                count += router.count(zone, exclude, headers, attributes, tags)
+                count += router.count(
+                    tuple([d for d in found if d.name == name]), exclude
+                )
         return count
-
-    def _standbys_for(self, tags: Tags) -> tuple["View", ...]:
-        return tuple([one for one in self.standbys if may_fail_over(one.name, tags)])
 
     def _new_router(self) -> Router:
         routing = Routing(DEFAULT, self._entries)
         self._router = Router(self.name, routing, self._picker, random.random)
         return self._router
 
-    def _why_none(self, zone: str, tags: Tags) -> str:
+    def _why_none(self, first: Destination, zone: str) -> str:
+        tags = first.filters.tags
         text, policy = f"{self.name} has no healthy instance", self.policy or DEFAULT
         if tags:
             text += f" with the tag{'s' * (len(tags) > 1)} {', '.join(map(repr, tags))}"
@@ -361,7 +414,7 @@ class View:
         known = {view.name for view in self.standbys}
         for name in policy.failover:
             why = "has none either" if name in known else "cannot be read; see the log"
-            if not may_fail_over(name, tags):
+            if is_remote(name) and stays_local(first):
                 why = "is in another datacenter, which has a leader of its own"
             text += f"; its failover {name} {why}"
         return text
@@ -420,6 +473,7 @@ class View:
                 router = self._router or self._new_router()
                 router.update(routing or Routing(DEFAULT, entries))
             self.policy = None if routing is None else policy
+            self._is_plain = routing is None and not any(i.held_back for i in instances)
             self.retry = None if policy.retry == DEFAULT.retry else policy.retry
             if is_changed:
                 self.instances = instances

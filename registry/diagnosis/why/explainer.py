@@ -52,8 +52,11 @@ from registry.names.remote_names import (
     plain_name,
 )
 from registry.replication.context import ReplicaContext
-from registry.selection.shares import held_back
-from registry.selection.steps import is_routed
+from registry.selection.destinations import taker
+from registry.selection.lookups import callee_in, destinations_in
+from registry.selection.routes import ordinary_split
+from registry.selection.shares import shares_of
+from registry.selection.subsets import is_in, is_routed, subsets_of
 from registry.syncs.coordinator import has_problem, sync_findings
 from registry.wire.explanations import MAX_NAMES, ClientTrouble
 from registry.wire.findings import Finding
@@ -353,10 +356,17 @@ class Why:
         healthy = [one.registration for one in shown if one.status is Status.HEALTHY]
         for name in _names(healthy):
             own, catalog = [r for r in healthy if r.name == name], self.catalog
-            if (view := catalog.service(name)) and (
-                versions := held_back(view, catalog.policies.in_force(name), own)
-            ):
-                yield name, versions
+            routes = catalog.policies.in_force(name).routes
+            split = ordinary_split(routes)
+            idle = [
+                s for s, pct in zip(split.subsets, split.pcts, strict=True) if not pct
+            ]
+            others = [s for route in routes[:-1] for s in subsets_of(route)]
+            versions = {r.version for r in own if any(is_in(r, s) for s in idle)}
+            versions -= {r.version for r in own if any(is_in(r, s) for s in others)}
+            found = destinations_in(catalog, callee_in(catalog, name))
+            if versions and (held := versions - shares_of(taker(found), "").keys()):
+                yield name, sorted(held)
 
     def _is_panic(self, name: str) -> bool:
         view = self.catalog.service(name)

@@ -17,6 +17,7 @@ from registry.catalog.policies.policy import Balancing, Policy, Subset, ZoneUse
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.catalog.views import Catalog, is_listed
 from registry.model import Instance, Registration, Status
+from registry.names.remote_names import is_remote
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.former_policies import FormerPolicies
 from registry.protocols.xds.resources import Client, Document, Resource, ResourceType
@@ -25,8 +26,8 @@ from registry.protocols.xds.subsets import (
     subsets_in_name,
     subsets_in_policy,
 )
-from registry.selection.routes import may_fail_over
-from registry.selection.steps import is_in
+from registry.selection.routes import asks_for_leader
+from registry.selection.subsets import is_in
 
 # The largest sum of the weights of one priority.
 _MAX_WEIGHT_SUM = 2**32 - 1
@@ -82,7 +83,7 @@ class Endpoints:
             groups = await self._of_service(service, policy, subsets, zone)
             tags = subsets[0].tags if subsets else ()
             for other in policy.failover:
-                if not may_fail_over(other, tags):
+                if is_remote(other) and asks_for_leader(tags):
                     continue
                 its_policy = self._catalog.policies.in_force(other)
                 groups += await self._of_service(other, its_policy, [Subset()], zone)

@@ -23,7 +23,7 @@ import msgspec
 from registry.catalog import limits
 from registry.catalog.policies.policy import Policy, Route, Subset, attribute_name
 from registry.names.remote_names import SUFFIX_PATTERN
-from registry.selection.steps import subsets_of
+from registry.selection.subsets import subsets_of
 
 # A subset whose stable name would be longer keeps its name by position.
 MAX_CLUSTER_CHARS = 1_024

@@ -4,28 +4,19 @@ It uses the pool that was picked from, so it agrees with the pick.
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 
 from registry.catalog.commands import Key
-from registry.catalog.policies.policy import Subset, ZoneUse
 from registry.catalog.records import key_of
-from registry.discovery.reads import EVERY
-from registry.model import Instance, Status
-from registry.routing.picks.request import Candidacy, PickRequest
+from registry.model import Status
+from registry.routing.picks.request import Candidacy
 from registry.selection.choosing import Choice
-from registry.selection.pools import ServicePools, address_of
-from registry.selection.routes import Parts, subset_of
-from registry.selection.steps import (
-    EXCLUDED,
-    FILTER,
-    SKIPPED,
-    SUBSET,
-    ZONE,
-    is_in,
-    reason_of,
-)
+from registry.selection.destinations import FILTER, SUBSET, ZONE, Destination
+from registry.selection.pools import address_of
 
 MAX_EXPLAINED = 1_000
+# The reasons that only a pick has.
+EXCLUDED, SKIPPED = "excluded", "skipped"
 # For people, the reasons that do not explain themselves behind a number of instances.
 IN_WORDS = {
     SUBSET: "outside the subset that a route of the policy asks for",
@@ -39,7 +30,6 @@ IN_WORDS = {
 
 def candidacies(
     choice: Choice,
-    wanted: PickRequest,
     excluded: Collection[str],
     is_skipped: Callable[[Key], bool],
 ) -> tuple[Candidacy, ...]:
@@ -47,15 +37,13 @@ def candidacies(
 
     The chosen instance is always among them.
     """
-    service, side = choice.service, choice.side
+    destination, side = choice.destination, choice.side
     places = {} if side is None else {key: n for n, key in enumerate(side.keys)}
     weights = None if side is None else side.effective.candidates
-    took_skipped = choice.is_panic and not (side and side.is_panic)
+    took_skipped = choice.is_panic and not (side and side.group.is_panic)
     chosen = key_of(choice.instance.registration)
-    subset = subset_of(service.policy.routes, choice.part)
     found = []
-    instances = service.instances_for(choice.part, wanted.filters, wanted.zone)
-    for number, instance in enumerate(instances):
+    for number, instance in enumerate(destination.instances_for(choice.share)):
         key = key_of(instance.registration)
         if number >= MAX_EXPLAINED and key != chosen:
             continue
@@ -65,7 +53,7 @@ def candidacies(
         elif instance.status is Status.HEALTHY and address_of(key) in excluded:
             found.append(Candidacy(instance, EXCLUDED))
         elif place is None or weights is None:
-            reason = reason_in(service, (subset,), instance, wanted)
+            reason = destination.reason(instance, [choice.share])
             found.append(Candidacy(instance, reason or ZONE))
         elif is_skipped(key) and not took_skipped:
             found.append(Candidacy(instance, SKIPPED))
@@ -74,42 +62,13 @@ def candidacies(
     return tuple(found)
 
 
-def reasons(
-    service: ServicePools, parts: Parts, wanted: PickRequest, excluded: Collection[str]
-) -> dict[str, int]:
+def reasons(first: Destination, excluded: Collection[str]) -> dict[str, int]:
     """Return, for a service without a candidate, the number of instances by reason."""
     counts: Counter[str] = Counter()
-    subsets = [subset_of(service.policy.routes, part) for part in parts]
-    for instance in service.instances_for(parts[0], wanted.filters, wanted.zone):
-        reason = reason_in(service, subsets, instance, wanted)
+    for instance in first.instances_for(0):
+        reason = first.reason(instance, first.split.substitutes)
         is_healthy = instance.status is Status.HEALTHY
         if is_healthy and address_of(key_of(instance.registration)) in excluded:
             reason = EXCLUDED
         counts[reason or EXCLUDED] += 1
     return dict(counts)
-
-
-def reason_in(
-    service: ServicePools,
-    subsets: Sequence[Subset | None],
-    instance: Instance,
-    wanted: PickRequest,
-) -> str:
-    """Return why an instance cannot be picked from any of the subsets; empty if it can.
-
-    None is the subset of all instances.
-    """
-    filters = wanted.filters
-    matches = None if filters == EVERY else filters.matches
-    is_healthy, registration = instance.status is Status.HEALTHY, instance.registration
-    if is_healthy and not any(s is None or is_in(registration, s) for s in subsets):
-        return SUBSET
-    reason = reason_of(instance, None, matches)
-    if not reason and _is_elsewhere(service, instance, wanted.zone):
-        return ZONE
-    return reason
-
-
-def _is_elsewhere(service: ServicePools, instance: Instance, zone: str) -> bool:
-    is_required = service.policy.balancing.zone is ZoneUse.REQUIRE
-    return bool(zone) and is_required and instance.registration.zone != zone

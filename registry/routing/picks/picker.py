@@ -1,21 +1,21 @@
 """Picks an instance for a call: on any replica, from memory, without waiting. Hot path.
 
+It goes through the call's destinations (``selection.destinations``). At each of them:
+
 trial     a half-open instance that may get a trial call comes first  (trial_calls)
-part      of the service, by its routes and splits                    (routes)
-pool      of the part, by status, filters, breakers and weights       (pools)
+group     of the share that the call has drawn, or the next group
 side      the caller's zone, or the other zones                       (choosing)
 policy    picks one; again if that one is not allowed                 (balancing)
-failover  the same for each service that the policy names
 """
 
 from collections.abc import Callable, Collection
 from dataclasses import replace
+from itertools import islice
 
 import msgspec
 
 from registry.balancing import POLICIES
 from registry.catalog.commands import Key
-from registry.catalog.policies.policy import ZoneUse, attribute_name
 from registry.catalog.records import key_of
 from registry.discovery.reads import EVERY
 from registry.errors import (
@@ -35,18 +35,14 @@ from registry.routing.picks.request import Picked, PickRequest
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from registry.selection.choosing import NEED_KEYS, Choice, Chooser
-from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
-from registry.selection.routes import (
-    UNROUTED,
-    WHOLE,
-    Part,
-    Parts,
-    asks_for_leader,
-    may_fail_over,
-    subset_of,
-    trial_parts,
+from registry.selection.destinations import (
+    Callee,
+    CallKind,
+    Destination,
+    Rank,
+    destinations,
 )
-from registry.selection.steps import is_in
+from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
 
 # Policies that use the calls in flight. Their answers show the number.
 BY_LOAD = frozenset(("least_connections", "p2c"))
@@ -54,6 +50,7 @@ BY_LOAD = frozenset(("least_connections", "p2c"))
 LOOK_EACH_S = 0.25
 
 _NONE: frozenset[str] = frozenset()
+_PLAIN = CallKind(EVERY)
 
 
 class _Trial(Choice, frozen=True, gc=False):
@@ -84,6 +81,7 @@ class Picker:
         self._leases = leases
         self._permits = permits
         self._clock = context.clock
+        self._random = context.random
         self._strategy = strategy
         self._is_skipped = is_skipped
         self._observer = context.observer
@@ -97,9 +95,7 @@ class Picker:
         Raises UnknownService, NoAvailableInstance, InvalidField (the policy needs a
         key), or Overloaded (too many leases).
         """
-        choice = self._choose(wanted.name, wanted)
-        if choice is None:
-            choice = self._fail_over(wanted)
+        choice = self._choose(wanted)
         picked = self._picked(choice, wanted)
         self._observer.observe_pick(picked.service, picked.policy)
         if picked.is_panic:
@@ -121,8 +117,10 @@ class Picker:
             return None
         if self._policy_of(service) != ROUND_ROBIN:
             return None
-        pool = service.pool(WHOLE, EVERY, "", now_s)
-        if pool is None or pool.is_panic or pool.since_s:
+        group = service.callee.destination(_PLAIN).group(0)
+        if group is None or group.is_panic:
+            return None
+        if (pool := service.pool(group, now_s)).since_s:
             return None
         if now_s >= service.looked_for_skipped_s + LOOK_EACH_S:
             service.looked_for_skipped_s = now_s
@@ -152,67 +150,86 @@ class Picker:
         self._permits.use(deal, is_ahead=True)
         return lease
 
-    def _choose(
-        self, name: str, wanted: PickRequest, *, is_failover: bool = False
-    ) -> Choice | None:
-        now_s = self._clock.now_s()
+    def _choose(self, wanted: PickRequest) -> Choice:
+        name, now_s = wanted.name, self._clock.now_s()
         is_fresh = wanted.is_fresh or wanted.is_explained
-        service = self.pools.of(name, now_s, is_fresh=is_fresh)
-        if service is None:
+        own = self.pools.of(name, now_s, is_fresh=is_fresh)
+        if own is None:
+            raise self._no_instance(wanted, None)
+        call = CallKind(wanted.filters, wanted.zone, wanted.attributes)
+        first = own.callee.destination(call)
+        return self._choose_at(own, first, wanted, now_s) or self._choose_further(
+            own, call, wanted, now_s
+        )
+
+    def _choose_further(
+        self, own: ServicePools, call: CallKind, wanted: PickRequest, now_s: float
+    ) -> Choice:
+        """Choose from the destinations after the first, or raise why there is none."""
+        is_fresh, services = wanted.is_fresh or wanted.is_explained, {own.name: own}
+
+        def find(name: str) -> Callee | None:
+            if (found := self.pools.of(name, now_s, is_fresh=is_fresh)) is None:
+                return None
+            services[name] = found
+            return found.callee
+
+        service, vacated = own, self._catalog.vacated(own.name)
+        further = destinations(own.callee, call, find, vacated)
+        first = next(further)
+        for destination in further:
+            if service.is_stale:  # Its present instances might have taken the call.
+                return self._choose(replace(wanted, is_fresh=True))
+            service = services[destination.name]
+            if choice := self._choose_at(service, destination, wanted, now_s):
+                return choice
+        raise self._no_instance(wanted, first)
+
+    def _choose_at(
+        self, service: ServicePools, at: Destination, wanted: PickRequest, now_s: float
+    ) -> Choice | None:
+        if at.view is None:
             return None
+        name, key = service.name, wanted.key
         policy = wanted.policy or self._policy_of(service)
-        if policy in NEED_KEYS and not wanted.key:
-            if not is_failover:
+        if policy in NEED_KEYS and not key:
+            if name == wanted.name:
                 raise InvalidField(f"key is missing: {policy} needs it", field="key")
             policy = ROUND_ROBIN  # The caller asked another service, without a key.
-        parts, excluded = UNROUTED, _NONE
-        if service.policy.routes:
-            parts = self._parts(service, wanted)
-        if wanted.exclude:
-            excluded = self._addresses(name, wanted.exclude)
-        if name in self._permits and not wanted.is_explained:
-            trial = self._trial(service, parts, wanted, policy, excluded, now_s)
+        share = at.split.draw(key, self._random)
+        excluded = self._addresses(name, wanted.exclude) if wanted.exclude else _NONE
+        if name in self._permits and at.rank is Rank.READY and not wanted.is_explained:
+            trial = self._trial(service, at, share, key, policy, excluded, now_s)
             if trial is not None:
                 return trial
-        choice = self._chooser.choose(
-            service, parts, wanted, policy=policy, excluded=excluded, now_s=now_s
-        )
-        if choice is None and service.is_stale:
-            again = replace(wanted, is_fresh=True)
-            return self._choose(name, again, is_failover=is_failover)
-        return choice
+        choose, usual = self._chooser.choose, at.group(share)
+        # Stale pools serve only the usual case.
+        if usual is not None and not (service.is_stale and usual.is_panic):
+            choice = choose(service, at, usual, policy, key, excluded, now_s)
+            if choice is not None:
+                return choice
+        for group in (
+            () if service.is_stale else islice(at.groups(share), bool(usual), None)
+        ):
+            if choice := choose(service, at, group, policy, key, excluded, now_s):
+                return choice
+        return None
 
     def _trial(
         self,
         service: ServicePools,
-        parts: Parts,
-        wanted: PickRequest,
+        at: Destination,
+        drawn: int,
+        key: str,
         policy: str,
         excluded: frozenset[str],
         now_s: float,
     ) -> Choice | None:
         """Use a trial call for this request, if one is left for a suitable instance."""
-        routes = service.policy.routes
-        subsets = {
-            part: subset_of(routes, part)
-            for part in trial_parts(routes, parts, wanted.key)
-        }
-        zone = wanted.zone
-        if service.policy.balancing.zone is not ZoneUse.REQUIRE:
-            zone = ""
-
-        def parts_of(instance: Instance) -> list[Part]:
-            one = instance.registration
-            return [p for p, s in subsets.items() if s is None or is_in(one, s)]
 
         def is_suitable(instance: Instance) -> bool:
-            registration = instance.registration
-            return (
-                bool(parts_of(instance))
-                and wanted.filters.matches(instance)
-                and (not zone or registration.zone == zone)
-                and address_of(key_of(registration)) not in excluded
-            )
+            is_allowed = address_of(key_of(instance.registration)) not in excluded
+            return is_allowed and at.trial_share(instance, drawn, key) is not None
 
         found = self._permits.find(service.name, now_s, is_suitable)
         if found is None:
@@ -223,44 +240,28 @@ class Picker:
         except Overloaded:
             return None  # A trial call must be counted as in flight.
         self._permits.use(deal)
-        part = parts_of(instance)[0]
-        pool = service.pool(part, wanted.filters, wanted.zone, now_s)
+        share = at.trial_share(instance, drawn, key) or 0
+        group = at.group(share) or at.group(share, Rank.CUT_OFF)
+        pool = service.pool(group, now_s) if group else None
         weight = float(instance.registration.weight or 1)
         return _Trial(
-            service, parts, part, pool, pool, policy, instance, weight, False, lease
+            service, at, share, pool, pool, policy, instance, weight, False, lease
         )
 
-    def _fail_over(self, wanted: PickRequest) -> Choice:
-        """Choose from another service, or raise why there is no instance."""
-        for other in self._catalog.policies.in_force(wanted.name).failover:
-            if not may_fail_over(other, wanted.filters.tags):
-                continue
-            choice = self._choose(other, wanted, is_failover=True)
-            if choice is not None:
-                return choice
-        service = self.pools.of(wanted.name, self._clock.now_s(), is_fresh=True)
-        if service is None:
+    def _no_instance(self, wanted: PickRequest, first: Destination | None) -> Exception:
+        if first is None or first.view is None:
             self._observer.observe_no_instance(UnknownService.code)
-            raise UnknownService(f"no instance of {wanted.name} is registered")
+            return UnknownService(f"no instance of {wanted.name} is registered")
         self._observer.observe_no_instance(NoAvailableInstance.code)
-        parts = self._parts(service, wanted)
-        excluded = self._addresses(service.name, wanted.exclude)
-        counts = reasons(service, parts, wanted, excluded)
+        counts = reasons(first, self._addresses(first.name, wanted.exclude))
         listed = ", ".join(
             f"{count} {IN_WORDS.get(reason, reason)}"
             for reason, count in counts.items()
         )
-        raise NoAvailableInstance(
+        return NoAvailableInstance(
             f"none of the instances of {wanted.name} can be picked: {listed}",
             reasons=counts,
         )
-
-    def _parts(self, service: ServicePools, wanted: PickRequest) -> Parts:
-        tags = wanted.filters.tags
-        if tags and asks_for_leader(tags) and self._catalog.elections.get(service.name):
-            return UNROUTED
-        known = {attribute_name(n): value for n, value in wanted.attributes.items()}
-        return service.routes.parts(known, wanted.key)
 
     def _policy_of(self, service: ServicePools) -> str:
         policy = service.policy.balancing.policy or self._strategy
@@ -316,7 +317,7 @@ class Picker:
             )
             picked = msgspec.structs.replace(picked, alternates=others)
         if wanted.is_explained:
-            found = candidacies(choice, wanted, excluded, self._is_skipped)
+            found = candidacies(choice, excluded, self._is_skipped)
             picked = msgspec.structs.replace(picked, candidacies=found)
         return picked
 

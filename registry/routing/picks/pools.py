@@ -8,6 +8,7 @@ from registry.budgets.memory_budget import Worth
 from registry.catalog.commands import Key
 from registry.catalog.views import Catalog
 from registry.routing.picks.slow_start import SlowStart
+from registry.selection.destinations import Callee
 from registry.selection.pools import ServicePools, address_of
 
 MAX_POOLS = 20_000
@@ -49,7 +50,7 @@ class Pools:
     def of(
         self, name: str, now_s: float, *, is_fresh: bool = False
     ) -> ServicePools | None:
-        """Return the pools of a service; None if it has no instances.
+        """Return the pools of a service; None without instances and a failover.
 
         Those of a large service may be stale for a moment, unless ``is_fresh``.
         """
@@ -62,8 +63,11 @@ class Pools:
             is_resting = now_s < service.rest_until_s and not is_fresh
             if is_resting and service.policy is self._catalog.policies.in_force(name):
                 return service
-        view = self._catalog.service(name)
-        if view is None:
+        view, policy = (
+            self._catalog.service(name),
+            self._catalog.policies.in_force(name),
+        )
+        if view is None and not policy.failover:
             if service is not None:
                 service.clear()
                 del self._services[name]
@@ -77,7 +81,7 @@ class Pools:
                 shown=self._catalog.instance_at,
                 resized=self._resize,
             )
-        service.update(view, self._catalog.policies.in_force(name), now_s)
+        service.update(Callee(name, view, policy, former=service.callee), now_s)
         return service
 
     @property

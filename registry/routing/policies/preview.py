@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.catalog.policies.policy_texts import (
     Conditions,
-    conditions_of,
     routes_of,
     subset_text,
 )
@@ -14,8 +13,10 @@ from registry.names.remote_names import datacenter_of
 from registry.parsing.spelling import Names
 from registry.replication.context import ReplicaContext
 from registry.routing.policies import wording
-from registry.selection.shares import RouteShares
-from registry.selection.steps import is_in
+from registry.selection.destinations import Callee, CallKind, Destination
+from registry.selection.lookups import destinations_in
+from registry.selection.shares import fractions_of, shares_of
+from registry.selection.subsets import is_in
 from registry.wire.policies import PolicyPreview, RoutePreview, VersionShare
 
 # The versions that one route shows. The largest shares are kept.
@@ -45,20 +46,23 @@ class Previewer:
         routes: list[RoutePreview] = []
         warnings: list[str] = []
         unused, present = set(self._listed), routes_of(self._present)
+        new, old = (
+            Callee(self._name, self._view, p) for p in (self._policy, self._present)
+        )
         for conditions, route in routes_of(self._policy).items():
-            shares = await self._shares(self._name, self._policy, conditions)
-            pcts, before = shares.by_version(), None
+            own, failover = await self._taker(new, conditions)
+            pcts, before = shares_of(own, self._strategy), None
             if conditions in present:
-                former = await self._shares(self._name, self._present, conditions)
-                before = former.by_version()
-            failover = None if pcts else await self._failover(conditions)
+                former, _ = await self._taker(old, conditions)
+                before = shares_of(former, self._strategy)
             versions, fails = self._versions(pcts, before), not (pcts or failover)
             routes.append(RoutePreview(route.match, versions, fails, failover))
             unused -= pcts.keys()
             for place, share in enumerate(_shares_in(route)):
                 is_said = len(warnings) >= MAX_WARNINGS or not self._listed
-                if share.pct and not is_said and not shares.serves(place):
-                    fate = _fate(shares.taking(place), failover)
+                if share.pct and not is_said and not (own and own.group(place)):
+                    taking = fractions_of(own, place, self._strategy) if own else {}
+                    fate = _fate(taking, failover)
                     warnings.append(self._without_instance(route, share, fate))
                     await self._lane.pause()
         if not self._listed and (routes[-1].fails or routes[-1].failover):
@@ -68,22 +72,18 @@ class Previewer:
         changes = wording.changes(self._present, self._policy)
         return PolicyPreview(self._name, changes, routes, warnings[:MAX_WARNINGS])
 
-    async def _shares(self, name: str, policy: Policy, call: Conditions) -> RouteShares:
-        """Return the shares of the route that takes a call with these attributes."""
-        taking = (n for n, r in enumerate(policy.routes) if conditions_of(r) <= call)
-        view = self._view if name == self._name else self._catalog.service(name)
-        shares = RouteShares(view, policy, self._strategy, next(taking, None))
-        for place in range(len(shares)):
-            shares.serves(place)  # Looks at every instance, and keeps the result.
-            await self._lane.pause()
-        return shares
-
-    async def _failover(self, call: Conditions) -> str | None:
-        for other in self._policy.failover:
-            policy = self._catalog.policies.in_force(other)
-            if (await self._shares(other, policy, call)).by_version():
-                return other
-        return None
+    async def _taker(
+        self, service: Callee, conditions: Conditions
+    ) -> tuple[Destination | None, str | None]:
+        """Return the service's own destination for these calls, or else a failover."""
+        call = CallKind(attributes=dict(conditions))
+        for found in destinations_in(self._catalog, service, call):
+            for share in found.split.substitutes:
+                found.group(share)  # Looks at every instance, and keeps the result.
+                await self._lane.pause()
+            if not found.is_empty:
+                return (found, None) if found.name == self._name else (None, found.name)
+        return None, None
 
     def _versions(
         self, pcts: dict[str, float], before: dict[str, float] | None

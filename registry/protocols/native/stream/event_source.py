@@ -25,7 +25,7 @@ from registry.protocols.native.stream.event_text import (
     instance_event,
     joined,
 )
-from registry.selection.steps import is_in
+from registry.selection.subsets import is_in
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.

@@ -5,6 +5,8 @@ from registry.catalog.commands import SetPolicy
 from registry.model import ServiceName
 from registry.routing.policies.document import full
 from registry.routing.policies.policies import parsed
+from registry.selection.destinations import taker
+from registry.selection.lookups import callee_in, destinations_in
 from registry.selection.shares import shares_of
 from tests.support.api.use_cases import UseCases
 
@@ -59,7 +61,8 @@ class Shop:
 
     @property
     def shares(self):
-        return shares_of(self.catalog.service(SHOP), self.policy, STRATEGY)
+        found = destinations_in(self.catalog, callee_in(self.catalog, SHOP))
+        return shares_of(taker(found), STRATEGY)
 
     def _planner(self):
         return planner_of(self.cases.context, SHOP, STRATEGY)

@@ -17,7 +17,7 @@ from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import Policy, Route, Subset
 from registry.leases.apply_times import ApplyTimes
 from registry.leases.record_expiry import EACH_S, RecordExpiry
-from registry.selection.steps import is_in
+from registry.selection.subsets import is_in
 from registry.service_states.survey import since_ms
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.simulation.virtual import virtually

@@ -17,7 +17,7 @@ from registry.model import (
     Status,
 )
 from registry.selection.routes import WHOLE, Part, RouteTable, points_of, subset_of
-from registry.selection.steps import is_in, local_share, reason_of, sift, warmth
+from registry.selection.subsets import is_in, local_share, reason_of, sift, warmth
 
 _SPLIT = (Share(Subset(version="v1"), 95.0), Share(Subset(version="v2"), 5.0))
 

@@ -9,6 +9,8 @@ from registry.balancing import POLICIES
 from registry.catalog.policies.policy import Balancing, Route, Share, Subset
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
+from registry.selection.destinations import CallKind, taker
+from registry.selection.lookups import callee_in, destinations_in
 from registry.selection.shares import shares_of
 from tests.unit.registry.routing.picks.pick_world import World, policy_of
 
@@ -61,9 +63,10 @@ def test_shares_are_those_of_real_picks(strategy: str, seeds: range) -> None:
     for seed in seeds:
         world = _world(Random(f"{strategy}{seed}"), strategy)
         catalog = world.driver.catalog
-        view, policy = catalog.service("web"), catalog.policies.in_force("web")
-        for route, attributes in ((0, {"beta": "1"}), (None, {})):
-            shares = shares_of(view, policy, strategy, route)
+        web = callee_in(catalog, "web")
+        for attributes in ({"beta": "1"}, {}):
+            found = destinations_in(catalog, web, CallKind(attributes=attributes))
+            shares = shares_of(taker(found), strategy)
             if not shares:
                 with pytest.raises(NoAvailableInstance):
                     world.pick(key="k", attributes=attributes)
@@ -73,4 +76,4 @@ def test_shares_are_those_of_real_picks(strategy: str, seeds: range) -> None:
             )
             counts = Counter(one.instance.registration.version for one in picks)
             real = {version: 100 * n / PICKS for version, n in counts.items()}
-            assert real == pytest.approx(shares, abs=6), (seed, route)
+            assert real == pytest.approx(shares, abs=6), (seed, attributes)

@@ -1,0 +1,414 @@
+"""Where a call goes. Picks, the library, xDS, states and commands all ask here. Pure.
+
+``destinations`` gives the places for a kind of call. The first that is not empty takes
+all these calls. The others serve a caller that cannot use its instances.
+
+    1. READY      the service, and then each service of its policy's failover
+    2. HELD_BACK  in the same order: versions that their own datacenter has retired
+    3. CUT_OFF    in the same order: instances that breakers have cut off
+
+A destination divides its calls by a split. A share goes to its own group of instances,
+or else to the next group of the split. A group prefers the caller's zone.
+
+A link's failover needs no destination, as its stand-ins are in the service's view. For
+a policy's failover, these rules hold:
+
+- A service follows its own policy, but its own failover does not count.
+- Our release also divides the calls to the same service in another datacenter.
+- Calls for the leader stay in this datacenter, as each has its own leader.
+- A remote instance is left out if the service uses its address here, because the call
+  would arrive at our instance.
+
+Nothing is computed before it is needed, and a ``Callee`` keeps what has been computed.
+Threads may share one: at worst, two of them compute the same result.
+"""
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
+from enum import IntEnum
+from functools import cached_property
+from typing import NamedTuple, Protocol
+
+from msgspec import Struct
+
+from registry.catalog.policies.policy import Policy, ZoneUse, attribute_name
+from registry.catalog.records import ServiceView, is_forced_open
+from registry.model import Instance, Registration, Status
+from registry.names.remote_names import plain_name
+from registry.selection.routes import (
+    UNNAMED,
+    UNROUTED,
+    RouteTable,
+    Split,
+    asks_for_leader,
+)
+from registry.selection.subsets import has_tags, is_in
+
+# The destinations that one service keeps. Beyond this number, it drops them all.
+MAX_KEPT = 192
+# Why an instance is left out, besides its status and the state of its breaker.
+SUBSET, FILTER, WEIGHT, ZONE = "subset", "filter", "weight", "zone"
+HELD_BACK, REMOTE, SHARED_ADDRESS = "held_back", "remote", "shared_address"
+
+# Stands for every zone without instances, as callers can invent any number of zones.
+_EMPTY_ZONE = "\0"
+
+Addresses = Collection[tuple[str, int]]
+
+
+class Filter(Protocol):
+    """The caller's own conditions on instances. Hashable."""
+
+    @property
+    def tags(self) -> tuple[str, ...]:
+        """The tags that it asks for."""
+
+    @property
+    def is_empty(self) -> bool:
+        """True if every instance matches."""
+
+    def matches(self, instance: Instance) -> bool:
+        """Return whether the caller accepts an instance."""
+
+
+class TagFilter(Struct, frozen=True, gc=False):
+    """Accepts the instances that have all these tags."""
+
+    tags: tuple[str, ...] = ()
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.tags
+
+    def matches(self, instance: Instance) -> bool:
+        return has_tags(instance.registration.tags, self.tags)
+
+
+class CallKind(Struct, frozen=True, gc=False):
+    """What a call's destinations depend on. The defaults are an *ordinary* call."""
+
+    filters: Filter = TagFilter()
+    # The caller's zone.
+    zone: str = ""
+    # For the ``match`` of routes.
+    attributes: Mapping[str, str] = {}
+
+
+ORDINARY = CallKind()
+
+
+class Rank(IntEnum):
+    """The kinds of instances that may get a call, the preferred kind first."""
+
+    READY = 0
+    # Instances of weight 0 beside others. Without others, they are READY.
+    RESERVE = 1
+    HELD_BACK = 2
+    CUT_OFF = 3
+
+
+class Group(Struct, frozen=True, eq=False, gc=False):
+    """Instances among which calls are balanced. It is never empty."""
+
+    # It stays the same when the instances change, so balancers can keep their turns.
+    key: Hashable
+    share: int
+    instances: tuple[Instance, ...]
+    # True if instances that are cut off are among them.
+    is_panic: bool
+    # True for a canary, and for versions that are rolled back or retired.
+    is_unproven: bool
+    # The instances in the caller's zone and the others; empty unless both have some.
+    near: tuple[Instance, ...] = ()
+    far: tuple[Instance, ...] = ()
+    # The fraction of the calls that stays in ``near``.
+    near_fraction: float = 1.0
+
+
+class _Origin(NamedTuple):
+    """The service whose policy has sent a call to another service."""
+
+    name: str = ""
+    stays_local: bool = False
+    addresses: Addresses = ()
+    vacated: Addresses = ()
+
+
+_DIRECT = _Origin()
+
+
+class Destination(Struct, eq=False):
+    """The instances of one service and one rank, for one kind of call."""
+
+    name: str
+    view: ServiceView | None
+    policy: Policy
+    split: Split
+    rank: Rank
+    filters: Filter
+    # The caller's zone; empty if it does not matter.
+    zone: str
+    _key: Hashable
+    _origin: _Origin
+    _uses_reserve: bool
+    _groups: dict[tuple[int, Rank], Group | None] = {}
+
+    @property
+    def is_empty(self) -> bool:
+        """True if it has no instance, for any share."""
+        return not any(self.groups(0))
+
+    def groups(self, share: int) -> Iterator[Group]:
+        """Yield the groups for the calls of a share, the preferred one first."""
+        order = dict.fromkeys((share, *self.split.substitutes))
+        yield from filter(None, map(self.group, order))
+        if self._uses_reserve and self.rank is Rank.READY:
+            yield from filter(None, (self.group(one, Rank.RESERVE) for one in order))
+
+    def group(self, share: int, rank: Rank | None = None) -> Group | None:
+        """Return a share's own instances. The first call looks at every instance."""
+        key = (share, rank or self.rank)
+        if key not in self._groups:
+            self._groups[key] = self._sift(*key)
+        return self._groups[key]
+
+    def instances_for(self, share: int) -> tuple[Instance, ...]:
+        """Return one instance for each address: one that suits a share, if any does."""
+        if self.view is None:
+            return ()
+        return self.view.preferring(lambda i: not self._misfit(i, share)).instances
+
+    def trial_share(self, instance: Instance, share: int, key: str) -> int | None:
+        """Return the share in which a half-open instance may get a call as a trial.
+
+        A call without a key could have been drawn for any share above 0 %. Otherwise a
+        small canary would wait long for its trial calls.
+        """
+        shares = [share] if key else [share, *self.split.in_use]
+        return next((one for one in shares if not self._misfit(instance, one)), None)
+
+    def reason(self, instance: Instance, shares: Iterable[int]) -> str:
+        """Return why these shares prefer other instances; empty if one does not."""
+        if instance.status is not Status.HEALTHY:
+            return instance.status.value
+        misfits = (self._misfit(instance, share) for share in shares)
+        misfit = next((one for one in misfits if one != SUBSET), SUBSET)
+        if misfit in ("", ZONE):
+            if instance.breaker is not None and instance.is_cut_off:
+                return instance.breaker.state.value
+            if not instance.registration.weight:
+                return WEIGHT
+        return misfit
+
+    def _misfit(self, instance: Instance, share: int) -> str:
+        """Return why an instance is not for a share, whatever its health."""
+        one, origin = instance.registration, self._origin
+        if not self._has(share, one):
+            return SUBSET
+        if not self.filters.matches(instance):
+            return FILTER
+        if self._requires_zone() and one.zone != self.zone:
+            return ZONE
+        if not one.datacenter:
+            return ""
+        if origin.stays_local:
+            return REMOTE
+        address = one.host, one.port
+        if address in origin.addresses or address in origin.vacated:
+            return SHARED_ADDRESS
+        return HELD_BACK if one.is_held_back and self.rank < Rank.HELD_BACK else ""
+
+    def _has(self, share: int, one: Registration) -> bool:
+        subsets = self.split.subsets
+        if share != UNNAMED:
+            return is_in(one, subsets[share])
+        is_allowed = bool(one.datacenter) and is_in(one, subsets[-1])
+        return is_allowed and all(one.version != s.version for s in subsets[:-1])
+
+    def _requires_zone(self) -> bool:
+        return bool(self.zone) and self.policy.balancing.zone is ZoneUse.REQUIRE
+
+    def _members(self, share: int) -> list[Instance]:
+        """Return the instances that suit a share, whatever their health."""
+        instances = self.instances_for(share)
+        # Both shortcuts only save time.
+        if share != UNNAMED and (version := self.split.subsets[share].version):
+            instances = tuple(
+                [i for i in instances if i.registration.version == version]
+            )
+        is_plain = self.split is UNROUTED and self.filters.is_empty
+        takes_ours = is_plain and not self._requires_zone()
+        return [
+            i
+            for i in instances
+            if (takes_ours and not i.registration.datacenter)
+            or not self._misfit(i, share)
+        ]
+
+    def _sift(self, share: int, rank: Rank) -> Group | None:
+        members, balancing = self._members(share), self.policy.balancing
+        chosen = _of_rank(members, rank, balancing.panic_pct)
+        if not chosen:
+            return None
+        is_panic = any(i.is_cut_off for i in chosen if i.breaker is not None)
+        is_unproven = rank is Rank.HELD_BACK or self.split.is_unproven(share)
+        fields = (self._key, share, rank), share, tuple(chosen), is_panic, is_unproven
+        # In panic, the caller's zone cannot serve its calls alone.
+        zone = "" if is_panic else self.zone
+        near = tuple([i for i in chosen if i.registration.zone == zone]) if zone else ()
+        if len(near) in (0, len(chosen)):
+            return Group(*fields)
+        far = tuple([i for i in chosen if i.registration.zone != zone])
+        # This is Envoy's overprovisioning: at 1.4, a zone keeps all calls while 72 % of
+        # its instances are left. An unused reserve is not missing.
+        in_zone = [i.registration for i in members if i.registration.zone == zone]
+        is_reserve = not near[0].registration.weight
+        expected = sum(is_reserve or one.weight > 0 for one in in_zone)
+        fraction = min(1.0, balancing.spill_factor * len(near) / expected)
+        return Group(*fields, near, far, fraction)
+
+
+def _of_rank(members: list[Instance], rank: Rank, panic_pct: int) -> list[Instance]:
+    """No rank has an instance that is unhealthy, or that an operator has cut off."""
+    healthy = [i for i in members if i.status is Status.HEALTHY]
+    if rank is Rank.HELD_BACK:
+        healthy = [i for i in healthy if i.registration.is_held_back]
+    usable = [i for i in healthy if i.breaker is None or not i.is_cut_off]
+    left = [i for i in usable if i.registration.weight] or usable
+    if rank is Rank.RESERVE:
+        return (
+            [] if left is usable else [i for i in usable if not i.registration.weight]
+        )
+    ejected = [
+        i for i in healthy if i.breaker and i.is_cut_off and not is_forced_open(i)
+    ]
+    if rank is Rank.CUT_OFF:
+        return [] if left else ejected
+    is_few = 0 < 100 * len(left) <= (len(left) + len(ejected)) * panic_pct
+    # Stand-ins are there to replace the instances that are cut off.
+    return left + ejected if is_few and not left[0].registration.datacenter else left
+
+
+class Callee:
+    """A service at one moment, with the destinations that were computed for it."""
+
+    def __init__(
+        self,
+        name: str,
+        view: ServiceView | None,
+        policy: Policy,
+        *,
+        uses_reserve: bool = False,
+        former: "Callee | None" = None,
+    ) -> None:
+        """``uses_reserve``: weight 0 also gets the calls that exclude all others.
+
+        ``former``: the same service before a change, whose routes may still serve.
+        """
+        self.name, self.view, self.policy = name, view, policy
+        self._uses_reserve = uses_reserve
+        self.routes: RouteTable = (
+            former.routes
+            if former is not None and former.policy.routes is policy.routes
+            else RouteTable(name, policy.routes)
+        )
+        self.kept: dict[Hashable, Destination] = {}
+
+    @cached_property
+    def addresses(self) -> Addresses:
+        """The addresses of its instances in this datacenter."""
+        every = (instance.registration for instance in self._every())
+        return {(one.host, one.port) for one in every if not one.datacenter}
+
+    @cached_property
+    def _zones(self) -> set[str]:
+        return {instance.registration.zone for instance in self._every()}
+
+    @cached_property
+    def _has_elected(self) -> bool:
+        return any(instance.is_elected for instance in self._every())
+
+    def _every(self) -> Iterable[Instance]:
+        return self.view.every() if self.view else ()
+
+    def split_for(self, call: CallKind) -> Split:
+        """Return the split of the route that a call takes.
+
+        An election leaves no choice, so a route could only hide the leader. A service's
+        own tag ``leader`` may mark one instance per route.
+        """
+        tags, attributes = call.filters.tags, call.attributes
+        if tags and asks_for_leader(tags) and self._has_elected:
+            return UNROUTED
+        if attributes:
+            attributes = {attribute_name(n): value for n, value in attributes.items()}
+        return self.routes.split_for(attributes)
+
+    def destination(
+        self,
+        call: CallKind,
+        split: Split | None = None,
+        rank: Rank = Rank.READY,
+        origin: _Origin = _DIRECT,
+    ) -> Destination:
+        """Return one of the ``destinations``; with the defaults, the first."""
+        split = split or (self.split_for(call) if self.policy.routes else UNROUTED)
+        zone = call.zone and self._zone_for(call.zone)
+        key = (split.number, call.filters, zone, rank, origin[:2])
+        found = self.kept.get(key)
+        if found is not None and found.split.route is split.route:
+            if found._origin is origin:
+                return found
+            if found._origin == origin:
+                found._origin = origin  # So the next comparison finds the same sets.
+                return found
+        if len(self.kept) >= MAX_KEPT:
+            self.kept.clear()
+        found = self.kept[key] = Destination(
+            self.name, self.view, self.policy, split, rank, call.filters, zone, key,
+            origin, self._uses_reserve,
+        )  # fmt: skip
+        return found
+
+    def _zone_for(self, zone: str) -> str:
+        use = self.policy.balancing.zone
+        if use is not ZoneUse.IGNORE and zone in self._zones:
+            return zone
+        return _EMPTY_ZONE if use is ZoneUse.REQUIRE else ""
+
+
+def destinations(
+    service: Callee,
+    call: CallKind,
+    find: Callable[[str], Callee | None],
+    vacated: Addresses = (),
+) -> Iterator[Destination]:
+    """Yield the destinations of a kind of call in order, also the empty ones.
+
+    ``find`` returns a service of the policy's failover, if it is known. ``vacated``:
+    the addresses that the service has left by a failure or during a drain.
+    If all are empty, ``reason`` of the first says why.
+    """
+    yield (first := service.destination(call))
+    ours = first.split
+    visited = [(service, ours, _DIRECT)]
+    for other in filter(None, map(find, service.policy.failover)):
+        origin = _Origin(service.name, stays_local(first), service.addresses, vacated)
+        splits = [other.split_for(call)]
+        if ours.is_release and plain_name(other.name) == service.name:
+            splits.insert(0, ours)
+        for split in splits:
+            visited.append((other, split, origin))
+            yield other.destination(call, split, Rank.READY, origin)
+    for rank in (Rank.HELD_BACK, Rank.CUT_OFF):
+        for callee, split, origin in visited:
+            yield callee.destination(call, split, rank, origin)
+
+
+def stays_local(first: Destination) -> bool:
+    """True if the calls with this first destination never go to another datacenter."""
+    return first.split.is_for_leader or asks_for_leader(first.filters.tags)
+
+
+def taker(found: Iterable[Destination]) -> Destination | None:
+    """Return the destination that gets the calls; None if they fail."""
+    return next((one for one in found if not one.is_empty), None)

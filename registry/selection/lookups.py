@@ -1,0 +1,26 @@
+"""Gives ``destinations`` its inputs from the catalog of a replica. Pure."""
+
+from collections.abc import Iterator
+from functools import partial
+
+from registry.catalog.views import Catalog
+from registry.selection.destinations import (
+    ORDINARY,
+    Callee,
+    CallKind,
+    Destination,
+    destinations,
+)
+
+
+def callee_in(catalog: Catalog, name: str) -> Callee:
+    """Return a service as it is now, even if it has no instance."""
+    return Callee(name, catalog.service(name), catalog.policies.in_force(name))
+
+
+def destinations_in(
+    catalog: Catalog, service: Callee, call: CallKind = ORDINARY
+) -> Iterator[Destination]:
+    """Return ``destinations``, with the present failover services."""
+    find = partial(callee_in, catalog)
+    return destinations(service, call, find, catalog.vacated(service.name))
