@@ -98,6 +98,8 @@ class Chooser:
         take_skipped: bool,
     ) -> int | None:
         balancer, pool = service.balancer(side, policy)
+        if excluded and excluded.issuperset(pool.ids):
+            return None  # Without using up turns.
         load = service.load
         if not take_skipped:
             place = balancer.pick(pool, key=key, load=load)

@@ -168,7 +168,7 @@ class ServicePools:
         self._shown = shown
         self._since_s = since_s
         self._random = random
-        self._resized = resized
+        self._resized, self._count = resized, 0
         self._pools: OrderedDict[Group, PickPool] = OrderedDict()
         self._balancers: dict[tuple[Hashable, bool, str], BalancingPolicy] = {}
 
@@ -184,9 +184,14 @@ class ServicePools:
     def clear(self) -> None:
         """Drop all pools."""
         size = sum(map(_size, self._pools.values()))
-        self._resized(-len(self._pools), -size)
         self._pools.clear()
         self.callee.kept.clear()
+        self.count(-size)
+
+    def count(self, more_candidates: int = 0) -> None:
+        """Report the present size. A destination without a pool counts as a pool."""
+        before, self._count = self._count, max(len(self._pools), len(self.callee.kept))
+        self._resized(self._count - before, more_candidates)
 
     def can_restart(self) -> bool:
         """True if new balancers would be as fair: round robin begins at random."""
@@ -232,8 +237,8 @@ class ServicePools:
             pool.far = self._build(group, group.far, now_s)
         if len(self._pools) > MAX_OF_SERVICE:
             _, oldest = self._pools.popitem(last=False)
-            self._resized(-1, -_size(oldest))
-        self._resized(1, _size(pool))
+            self.count(-_size(oldest))
+        self.count(_size(pool))
         return pool
 
     def balancer(self, side: PickPool, policy: str) -> tuple[BalancingPolicy, Pool]:

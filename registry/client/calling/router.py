@@ -23,9 +23,9 @@ from registry.client.calling.picking import (
     BY_POLICY,
     ROUND_ROBIN,
     Headers,
-    Picker,
     Random,
     Tags,
+    Unreachable,
     addresses_of,
     check_key,
     check_policy,
@@ -42,7 +42,7 @@ from registry.selection.destinations import (
     TagFilter,
 )
 from registry.selection.pools import WEIGHED_EACH_S, PickPool, ServicePools, address_of
-from registry.selection.routes import Split
+from registry.selection.routes import UNROUTED, Split
 
 # A policy has at most 512 shares.
 MAX_LANES = 1_024
@@ -82,27 +82,28 @@ class _Lane(msgspec.Struct):
 class Router:
     """Picks for one service. Its view's lock protects it."""
 
-    def __init__(
-        self, name: str, routing: Routing, picker: Picker, random: Random
-    ) -> None:
-        """``picker`` knows the calls in progress, and the unreachable instances."""
+    def __init__(self, name: str, random: Random) -> None:
+        """``random``: uniform in [0, 1)."""
         self._name = model.ServiceName(name)
-        self._routing = routing
+        self._routing = Routing(DEFAULT, ())
         # False until the first pick after a change.
         self._is_current = False
         self._random = random
-        self._load = picker.load
-        self._unreachable = picker.unreachable
+        # The calls in progress, by ``key_of``.
+        self._loads: dict[str, int] = {}
+        self._unreachable = Unreachable()
         self._chooser = Chooser(random, lambda _: False)
         # Retries take turns of their own, or a failing instance would always be next.
         self._pools, self._retry_pools = (
-            ServicePools(name, since_s=self._since_s, random=random, load=picker.load)
+            ServicePools(name, since_s=self._since_s, random=random, load=self._load)
             for _ in range(2)
         )
         # By the split and its share, the balancing policy, the zone and the tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
+        # By the identity of each entry: its address, and its instances for ``selection``.
+        self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
         self._failed_keys = _NOBODY
         # The attribute for each header in a route, by its name in lower case.
@@ -128,7 +129,9 @@ class Router:
         attributes: Mapping[str, object] | None,
         tags: Tags,
     ) -> Instance | None:
-        """Pick from a call's first destination, while no instance is left out."""
+        """Pick from a call's first group; None if ``pick_from`` must decide."""
+        if self._unreachable.avoided:
+            return None
         if not self._is_current:
             self._adopt()
         if policy is not BY_POLICY or key:
@@ -138,11 +141,13 @@ class Router:
         known, callee = _NO_ATTRIBUTES, self._pools.callee
         if attributes or (self.headers and headers is not None):
             known = attributes_of(self.headers, headers, attributes)
-        if tags:
-            split = callee.split_for(CallKind(TagFilter(tags), zone, known))
-        else:  # The usual case, without a further call.
-            split = callee.routes.split_for(known)
-        share = split.draw(key, self._random)
+        split, share = UNROUTED, 0
+        if callee.policy.routes:
+            if tags:
+                split = callee.split_for(CallKind(TagFilter(tags), zone, known))
+            else:  # The usual case, without a further call.
+                split = callee.routes.split_for(known)
+            share = split.draw(key, self._random)
         lane = self._lanes.get((split, share, policy, zone, tags))
         if lane is None or (lane.until_s and lane.until_s <= time.monotonic()):
             if len(self._lanes) >= MAX_LANES:
@@ -216,15 +221,30 @@ class Router:
 
         return is_suitable
 
-    def released(self, instance: Instance) -> None:
-        """Tell the balancers that a call has ended."""
+    def began(self, instance: Instance) -> None:
+        """Record the start of a call."""
         key = key_of(instance)
+        self._loads[key] = self._load(key) + 1
+
+    def ended(self, instance: Instance, *, is_reached: bool | None) -> None:
+        """Record the end of a call; see ``View.ended``."""
+        key = key_of(instance)
+        if (left := self._loads.pop(key, 0) - 1) > 0:
+            self._loads[key] = left
+        if is_reached is False:
+            self._unreachable.add(instance, time.monotonic())
+        elif is_reached and self._unreachable.avoided:
+            self._unreachable.discard(instance)
         self._pools.released(key)
         self._retry_pools.released(key)
         # The pools of a large service keep fewer balancers than there may be lanes.
         for lane in self._lanes.values():
-            for balancer, _, _ in filter(None, (lane.near, lane.far)):
-                balancer.released(key)
+            for side in (lane.near, lane.far):
+                if side is not None:
+                    side[0].released(key)
+
+    def _load(self, key: str) -> int:
+        return self._loads.get(key, 0)
 
     def _policy_for(self, policy: str, key: str) -> str:
         if policy is BY_POLICY:
@@ -276,7 +296,6 @@ class Router:
     def _adopt(self) -> None:
         """Give the present state to the pools."""
         policy = _in_force(self._routing.policy)
-        self._entries = {one.instance.address: one for one in self._routing.entries}
         callee = Callee(
             self._name,
             self._service(),
@@ -298,14 +317,19 @@ class Router:
     def _service(self) -> ServiceView:
         """Return the service in the form that a replica has."""
         representatives, crowds = [], {}
+        former, self._models, self._entries = self._models, {}, {}
         for entry in self._routing.entries:
-            # The representative comes last, so it counts as the newest.
             first = entry.instance
-            members = enumerate((*entry.others[::-1], first))
-            crowd = [self._model(one, entry, number) for number, one in members]
+            if (known := former.get(id(entry))) is None:
+                # The representative comes last, so it counts as the newest.
+                members = enumerate((*entry.others[::-1], first))
+                crowd = tuple([self._model(one, entry, n) for n, one in members])
+                known = entry, first.address, crowd
+            _, address, crowd = self._models[id(entry)] = known
+            self._entries[address] = entry
             representatives.append(crowd[-1])
             if entry.others:
-                crowds[self._name, first.host, first.port] = tuple(crowd)
+                crowds[self._name, first.host, first.port] = crowd
         return view_of(self._name, 0, tuple(representatives), crowds)
 
     def _model(

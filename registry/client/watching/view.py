@@ -26,10 +26,8 @@ from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.picking import (
     BY_POLICY,
     Headers,
-    Picker,
     Tags,
     Tried,
-    without,
 )
 from registry.client.calling.retry_budget import RetryBudget
 from registry.client.calling.router import Router, attributes_of
@@ -173,13 +171,10 @@ class View:
         self._close = close
         self.is_closed = False
         self._changed = asyncio.Event()
-        self._picker = Picker(random.random)
-        self._router: Router | None = None
-        self._is_plain = True
+        self._router = Router(name, random.random)
         # Reentrant: the garbage collector may end an abandoned call at any moment.
         self._lock = threading.RLock()
-        # All addresses of the service, and the tags of its healthy instances.
-        self._entries: Sequence[Entry] = ()
+        # The tags of each healthy instance.
         self._tags: set[Tags] = set()
         self._has = _finder(self._tags)
         # Until when a missing tag may be on its way. A new view may begin in that gap.
@@ -280,14 +275,10 @@ class View:
         with self._lock:
             if tags and (wait_s := min(wait_s, self._hand_over_left_s())) > 0:
                 self._retagged.wait_for(lambda: self._has(tags), wait_s)
-            if self._is_plain and not tags and self.instances:
-                return self, self._picker.pick(
-                    self.instances, policy, key, zone, exclude, time.monotonic()
-                )
-            if not (exclude or self._picker.unreachable.avoided):
-                router = self._router or self._new_router()
-                if found := router.pick(policy, key, zone, headers, attributes, tags):
-                    return self, found
+            if not exclude and (
+                found := self._router.pick(policy, key, zone, headers, attributes, tags)
+            ):
+                return self, found
         views, find = self._destinations(zone, headers, attributes, tags)
         is_retry = isinstance(exclude, Tried) and bool(exclude)
         unreached = exclude.unreached if isinstance(exclude, Tried) else ()
@@ -297,10 +288,10 @@ class View:
                 for at, group, repeats in groups_to_try(
                     find(), str(key or ""), random.random, is_retry=is_retry
                 ):
-                    view, router = views[at.name]
+                    view = views[at.name]
                     self.has_run_out |= at.rank is not Rank.READY
                     with view._lock:
-                        found = router.pick_from(
+                        found = view._router.pick_from(
                             at,
                             group,
                             policy,
@@ -320,16 +311,15 @@ class View:
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
         tags: Tags,
-    ) -> tuple[dict[str, tuple["View", Router]], Callable[[], Iterator[Destination]]]:
+    ) -> tuple[dict[str, "View"], Callable[[], Iterator[Destination]]]:
         """Return the views by name, and a function that gives a call's destinations."""
         views, callees = {}, {}
         wanted: dict[str, str] = {}
 
         def add(view: View) -> None:
             with view._lock:
-                router = view._router or view._new_router()
-                views[view.name], callees[view.name] = (view, router), router.callee()
-                wanted.update(router.headers)
+                views[view.name], callees[view.name] = view, view._router.callee()
+                wanted.update(view._router.headers)
 
         with self._lock:  # The standbys must be those of this policy.
             add(self)
@@ -368,7 +358,7 @@ class View:
     ) -> Callable[[Instance], bool]:
         """Return a test: whether such a call may go to a half-open instance."""
         with self._lock:
-            router = self._router or self._new_router()
+            router = self._router
             router.callee()
             known = attributes_of(router.headers, headers, attributes)
             return router.suitable_for_trial(
@@ -385,21 +375,16 @@ class View:
         tags: Tags = (),
     ) -> int:
         """Return how many instances could take such a call, failover included."""
-        if self._is_plain and not tags:
-            return len(without(self.instances, exclude) if exclude else self.instances)
+        if self.policy is None and not (tags or exclude):
+            return len(self.instances)
         views, find = self._destinations(zone, headers, attributes, tags)
         count, found = 0, list(find())
-        for name, (view, router) in views.items():
+        for name, view in views.items():
             with view._lock:
-                count += router.count(
+                count += view._router.count(
                     tuple([d for d in found if d.name == name]), exclude
                 )
         return count
-
-    def _new_router(self) -> Router:
-        routing = Routing(DEFAULT, self._entries)
-        self._router = Router(self.name, routing, self._picker, random.random)
-        return self._router
 
     def _why_none(self, first: Destination, zone: str) -> str:
         tags = first.filters.tags
@@ -427,7 +412,7 @@ class View:
     def began(self, instance: Instance) -> None:
         """Record the start of a call, as some policies count calls in progress."""
         with self._lock:
-            self._picker.began(instance)
+            self._router.began(instance)
 
     def ended(self, instance: Instance, *, is_reached: bool | None = None) -> None:
         """Record the end of a call.
@@ -436,13 +421,7 @@ class View:
         the next calls prefer other instances for some seconds.
         """
         with self._lock:
-            self._picker.ended(instance)
-            if self._router is not None:
-                self._router.released(instance)
-            if is_reached:
-                self._picker.reached(instance)
-            elif is_reached is not None:
-                self._picker.not_reached(instance, time.monotonic())
+            self._router.ended(instance, is_reached=is_reached)
 
     def update(
         self,
@@ -466,14 +445,10 @@ class View:
         policy = DEFAULT if routing is None else routing.policy
         tags = _tags_in(entries)
         with self._lock:
-            self._entries = entries
             if tags != self._tags:
                 self._retag(tags)
-            if routing is not None or self._router is not None:
-                router = self._router or self._new_router()
-                router.update(routing or Routing(DEFAULT, entries))
+            self._router.update(routing or Routing(DEFAULT, entries))
             self.policy = None if routing is None else policy
-            self._is_plain = routing is None and not any(i.held_back for i in instances)
             self.retry = None if policy.retry == DEFAULT.retry else policy.retry
             if is_changed:
                 self.instances = instances

@@ -181,6 +181,7 @@ class Picker:
             if service.is_stale:  # Its present instances might have taken the call.
                 return self._choose(replace(wanted, is_fresh=True))
             service = services[destination.name]
+            service.count()
             if choice := self._choose_at(service, destination, wanted, now_s):
                 return choice
         raise self._no_instance(wanted, first)

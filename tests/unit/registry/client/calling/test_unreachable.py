@@ -1,13 +1,15 @@
 """After a failed connection, the next calls prefer other instances for a moment."""
 
-from random import Random
 from unittest.mock import Mock
 
+import pytest
+
 from registry.client.calling.calls import Calls
-from registry.client.calling.picking import AVOIDED_S, MAX_AVOIDED, Picker, Unreachable
+from registry.client.calling.picking import AVOIDED_S, MAX_AVOIDED, Unreachable
 from registry.client.calling.reporter import Reporter
 from registry.client.instance import Instance
 from registry.client.watching.view import Freshness, View
+from tests.unit.registry.client.instances import instances, view_of
 
 
 def instance(host: str, port: int = 9000, **fields: object) -> Instance:
@@ -18,49 +20,61 @@ DEAD, GOOD = instance("10.0.0.1"), instance("10.0.0.2")
 BOTH = (DEAD, GOOD)
 
 
-def picked(picker: Picker, instances: tuple[Instance, ...], now_s: float) -> set[str]:
-    return {picker.pick(instances, now_s=now_s).host for _ in range(6)}
+def picked(view, **options):
+    return {view.pick(**options).host for _ in range(60)}
 
 
-def test_an_instance_that_refused_is_avoided_for_some_seconds() -> None:
-    picker = Picker(Random(1).random)
-    picker.not_reached(DEAD, 100.0)
+def refused_by(*dead):
+    view = view_of(BOTH)
+    for one in dead:
+        view.ended(one, is_reached=False)
+    return view
 
-    assert picked(picker, BOTH, 100.0) == {"10.0.0.2"}
-    assert picked(picker, BOTH, 100.0 + AVOIDED_S) == {"10.0.0.1", "10.0.0.2"}
+
+def test_an_instance_that_refused_is_avoided_for_some_seconds(monkeypatch) -> None:
+    clock = Mock(monotonic=lambda: 100.0)
+    monkeypatch.setattr("registry.client.calling.router.time", clock)
+    view = refused_by(DEAD)
+    assert picked(view) == {"10.0.0.2"}
+
+    clock.monotonic = lambda: 100.0 + AVOIDED_S
+    assert picked(view) == {"10.0.0.1", "10.0.0.2"}
 
 
 def test_all_are_tried_if_none_is_left() -> None:
-    picker = Picker(Random(1).random)
-    for one in BOTH:
-        picker.not_reached(one, 100.0)
-    assert picked(picker, BOTH, 101.0) == {"10.0.0.1", "10.0.0.2"}
+    view = refused_by(*BOTH)
+    assert picked(view) == {"10.0.0.1", "10.0.0.2"}
 
-    picker.reached(GOOD)
-    assert picked(picker, BOTH, 101.0) == {"10.0.0.2"}
+    view.ended(GOOD, is_reached=True)
+    assert picked(view) == {"10.0.0.2"}
+
+
+@pytest.mark.parametrize("count", [2, 3, 5, 9, 10])
+def test_calls_take_turns_while_all_instances_are_left_out(count) -> None:
+    view = view_of(instances(count))
+    every = [one.address for one in view.instances]
+    assert len({view.pick(exclude=every).port for _ in every}) == count
+
+    for one in view.instances:
+        view.ended(one, is_reached=False)
+    assert len({view.pick().port for _ in every}) == count
 
 
 def test_a_new_registration_is_picked_at_once() -> None:
-    picker = Picker(Random(1).random)
-    picker.not_reached(DEAD, 100.0)
-    again = instance("10.0.0.1", registered_at="now")
+    view = refused_by(DEAD)
+    view.update((instance("10.0.0.1", registered_at="now"), GOOD))
 
-    assert picked(picker, (again, GOOD), 101.0) == {"10.0.0.1", "10.0.0.2"}
+    assert picked(view) == {"10.0.0.1", "10.0.0.2"}
 
 
 def test_all_spellings_of_an_address_exclude_it() -> None:
-    instances = (instance("fd00::1"), instance("good"))
-    picker = Picker(Random(1).random)
-    exclude = ["[fd00:0:0::1]:9000"]
-    assert {picker.pick(instances, exclude=exclude).host for _ in range(6)} == {"good"}
+    view = view_of((instance("fd00::1"), instance("good")))
+
+    assert picked(view, exclude=["[fd00:0:0::1]:9000"]) == {"good"}
 
 
 def test_excluding_one_address_needs_no_list() -> None:
-    picker = Picker(Random(1).random)
-
-    assert {picker.pick(BOTH, exclude="10.0.0.1:9000").host for _ in range(6)} == {
-        "10.0.0.2"
-    }
+    assert picked(view_of(BOTH), exclude="10.0.0.1:9000") == {"10.0.0.2"}
 
 
 def test_memory_is_bounded() -> None:

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.catalog.policies.policy import Policy, Retry, Route, Subset
+from registry.catalog.policies.policy import Policy, Retry, Route, Share, Subset
 from registry.client import Instance, NoInstance
 from registry.client.calling.calls import Calls
 from registry.client.calling.retry_budget import RESERVE
@@ -103,6 +103,19 @@ def test_the_budget_limits_retries_except_after_failed_connections() -> None:
     view = shop(budget_pct=10, on=("connect_error", "503"))
     assert sum(len(tried(request(view), 503)) - 1 for _ in range(100)) == RESERVE + 10
     assert len(tried(request(view), "connect_error")) == 2
+
+
+@pytest.mark.parametrize("pct", [0, 5, 75])
+def test_a_retry_reaches_the_canary_only_if_no_old_instance_takes_connections(pct):
+    shares = {"0": 100 - pct, "1": pct, "": 0}
+    release = Route(split=tuple(Share(Subset(v), p) for v, p in shares.items()))
+    for _ in range(20):
+        _, *retries = tried(request(shop(release, attempts=4)), 503)
+        assert set(retries) <= {2, 4}
+        assert len(retries) == 3
+        ports = tried(request(shop(release, attempts=5)), "connect_error")
+        assert ({2, 4} <= set(ports[:3]), len(set(ports))) == (True, 5)
+        assert shop(release).pick(exclude=["shop:2", "shop:4"]).version == "1"
 
 
 def test_retries_stay_in_their_route() -> None:

@@ -5,12 +5,12 @@ import pytest
 from registry.balancing import POLICIES
 from registry.catalog.policies.policy import Balancing, Subset, ZoneUse
 from registry.catalog.policies.policy import Route as RouteOf
-from registry.discovery.reads import EVERY, InstanceFilter
+from registry.discovery.reads import InstanceFilter
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
 from registry.routing.picks.pools import Pools
-from registry.selection.pools import MAX_BALANCERS, MAX_OF_SERVICE, REST_S, ServicePools
-from registry.selection.routes import WHOLE
+from registry.selection.destinations import MAX_KEPT, ORDINARY
+from registry.selection.pools import MAX_BALANCERS, MAX_OF_SERVICE, REST_S
 from tests.unit.registry.routing.picks.pick_world import (
     World,
     key_of,
@@ -35,22 +35,21 @@ def _pools(
     )
 
 
-def _of(pools: Pools, name: str = "web") -> ServicePools:
+def _pool(pools, name="web"):
     service = pools.of(name, 0.0)
-    assert service is not None
-    return service
+    return service.pool(service.callee.destination(ORDINARY).group(0), 0.0)
 
 
 def test_a_pool_is_kept_until_the_service_changes() -> None:
     world = World()
     world.add(1, 2)
     pools = _pools(world)
-    first = _of(pools).pool(WHOLE, EVERY, "", 0.0)
+    first = _pool(pools)
     world.driver.renew("web-1", at_ms=2_000_000_000_000)
-    assert _of(pools).pool(WHOLE, EVERY, "", 0.0) is first
+    assert _pool(pools) is first
 
     world.driver.deregister("web-1")
-    second = _of(pools).pool(WHOLE, EVERY, "", 0.0)
+    second = _pool(pools)
     assert second is not None
     assert [i.registration.port for i in second.instances] == [2]
     assert (pools.pools, pools.candidates) == (1, 1)
@@ -74,16 +73,18 @@ def test_balancing_goes_on_when_the_pool_changes() -> None:
 def test_the_pools_of_a_service_are_bounded() -> None:
     world = World()
     world.add(1, 2)
-    pools = _pools(world)
-    service = _of(pools)
-    kept = InstanceFilter(None, labels=(("version", "kept"),))
-    for number in range(3 * MAX_OF_SERVICE):
-        service.pool(WHOLE, kept, "", 0.0)
-        service.pool(WHOLE, InstanceFilter(None, tags=(f"t{number}",)), "", 0.0)
-        service.pool(WHOLE, EVERY, f"z{number}", 0.0)
+    pools, counts = world.picker.pools, []
+    for number in range(MAX_KEPT):
+        world.pick(zone=f"z{number}")
+    assert pools.pools == 1, "zones that do not exist are no pools"
+    for number in range(MAX_KEPT):
+        with pytest.raises(NoAvailableInstance):
+            world.pick(filters=InstanceFilter(None, tags=(f"t{number}",)))
+        counts.append(pools.pools)
 
-    assert pools.pools == MAX_OF_SERVICE
-    assert pools.candidates <= 2, "zones that do not exist are no pools"
+    assert MAX_KEPT // 2 < max(counts) <= MAX_KEPT
+    pools.forget("web")
+    assert pools.memory_bytes == 0
 
 
 def test_the_pools_of_all_services_are_bounded() -> None:
@@ -94,9 +95,9 @@ def test_the_pools_of_all_services_are_bounded() -> None:
     world.add(1, 2, 3, name="large")
     pools = _pools(world, max_pools=3, max_candidates=5)
     for name in names:
-        _of(pools, name).pool(WHOLE, EVERY, "", 0.0)
+        _pool(pools, name)
         assert pools.pools <= 3
-    _of(pools, "large").pool(WHOLE, EVERY, "", 0.0)
+    _pool(pools, "large")
 
     assert (pools.pools, pools.candidates) == (3, 5)
 

@@ -5,7 +5,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.catalog.commands import Key
-from registry.catalog.policies.policy import Route, Share, Subset, attribute_name
+from registry.catalog.policies.policy import (
+    Balancing,
+    Policy,
+    Route,
+    Share,
+    Subset,
+)
+from registry.catalog.records import view_of
+from registry.discovery.reads import InstanceFilter
 from registry.model import (
     Breaker,
     BreakerState,
@@ -16,8 +24,10 @@ from registry.model import (
     ServiceName,
     Status,
 )
-from registry.selection.routes import WHOLE, Part, RouteTable, points_of, subset_of
-from registry.selection.subsets import is_in, local_share, reason_of, sift, warmth
+from registry.selection.destinations import Callee, CallKind, destinations, taker
+from registry.selection.pools import warmth
+from registry.selection.routes import Split, points_of
+from registry.selection.subsets import is_in
 
 _SPLIT = (Share(Subset(version="v1"), 95.0), Share(Subset(version="v2"), 5.0))
 
@@ -61,7 +71,7 @@ def _instance(
         (_instance(status=Status.DRAINING, version="v1"), "draining"),
         (_instance(status=Status.DRAINING, state=BreakerState.OPEN), "draining"),
         (_instance(version="v2", state=BreakerState.OPEN), "subset"),
-        (_instance(2, version="v1", state=BreakerState.OPEN), "filter"),
+        (_instance(zone="z", version="v1", state=BreakerState.OPEN), "filter"),
         (_instance(version="v1", state=BreakerState.OPEN, weight=0), "open"),
         (_instance(version="v1", state=BreakerState.HALF_OPEN), "half_open"),
         (_instance(version="v1", state=BreakerState.FORCED_OPEN), "forced_open"),
@@ -74,11 +84,10 @@ def _instance(
 def test_the_first_step_that_rejects_an_instance_is_its_reason(
     instance: Instance, reason: str
 ) -> None:
-    found = reason_of(
-        instance, Subset(version="v1"), lambda i: i.registration.port == 1
-    )
+    service = Callee("web", None, Policy(routes=(Route(subset=Subset(version="v1")),)))
+    call = CallKind(InstanceFilter(None, labels=(("zone", ""),)))
 
-    assert found == reason
+    assert service.destination(call).reason(instance, [0]) == reason
 
 
 @pytest.mark.parametrize(
@@ -101,9 +110,16 @@ def test_a_subset_needs_all_its_conditions(subset: Subset, is_within: bool) -> N
     assert is_in(instance.registration, subset) is is_within
 
 
-def parts(routes, attributes, point):
-    known = {attribute_name(name): value for name, value in attributes.items()}
-    return RouteTable("web", routes, lambda: point() / 100).parts(known, "")
+def route_of(routes, attributes):
+    service = Callee("web", None, Policy(routes=routes))
+    return service.split_for(CallKind(attributes=attributes)).number
+
+
+def group_of(instances, zone="", panic_pct=0):
+    view = view_of("web", 0, tuple(instances), {})
+    service = Callee("web", view, Policy(Balancing(panic_pct=panic_pct)))
+    found = taker(destinations(service, CallKind(zone=zone), {}.get))
+    return found and found.group(0)
 
 
 def point_of(service, key, purpose=b"split"):
@@ -111,7 +127,7 @@ def point_of(service, key, purpose=b"split"):
 
 
 def drawn_share(split, point):
-    return parts([Route(split=split)], {}, lambda: point)[0].share
+    return Split("web", 0, Route(split=split)).draw("", lambda: point / 100)
 
 
 def test_names_of_headers_match_in_any_letter_case() -> None:
@@ -121,9 +137,9 @@ def test_names_of_headers_match_in_any_letter_case() -> None:
     )
 
     for name in ("header.x-canary", "Header.X-CANARY"):
-        assert parts(routes, {name: "yes"}, lambda: 0.0) == (Part(0, -1),)
-    assert parts(routes, {"header.x-canary": "YES"}, lambda: 0.0) == (WHOLE,)
-    assert parts(routes, {"method": "GET"}, lambda: 0.0) == (WHOLE,)
+        assert route_of(routes, {name: "yes"}) == 0
+    assert route_of(routes, {"header.x-canary": "YES"}) == -1
+    assert route_of(routes, {"method": "GET"}) == -1
 
 
 def test_the_first_route_that_matches_decides() -> None:
@@ -134,14 +150,10 @@ def test_the_first_route_that_matches_decides() -> None:
     )
 
     both = {"header.x-canary": "1", "method": "GET", "more": "x"}
-    assert parts(routes, both, lambda: 0.0) == (Part(0, -1),)
-    assert parts(routes, {"header.x-canary": "1"}, lambda: 0.0) == (Part(1, -1),)
-    assert parts(routes, {}, lambda: 0.0) == (Part(2, 0), Part(2, 1))
-    assert parts(routes, {}, lambda: 95.0) == (Part(2, 1), Part(2, 0))
-    assert parts(routes[:2], {"header.x-canary": "0"}, lambda: 0.0) == (WHOLE,)
-    assert subset_of(routes, Part(1, -1)) == Subset(version="v2")
-    assert subset_of(routes, Part(2, 1)) == Subset(version="v2")
-    assert subset_of(routes, WHOLE) is None
+    assert route_of(routes, both) == 0
+    assert route_of(routes, {"header.x-canary": "1"}) == 1
+    assert route_of(routes, {}) == 2
+    assert route_of(routes[:2], {"header.x-canary": "0"}) == -1
 
 
 @pytest.mark.parametrize(
@@ -180,10 +192,10 @@ def test_all_healthy_instances_with_weight_are_left() -> None:
         _instance(3, status=Status.UNHEALTHY),
     )
 
-    assert sift((one, idle, sick), None, None).instances == (one,)
-    standby = sift((idle, sick), None, None)
+    assert group_of((one, idle, sick)).instances == (one,)
+    standby = group_of((idle, sick))
     assert (standby.instances, standby.is_panic) == ((idle,), False)
-    assert sift((sick,), None, None).instances == ()
+    assert group_of((sick,)) is None
 
 
 def test_if_all_are_cut_off_they_are_used() -> None:
@@ -192,30 +204,35 @@ def test_if_all_are_cut_off_they_are_used() -> None:
     forced = _instance(3, state=BreakerState.FORCED_OPEN)
     sick = _instance(4, status=Status.UNHEALTHY, state=BreakerState.OPEN)
 
-    found = sift((opened, trying, forced, sick), None, None)
-    assert found == ((opened, trying), True, True)
-    assert sift((forced, sick), None, None).instances == ()
+    found = group_of((opened, trying, forced, sick))
+    assert (found.instances, found.is_panic) == ((opened, trying), True)
+    assert group_of((forced, sick)) is None
 
 
 def test_panic_starts_at_its_percentage() -> None:
     good = [_instance(n) for n in (1, 2)]
     cut = [_instance(n, state=BreakerState.OPEN) for n in (3, 4)]
 
-    assert not sift([*good, *cut], None, None, panic_pct=49).is_panic
-    panic = sift([*good, *cut], None, None, panic_pct=50)
-    assert (panic.is_panic, panic.is_last_resort) == (True, False)
+    assert not group_of([*good, *cut], panic_pct=49).is_panic
+    panic = group_of([*good, *cut], panic_pct=50)
+    assert panic.is_panic
     assert panic.instances == (*good, *cut)
-    assert not sift(good, None, None, panic_pct=100).is_panic
+    assert not group_of(good, panic_pct=100).is_panic
 
 
 @pytest.mark.parametrize(
     ("left", "everybody", "share"),
-    [(10, 10, 1.0), (72, 100, 1.0), (50, 100, 0.7), (0, 3, 0.0), (0, 0, 0.0)],
+    [(10, 10, 1.0), (72, 100, 1.0), (50, 100, 0.7)],
 )
 def test_a_zone_keeps_its_calls_up_to_the_spill_factor(
     left: int, everybody: int, share: float
 ) -> None:
-    assert local_share(left, everybody, 1.4) == pytest.approx(share)
+    near = [_instance(zone="a")] * left + [_instance(zone="a", weight=0)] * 9
+    failed = [_instance(zone="a", status=Status.UNHEALTHY)] * (everybody - left)
+
+    assert group_of([*near, *failed, _instance()], "a").near_fraction == pytest.approx(
+        share
+    )
 
 
 @pytest.mark.parametrize(
@@ -245,13 +262,13 @@ def _instances(draw: st.DrawFn) -> list[Instance]:
 def test_random_selections_contain_only_allowed_instances(
     instances: list[Instance], panic_pct: int
 ) -> None:
-    left, is_panic, is_last_resort = sift(instances, None, None, panic_pct=panic_pct)
+    group = group_of(instances, panic_pct=panic_pct)
+    left, is_panic = (group.instances, group.is_panic) if group else ((), False)
     states = [i.breaker.state for i in left if i.breaker is not None]
 
     assert all(i.status is Status.HEALTHY for i in left)
     assert BreakerState.FORCED_OPEN not in states
     assert is_panic == any(i.is_cut_off for i in left)
-    assert is_last_resort == all(i.is_cut_off for i in left)
     can_be = [
         i
         for i in instances
