@@ -175,7 +175,6 @@ class ServicePools:
     def update(self, callee: Callee, now_s: float) -> None:
         """Drop all pools, and take over the present state of the service."""
         self.clear()
-        self.is_stale = False
         self.callee, self.policy, view = callee, callee.policy, callee.view
         self.index = view.index if view else -1
         if view and len(view.instances) > SMALL:
@@ -191,7 +190,8 @@ class ServicePools:
     def count(self, more_candidates: int = 0) -> None:
         """Report the present size. A destination without a pool counts as a pool."""
         before, self._count = self._count, max(len(self._pools), len(self.callee.kept))
-        self._resized(self._count - before, more_candidates)
+        if more_candidates or self._count != before:
+            self._resized(self._count - before, more_candidates)
 
     def can_restart(self) -> bool:
         """True if new balancers would be as fair: round robin begins at random."""

@@ -102,7 +102,7 @@ class Router:
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
-        # By the identity of each entry: its address, and its instances for ``selection``.
+        # By the identity of each entry: itself, its address, and its instances.
         self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
         self._failed_keys = _NOBODY

@@ -81,7 +81,10 @@ class Pools:
                 shown=self._catalog.instance_at,
                 resized=self._resize,
             )
-        service.update(Callee(name, view, policy, former=service.callee), now_s)
+        # Without instances, a service has no index that would tell of a change.
+        if view is not service.callee.view or policy is not service.policy:
+            service.update(Callee(name, view, policy, former=service.callee), now_s)
+        service.is_stale = False
         return service
 
     @property
