@@ -19,8 +19,9 @@ NO_SERVICE = ServiceName("")
 
 # It joins a name and its datacenter: see ``remote_names``.
 MARK = "@"
-# The annotation behind ``is_held_back``.
-HELD_BACK_MARK = ("link.held_back", "true")
+# A link adds this to the digest of a copy that ``is_held_back``. Replicas of 0.4.0
+# store any digest, but would drop a new field and refuse a new annotation.
+HELD_BACK_MARK = "+held_back"
 
 MetadataValue = str | int | float | bool
 # Metadata keys of the registrations that `registry import` makes. On a copy here, the
@@ -239,7 +240,8 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     @property
     def is_held_back(self) -> bool:
         """True if its own datacenter has rolled back or retired this copy's version."""
-        return HELD_BACK_MARK in self.annotations
+        copy = self.copy
+        return copy is not None and HELD_BACK_MARK in copy.digest and MARK in copy.sync
 
     @property
     def is_machine(self) -> bool:

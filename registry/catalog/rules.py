@@ -92,6 +92,8 @@ class SchemaRules:
         self.index_follows_bars: Final = schema >= 13
         # A lead ends when its registration moves to another address.
         self.lead_stays_at_address: Final = schema >= 13
+        # Every replica tells links which instances are held back.
+        self.exports_held_back: Final = schema >= 13
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

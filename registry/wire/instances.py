@@ -77,6 +77,7 @@ class Shown(Struct, kw_only=True):
     sync: str | UnsetType = UNSET
     origin: str | UnsetType = UNSET
     datacenter: str | UnsetType = UNSET
+    held_back: bool | UnsetType = UNSET
 
 
 class Instance(Shown, kw_only=True):

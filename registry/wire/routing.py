@@ -53,6 +53,7 @@ class PickedInstance(Struct, kw_only=True):
     effective_weight: float | UnsetType = UNSET
     inflight: int | UnsetType = UNSET
     datacenter: str | UnsetType = UNSET
+    held_back: bool | UnsetType = UNSET
 
 
 class Candidate(Struct, kw_only=True):

@@ -54,7 +54,8 @@ class ExportedInstance(Struct):
 
     `trouble` says why it is not listed; it is empty if it is. `annotations` hold what
     the clients of Consul and Eureka get back. With the tag `leader`, `elected` says
-    whether an election has given it.
+    whether an election has given it. `held_back`: its version is rolled back or
+    retired.
     """
 
     service_id: Essential[str]
@@ -62,8 +63,9 @@ class ExportedInstance(Struct):
     status: Essential[Status]
     trouble: Essential[str]
     annotations: Essential[dict[str, str]]
-    # Replicas of 0.4.0 never send it.
+    # Replicas of 0.4.0 send neither.
     elected: bool | UnsetType = UNSET
+    held_back: bool | UnsetType = UNSET
 
 
 class ExportedAddress(Struct):

@@ -3,7 +3,7 @@
 import hashlib
 import itertools
 
-from registry.model import Copy, RegistrationRequest
+from registry.model import HELD_BACK_MARK, Copy, RegistrationRequest
 
 _steps = itertools.count(1)
 
@@ -23,11 +23,14 @@ class Link:
         self.term = answer.json["term"]
         return self
 
-    async def put(self, host, port=80, name="shop", *, id="", item=(), **fields):
+    async def put(
+        self, host, port=80, name="shop", *, id="", item=(), held_back=False, **fields
+    ):
         """Write a copy, and return its id. ``item``: trouble, status, annotations."""
         service_id = f"{id or f'{name}-{host}-{port}'}@{self.datacenter}"
         body = {"name": name, "host": host, "port": port} | fields
         digest = hashlib.sha256(repr((body, item)).encode()).hexdigest()[:12]
+        digest += HELD_BACK_MARK if held_back else ""
         copy = {"service_id": service_id, "registration": body, "digest": digest}
         await self._write(put=[copy | {"origin": self.datacenter} | dict(item)])
         return service_id

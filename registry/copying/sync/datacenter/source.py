@@ -26,6 +26,7 @@ from registry.copying.sync.source_listing import (
     digest_of,
     stored,
 )
+from registry.model import HELD_BACK_MARK
 from registry.names.leader_tag import without_leader_tag
 from registry.names.remote_names import LINK_KIND, link_name, plain_name, remote_name
 from registry.wire.syncs import Copy, Export, ExportedInstance
@@ -190,12 +191,13 @@ class DatacenterSource(Source):
             )
 
     def _copy_of(self, one: ExportedInstance) -> Wanted:
+        digest = self._mark + digest_of(one) + (HELD_BACK_MARK if one.held_back else "")
         return Wanted(
             remote_name(one.service_id, self._datacenter),
             stored(f"{one.service_id} in the datacenter {self._datacenter}"),
             one.registration,
             stored(one.trouble),
-            self._mark + digest_of(one) + (_OWN_TAG if one.elected is False else ""),
+            digest + (_OWN_TAG if one.elected is False else ""),
             more={"status": one.status, "annotations": one.annotations},
         )
 
@@ -271,5 +273,7 @@ def _as_follower(copy: Copy, written: dict[str, Any]) -> Wanted:
     body["tags"] = without_leader_tag(tuple(map(str, body["tags"])))
     # It keeps the mark of its cluster, and differs from all that the source has.
     digest = copy.digest[:_MARK_CHARS]
+    if HELD_BACK_MARK in copy.digest:
+        digest += HELD_BACK_MARK
     trouble = copy.trouble or ""
     return Wanted(copy.service_id, copy.origin, body, trouble, digest, more=more)

@@ -260,6 +260,8 @@ def _fields(instance: Instance) -> dict[str, object]:
     fields |= labels_of(registration)
     if datacenter := registration.datacenter:
         fields["datacenter"] = datacenter
+        if registration.is_held_back:
+            fields["held_back"] = True
     if registration.tags:
         fields["tags"] = registration.tags
     if registration.metadata:

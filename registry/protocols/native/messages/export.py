@@ -19,6 +19,7 @@ from registry.names.remote_names import plain_name
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN
 from registry.protocols.registrations import shared_annotations
+from registry.selection.routes import Split, ordinary_split
 from registry.syncs.export import Cursor
 from registry.wire.syncs import ExportedAddress, ExportedInstance
 
@@ -67,13 +68,16 @@ def address(catalog: Catalog, key: Key) -> bytes:
     """Render our own instances at an address."""
     name, host, port = key
     is_panic = catalog.is_panic(name)
-    found = (_instance(one, is_panic=is_panic) for one in catalog.instances_at(key))
+    split = ordinary_split(catalog.policies.in_force(name).routes)
+    found = (_instance(i, split, is_panic=is_panic) for i in catalog.instances_at(key))
     return msgspec.json.encode(
         ExportedAddress(name, host, port, [*filter(None, found)])
     )
 
 
-def _instance(instance: Instance, *, is_panic: bool) -> ExportedInstance | None:
+def _instance(
+    instance: Instance, split: Split, *, is_panic: bool
+) -> ExportedInstance | None:
     """Leave out barred instances and tags, since nothing would bar their copies."""
     r = instance.registration
     barred = {bar.tag for bar in r.bars if bar.name == r.name}
@@ -90,6 +94,7 @@ def _instance(instance: Instance, *, is_panic: bool) -> ExportedInstance | None:
         trouble=trouble,
         annotations=shared_annotations.exported(instance),
         elected=instance.is_elected if any(map(is_leader_tag, tags)) else UNSET,
+        held_back=split.retires(r.version) or UNSET,
     )
 
 

@@ -70,6 +70,8 @@ def instance_fields(instance: Instance) -> dict[str, Any]:
             fields["sync"], fields["origin"] = copy.sync, copy.origin
             if datacenter := registration.datacenter:
                 fields["datacenter"] = datacenter
+                if registration.is_held_back:
+                    fields["held_back"] = True
     return fields
 
 

@@ -145,7 +145,12 @@ _ITEM: Table = (
     Field("service_id", any_text(limits.MAX_COPIES_BYTES), is_required=True),
     Field("registration", _OBJECT, "The body of `POST /register`", is_required=True),
     Field("origin", _LINE, "Where it comes from, for people", is_required=True),
-    Field("digest", _SHORT, "Changes whenever the copy does", is_required=True),
+    Field(
+        "digest",
+        _SHORT,
+        "Changes whenever the copy does. A link adds `+held_back` to set that field",
+        is_required=True,
+    ),
     Field("trouble", _LINE, "Why the source finds it unhealthy"),
     Field(
         "machine",

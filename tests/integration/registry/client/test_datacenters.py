@@ -39,6 +39,38 @@ def places(watched):
 
 
 @pytest.mark.usefixtures("each_feed")
+@pytest.mark.parametrize("policy", [None, {"balancing": {"policy": "weighted"}}])
+@pytest.mark.slow
+async def test_held_back_instance_gets_calls_only_if_nothing_else_is_there(policy):
+    async with bed() as at:
+        west, names = await west_of(at, failover=["*"]), ("shop", "shop@west")
+        good = await west.put(HOST, 1)
+        await west.put(HOST, 2)
+        for name in names if policy else ():
+            path = f"/services/{name}/policy"
+            answer = await at.api.request("PUT", path, body=policy, headers=by("ops"))
+            assert answer.status == 200
+        views = [await at.client.watch(name) for name in names]
+
+        async def called(marks):
+            await until(
+                lambda: all(
+                    {i.port: i.held_back for i in v.instances} == marks for v in views
+                )
+            )
+            return [{one.pick().port for _ in range(64)} for one in views]
+
+        await west.put(HOST, 2, held_back=True)
+        assert await called({1: False, 2: True}) == [{1}, {1}]
+        await west.remove(good)
+        assert await called({2: True}) == [{2}, {2}]
+        assert (await at.client.route("shop")).instance.held_back
+        await west.put(HOST, 1)
+        await west.put(HOST, 2)
+        assert await called({1: False, 2: False}) == [{1, 2}, {1, 2}]
+
+
+@pytest.mark.usefixtures("each_feed")
 async def test_callers_reach_the_west_and_come_back():
     async with bed() as at:
         west, own = await west_of(at, failover=["*"]), await at.start(1)
