@@ -188,9 +188,10 @@ def _piped_instance(one: Instance) -> tuple[object, ...]:
 
 
 def _instance_row(one: Instance, *, wide: bool) -> dict[str, object]:
+    status = status_word(one.status, one.cause, one.breaker)
     return {
         "address": address_of(one),
-        "status": status_word(one.status, one.cause, one.breaker),
+        "status": "held back" if one.held_back and _gets_calls(one) else status,
         "datacenter": one.datacenter,
         **{name: getattr(one, name) for name in (*LABEL_NAMES, "weight", "tags")},
         "heartbeat": one.last_heartbeat if wide else ago(one.last_heartbeat),

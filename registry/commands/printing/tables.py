@@ -39,6 +39,7 @@ STATUS_STYLES = {
     "draining": "yellow",
     "unhealthy": "red",
     "cut off": "red",
+    "held back": "yellow",
     "up": "green",
     "down": "red",
     "degraded": "yellow",

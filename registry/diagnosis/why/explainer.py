@@ -125,7 +125,7 @@ class Why:
         self._add_instances(known, match, sees)
         self._add_routing(known, match, sees)
         self._add_past(known, match, sees, may_set_policy=may_set_policy)
-        self._add_links(known, sees, twins)
+        self._add_links(known, sees, [*why_links.held_back(match.found), *twins])
         self._add_origins(known, match, sees)
         self._add_requests(known, match, sees)
         known.findings = tuple(findings_of(known, self._settings))
@@ -185,7 +185,7 @@ class Why:
         if match.kind == "host" and match.found:
             known.lost = self._lost(known.query, sees)
 
-    def _add_links(self, known: Explanation, sees: Sees, twins: list[Finding]) -> None:
+    def _add_links(self, known: Explanation, sees: Sees, more: list[Finding]) -> None:
         """Add the links that matter, and why a service does or does not fail over."""
         catalog, query = self.catalog, known.query
         links = [datacenter_of(name) for name in known.names if is_remote(name)]
@@ -199,7 +199,7 @@ class Why:
             links = why_links.links_of(catalog, query)
             found = why_links.of_service(catalog, query, sees)
         known.links = tuple(d for d in catalog.failovers.datacenters() if d in links)
-        known.of_links = (*found, *twins)
+        known.of_links = (*found, *more)
 
     def _add_origins(self, known: Explanation, match: Match, sees: Sees) -> None:
         """Add the service, client's id and sync of each registration in the answer."""

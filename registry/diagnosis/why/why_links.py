@@ -13,7 +13,7 @@ from registry.catalog.views import Catalog
 from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import stand_in_findings
 from registry.diagnosis.why.why_match import place_of
-from registry.model import Registration
+from registry.model import Instance, Registration
 from registry.names.addresses import canonical_host, host_port
 from registry.names.hidden_names import Sees
 from registry.names.prefix_patterns import matches
@@ -104,6 +104,15 @@ def _not_copied(catalog: Catalog, start: str, there: str) -> Finding:
 def _may_fail_over(catalog: Catalog, name: str, there: str) -> bool:
     patterns = catalog.syncs.records[link_name(there)].report.failover
     return bool(patterns) and matches(patterns, name)
+
+
+def held_back(instances: Iterable[Instance]) -> Iterator[Finding]:
+    """Name the versions that their own datacenter has rolled back or retired."""
+    held = (one.registration for one in instances if one.registration.is_held_back)
+    versions = {(r.datacenter, plain_name(r.name), r.version) for r in held}
+    for there, name, version in sorted(versions)[:MAX_NAMED]:
+        text = f"{there} has rolled back or retired {name} {version or '(no version)'}"
+        yield Finding("held_back", f"{text}: it gets calls only if no other is left")
 
 
 def of_link(catalog: Catalog, there: str) -> Iterator[Finding]:

@@ -46,8 +46,8 @@ async def test_held_back_instance_gets_calls_only_if_nothing_else_is_there(polic
         west, names = await west_of(at, failover=["*"]), ("shop", "shop@west")
         good = await west.put(HOST, 1)
         await west.put(HOST, 2)
-        for name in names if policy else ():
-            path = f"/services/{name}/policy"
+        if policy:
+            path = "/services/shop/policy"
             answer = await at.api.request("PUT", path, body=policy, headers=by("ops"))
             assert answer.status == 200
         views = [await at.client.watch(name) for name in names]

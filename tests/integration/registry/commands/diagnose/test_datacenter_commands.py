@@ -68,6 +68,18 @@ async def test_why_shows_a_failover_and_its_link():
     assert of_link["link_in_use"] == "failed over to west: shop"
 
 
+async def test_why_and_the_list_name_a_version_that_the_west_has_rolled_back():
+    async with bed() as at:
+        west = await failed_over(at)
+        await west.put("10.1.0.2", version="v2", held_back=True)
+        for name in ("shop", "shop@west"):
+            text = (await found(at, name))["held_back"]
+            assert text.startswith("west has rolled back or retired shop v2: ")
+        table = await shown(at, "services shop@west")
+
+    assert table.count("held back") == 1
+
+
 async def test_why_keeps_a_remote_instance_apart_from_ours_at_its_address():
     async with bed() as at:
         await failed_over(at)
