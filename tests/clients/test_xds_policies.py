@@ -132,6 +132,17 @@ def test_the_own_zone_comes_first(site: XdsSite) -> None:
     site.expect("one", "far")
 
 
+@pytest.mark.parametrize("algorithm", ["round_robin", "p2c"])
+def test_a_weak_zone_keeps_a_part_of_its_calls(site: XdsSite, algorithm: str) -> None:
+    begin(
+        site, {"balancing": {"policy": algorithm, "spill_factor": 1.6}}, zone=OWN_ZONE
+    )
+    site.add("far", zone="eu-2", weight=7)
+    site.add("ill", zone=OWN_ZONE).is_healthy = False
+    site.expect("one", "far")
+    expect_share(site, "one", 0.8)
+
+
 @contextmanager
 def no_failed_call(callers: Sequence[Caller]) -> Iterator[None]:
     """Call without a pause: a wrong order of changes hurts only for milliseconds."""
@@ -247,6 +258,19 @@ def test_calls_fail_over_to_another_service_and_come_back(site: XdsSite) -> None
     site.expect("two")
 
 
+def test_a_failover_service_keeps_its_split(site: XdsSite) -> None:
+    begin(site, {})
+    split = {"split": [V1 | {"pct": 80}, V2 | {"pct": 20}]}
+    site.for_both("PUT", "/services/{}-b/policy", {"routes": [split]})
+    for version in ("v1", "v2", "v3"):
+        site.add(version, "-b", version=version)
+    for service in ("web", "shop"):
+        site.ask("PUT", f"/services/{service}/policy", {"failover": [f"{service}-b"]})
+    site.remove("one")
+    site.expect("v1", "v2")
+    expect_share(site, "v1", 0.8)
+
+
 def test_callers_eject_an_instance_that_fails_its_calls(site: XdsSite) -> None:
     window = {"type": "time", "size": 1000, "buckets": 1}
     breaker = {"window": window, "min_calls": 3, "open_ms": 120_000}
@@ -272,6 +296,19 @@ def test_a_retry_hides_a_failing_instance(site: XdsSite) -> None:
     retry = {"attempts": 2, "on": ["503"], "idempotent_only": False}
     site.for_both("PUT", "/services/{}/policy", NO_BREAKER | {"retry": retry})
     site.expect("one")
+
+
+def test_a_retry_stays_with_the_old_version(site: XdsSite) -> None:
+    retry = {"attempts": 3, "on": ["503"], "idempotent_only": False}
+    split = {"split": [V1 | {"pct": 100}, V2 | {"pct": 0}, {"subset": {}, "pct": 0}]}
+    begin(site, NO_BREAKER | {"retry": retry, "routes": [split]}, version="v1")
+    site.add("canary", version="v2")
+    old = site.add("old", version="v1")
+    site.remove("one")
+    site.expect("old")
+    old.status = 503
+    for caller in site.callers:
+        assert caller.calls(3) == {FAILED: 3}, caller.name
 
 
 def test_envoy_passes_grpc_calls_to_instances_with_that_tag(site: XdsSite) -> None:

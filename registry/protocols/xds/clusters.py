@@ -25,7 +25,7 @@ from registry.protocols.xds.resources import (
     extension,
     typed,
 )
-from registry.protocols.xds.subsets import by_position, subsets_in_policy
+from registry.protocols.xds.subsets import by_position, share_in_policy
 
 # As a tag, or as the value of ``protocol`` in the metadata.
 HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
@@ -81,9 +81,7 @@ def cluster(
     # Over REST a former cluster stays for seconds. It must not overwrite the gauges of
     # its successor, such as the number of healthy endpoints.
     position = by_position(name)
-    if position != name and (
-        not caller.rest_cluster or subsets_in_policy(name, policy)
-    ):
+    if position != name and (not caller.rest_cluster or share_in_policy(name, policy)):
         document["alt_stat_name"] = position
     document |= _envoy_balancing(algorithm, policy.balancing)
     if mode is not BreakerMode.DISABLED:

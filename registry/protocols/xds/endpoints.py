@@ -1,47 +1,53 @@
-"""The instances of a cluster as endpoints, in localities and priorities.
+"""Translates the destinations of a cluster into priorities, localities and weights.
 
-    listed -> subset -> weight 0 only if there are no others -> zone -> addresses
-
-The steps are those of a pick. The priorities are: the caller's zone, the other zones,
-and the same for each service of the policy's failover. gRPC rejects a gap between
-priorities, an address that is there twice, and weights of 0 (gRFC A27).
+A cluster is one share of one route. Its first priority divides the calls as picks do.
+The others are backups for a client that finds those instances failing: the other zones,
+and the services of the policy's failover. gRPC rejects a gap between priorities, an
+address that is there twice, and weights of 0 (gRFC A27).
 """
 
 import socket
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from registry.budgets.pacer import Lane
-from registry.catalog.policies.policy import Balancing, Policy, Subset, ZoneUse
-from registry.catalog.records import ServiceView, is_forced_open
-from registry.catalog.views import Catalog, is_listed
-from registry.model import Instance, Registration, Status
-from registry.names.remote_names import is_remote
+from registry.catalog.views import Catalog
+from registry.model import Instance
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.former_policies import FormerPolicies
 from registry.protocols.xds.resources import Client, Document, Resource, ResourceType
-from registry.protocols.xds.subsets import (
-    service_in,
-    subsets_in_name,
-    subsets_in_policy,
-)
-from registry.selection.routes import asks_for_leader
-from registry.selection.subsets import is_in
+from registry.protocols.xds.subsets import service_in, share_in_name, share_in_policy
+from registry.selection.destinations import Callee, CallKind, Destination, Group, Rank
+from registry.selection.lookups import destinations_in
 
-# The largest sum of the weights of one priority.
-_MAX_WEIGHT_SUM = 2**32 - 1
+# The sum of a priority's weights if they must be scaled. It fits a signed integer.
+_WEIGHT_SUM = 10**9
 
-# Zone and sub-zone.
-_Locality = tuple[str, str]
+# IP address and port.
+_Address = tuple[bytes, int]
+# Zone, sub-zone and weight.
+_Target = tuple[str, str, int]
 
 
-@dataclass(frozen=True, slots=True)
-class Group:
-    """The instances of one priority."""
+class Part(NamedTuple):
+    """Instances that together get a percentage of a priority's calls."""
 
-    registrations: Sequence[Registration]
+    instances: Sequence[Instance]
+    pct: float
     is_weighted: bool
+    # Tells the shares of a failover service apart.
+    label: str
+
+
+class _HasPort:
+    tags = ()
+    is_empty = False
+
+    def matches(self, instance: Instance) -> bool:
+        return instance.registration.port > 0
 
 
 def without_endpoints(cluster: str) -> Resource:
@@ -66,48 +72,46 @@ class Endpoints:
         self._hosts = hosts
         self._lane = lane
 
-    async def groups(self, cluster: str, zone: str) -> list[Group]:
+    async def priorities(self, cluster: str, zone: str) -> list[list[Part]]:
         """Return the instances for a caller in a zone, the preferred ones first.
 
         The caller may still have former routes. So if the policy has no instance for
         this cluster, the recent policies that had the cluster decide.
         """
-        service = service_in(cluster)
-        present = self._catalog.policies.in_force(service)
+        name = service_in(cluster)
+        present = self._catalog.policies.in_force(name)
         meanings = [
-            (policy, subsets)
-            for policy in (present, *[f.policy for f in self._former.recent(service)])
-            if (subsets := subsets_in_policy(cluster, policy))
+            (policy, found)
+            for policy in (present, *[f.policy for f in self._former.recent(name)])
+            if (found := share_in_policy(cluster, policy))
         ]
-        for policy, subsets in meanings or [(present, subsets_in_name(cluster))]:
-            groups = await self._of_service(service, policy, subsets, zone)
-            tags = subsets[0].tags if subsets else ()
-            for other in policy.failover:
-                if is_remote(other) and asks_for_leader(tags):
-                    continue
-                its_policy = self._catalog.policies.in_force(other)
-                groups += await self._of_service(other, its_policy, [Subset()], zone)
-            if groups:
-                return groups
+        for policy, (route, share) in meanings or [(present, share_in_name(cluster))]:
+            # The client has chosen the route, so the call has the route's headers.
+            chosen = replace(policy, routes=(replace(route, match={}),))
+            service = Callee(name, self._catalog.service(name), chosen)
+            call = CallKind(_HasPort(), zone, route.match)
+            if priorities := await self._of_share(service, call, share):
+                return priorities
         return []
 
     async def document(
-        self, cluster: str, groups: list[Group], client: Client, strategy: str
+        self, cluster: str, priorities: list[list[Part]], client: Client, strategy: str
     ) -> Document:
         """Return the endpoints of those instances whose addresses are known.
 
         ``strategy`` is the registry's default policy.
         """
         balancing = self._catalog.policies.in_force(service_in(cluster)).balancing
-        locality_of = _by_zone
-        if client is Client.GRPC:
-            is_ring = (balancing.policy or strategy) == "consistent_hash"
-            locality_of = _all_in_one if is_ring else _by_zone_and_weight
+        is_hashed = (balancing.policy or strategy) == "consistent_hash"
         localities: list[Document] = []
-        taken: set[tuple[bytes, int]] = set()
+        taken: set[_Address] = set()
         priority = 0
-        for group in groups:
-            found = await self._localities(group, priority, taken, locality_of)
+        for parts in priorities:
+            targets = await self._targets(parts, taken)
+            taken.update(targets)
+            found = await self._localities(
+                targets, priority, client, is_hashed=is_hashed
+            )
             localities += found
             priority += bool(found)
         document: Document = {
@@ -120,84 +124,92 @@ class Endpoints:
             document["policy"] = {"overprovisioning_factor": factor}
         return document
 
-    async def _of_service(
-        self, service: str, policy: Policy, subsets: list[Subset], zone: str
-    ) -> list[Group]:
-        view = self._catalog.service(service)
-        if view is None:
-            return []
-        balancing = policy.balancing
-        for subset in subsets:
-            if sides := await self._sides(view, subset, balancing, zone):
-                is_weighted = balancing.policy != "round_robin"
-                return [Group(side, is_weighted) for side in sides]
-        return []
+    async def _of_share(
+        self, service: Callee, call: CallKind, own: int
+    ) -> list[list[Part]]:
+        """A client uses backups after a few failures, so they add no unproven group."""
+        priorities: list[list[Part]] = []
+        served: set[str] = set()
+        for at in destinations_in(self._catalog, service, call):
+            if served and at.rank is not Rank.READY:
+                break
+            if at.name in served:
+                continue
+            # The client draws only from our split. Any other split becomes weights.
+            is_ours = at.split is service.split_for(call)
+            pcts: dict[Group, float] = defaultdict(float)
+            for share in [own] if is_ours else at.split.in_use:
+                if group := await self._first_group(at, share):
+                    served.add(at.name)
+                    is_drawn = is_ours and group.share == own
+                    if not priorities or is_drawn or not group.is_unproven:
+                        pcts[group] += 100 if is_ours else at.split.pcts[share]
+            priorities += _by_zone(at, pcts)
+        return priorities
 
-    async def _sides(
-        self, view: ServiceView, subset: Subset, balancing: Balancing, zone: str
-    ) -> list[list[Registration]]:
-        """Return the instances to call, in one list or by zone; no list is empty."""
-        is_required = bool(zone) and balancing.zone is ZoneUse.REQUIRE
-        listed: list[Registration] = []
-        cut_off: list[Registration] = []
-        expected: Counter[str] = Counter()
+    async def _first_group(self, at: Destination, share: int) -> Group | None:
+        """Return the first of ``at.groups``, with a pause before each search."""
+        for one in (share, *at.split.substitutes):
+            await self._lane.pause()
+            if group := at.group(one):
+                return group
+        return None
 
-        def is_wanted(instance: Instance) -> bool:
-            each = instance.registration
-            if not each.port or (is_required and each.zone != zone):
-                return False
-            return is_in(each, subset)
+    async def _targets(
+        self, parts: list[Part], taken: set[_Address]
+    ) -> dict[_Address, _Target]:
+        """Return one priority. The weights within a sub-zone are equal."""
+        targets: dict[_Address, _Target] = {}
+        for part in parts:
+            found = await self._resolve(part, taken)
+            total = sum(weight for _, weight in found.values()) or 1
+            is_scaled = len(parts) > 1 or total > _WEIGHT_SUM
+            scale = _WEIGHT_SUM * part.pct / 100 / total if is_scaled else 1
+            async for some in self._lane.slices(found.items()):
+                for address, (zone, weight) in some:
+                    # An instance may be in several shares.
+                    _, sub_zone, so_far = targets.get(address, ("", "", 0))
+                    # gRPC reconnects if a name changes, so it has no scaled weight.
+                    sub_zone += part.label + ("" if weight == 1 else f"weight-{weight}")
+                    scaled = round(weight * scale) or 1
+                    targets[address] = zone, sub_zone, so_far + scaled
+        return targets
 
-        async for part in self._lane.slices(view.preferring(is_wanted).instances):
-            for instance in filter(is_wanted, part):
-                each = instance.registration
-                expected[each.zone] += bool(each.weight)
-                if is_listed(instance, is_panic=False):
-                    listed.append(each)
-                elif instance.status is Status.HEALTHY and not is_forced_open(instance):
-                    cut_off.append(each)
-        # Breakers never empty a list.
-        listed = listed or cut_off
-        listed = [each for each in listed if each.weight] or listed
-        if zone and balancing.zone is ZoneUse.PREFER:
-            near = [each for each in listed if each.zone == zone]
-            # Clients see no failed instances, so they cannot tell that a zone is weak.
-            if near and len(near) * balancing.spill_factor >= expected[zone]:
-                far = [each for each in listed if each.zone != zone]
-                return [near, far] if far else [near]
-        return [listed] if listed else []
+    async def _resolve(
+        self, part: Part, taken: set[_Address]
+    ) -> dict[_Address, tuple[str, int]]:
+        """Return zones and weights. The order of registrations must not matter."""
+        found: dict[_Address, tuple[str, int]] = {}
+        async for some in self._lane.slices(part.instances):
+            for each in (instance.registration for instance in some):
+                values = each.zone, (each.weight or 1) if part.is_weighted else 1
+                host = self._hosts.name_of(each.host, each.datacenter)
+                for ip in _of_one_family(self._hosts.of(host) or ()):
+                    if (address := (ip, each.port)) not in taken:
+                        found[address] = min(values, found.get(address, values))
+        return found
 
     async def _localities(
         self,
-        group: Group,
+        targets: dict[_Address, _Target],
         priority: int,
-        taken: set[tuple[bytes, int]],
-        locality_of: Callable[[str, int], _Locality],
+        client: Client,
+        *,
+        is_hashed: bool,
     ) -> list[Document]:
-        targets: list[tuple[bytes, int, str, int]] = []
-        async for part in self._lane.slices(group.registrations):
-            for each in part:
-                weight = (each.weight or 1) if group.is_weighted else 1
-                host = self._hosts.name_of(each.host, each.datacenter)
-                addresses = _of_one_family(self._hosts.of(host) or ())
-                targets += [(one, each.port, each.zone, weight) for one in addresses]
+        # gRPC's round robin follows only the weights of localities, so it needs the
+        # sub-zones. Its ring may multiply both weights, so it gets one locality.
+        is_grpc = client is Client.GRPC
+        is_ring = is_grpc and is_hashed
+        by_locality: defaultdict[tuple[str, str], list[Document]] = defaultdict(list)
+        weights: Counter[tuple[str, str]] = Counter()
         await self._lane.pause()
-        # The version must not depend on the order of registrations.
-        targets.sort()
-        max_weight = _MAX_WEIGHT_SUM // max(1, len(targets))
-        by_locality: defaultdict[_Locality, list[Document]] = defaultdict(list)
-        weights: Counter[_Locality] = Counter()
-        async for some in self._lane.slices(targets):
-            for address, port, zone, weight in some:
-                if (address, port) in taken:
-                    continue
-                taken.add((address, port))
-                locality = locality_of(zone, weight)
-                by_locality[locality].append(
-                    _endpoint(address, port, min(weight, max_weight))
-                )
-                weights[locality] += min(weight, max_weight)
-        is_ring = locality_of is _all_in_one
+        async for some in self._lane.slices(sorted(targets)):
+            for address in some:
+                zone, sub_zone, weight = targets[address]
+                locality = ("", "") if is_ring else (zone, sub_zone if is_grpc else "")
+                by_locality[locality].append(_endpoint(*address, weight))
+                weights[locality] += weight
         return [
             {
                 "locality": {"zone": zone, "sub_zone": sub_zone},
@@ -209,18 +221,23 @@ class Endpoints:
         ]
 
 
-def _by_zone(zone: str, weight: int) -> _Locality:
-    return (zone, "")
+def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
+    """Return the priorities for a destination's groups, none of them empty.
 
-
-def _by_zone_and_weight(zone: str, weight: int) -> _Locality:
-    """gRPC's round robin follows only the weights of localities."""
-    return (zone, "" if weight == 1 else f"weight-{weight}")
-
-
-def _all_in_one(zone: str, weight: int) -> _Locality:
-    """For its ring, gRPC may multiply the weights of a locality and its endpoints."""
-    return ("", "")
+    Clients see no failed instances, so a weak zone must spill its calls by weights.
+    """
+    first: list[Part] = []
+    backup: list[Part] = []
+    is_weighted = at.policy.balancing.policy != "round_robin"
+    for group, pct in pcts.items():
+        label = f"share-{group.share}/" if len(pcts) > 1 else ""
+        near_pct = pct * group.near_fraction
+        first.append(Part(group.near or group.instances, near_pct, is_weighted, label))
+        if near_pct < pct:
+            first.append(Part(group.far, pct - near_pct, is_weighted, label))
+        elif group.far:
+            backup.append(Part(group.far, pct, is_weighted, label))
+    return [parts for parts in (first, backup) if parts]
 
 
 def _of_one_family(addresses: Sequence[bytes]) -> Sequence[bytes]:

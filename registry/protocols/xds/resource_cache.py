@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from itertools import count
+from itertools import chain, count
 from typing import NamedTuple
 
 from registry.budgets.cache import Cache
@@ -216,7 +216,9 @@ class ResourceCache:
             return self._changes.outline
         if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
             failover = self._catalog.policies.in_force(service).failover
-            return tuple(map(self._changes.stamp, (service, *failover)))
+            # A hash, so that the cache keeps no former sets alive.
+            vacated = hash(self._catalog.vacated(service)) if failover else 0
+            return vacated, *map(self._changes.stamp, (service, *failover))
         return self._changes.stamp(service)
 
     async def _renew(
@@ -265,17 +267,17 @@ class ResourceCache:
     async def _build_endpoints(
         self, name: str, client: Client, caller: Caller, *, is_first: bool
     ) -> Resource | None:
-        groups = await self._endpoints.groups(name, caller.zone)
+        priorities = await self._endpoints.priorities(name, caller.zone)
         hosts = [
-            self._hosts.name_of(each.host, each.datacenter)
-            for group in groups
-            for each in group.registrations
+            self._hosts.name_of(each.registration.host, each.registration.datacenter)
+            async for part in self.lane.paced(chain.from_iterable(priorities))
+            for each in part.instances
         ]
         # Later a new host must not delay the news that another one has failed.
         if is_first or not any(map(self._hosts.of, hosts)):
             await self._hosts.first_look_ups(hosts)
         document = await self._endpoints.document(
-            name, groups, client, self._defaults.strategy
+            name, priorities, client, self._defaults.strategy
         )
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):

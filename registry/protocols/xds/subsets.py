@@ -21,7 +21,13 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from registry.catalog import limits
-from registry.catalog.policies.policy import Policy, Route, Subset, attribute_name
+from registry.catalog.policies.policy import (
+    Policy,
+    Route,
+    Share,
+    Subset,
+    attribute_name,
+)
 from registry.names.remote_names import SUFFIX_PATTERN
 from registry.selection.subsets import subsets_of
 
@@ -86,29 +92,25 @@ def subset_clusters(service: str, policy: Policy, *, is_stable: bool) -> list[st
     return clusters
 
 
-def subsets_in_policy(cluster: str, policy: Policy) -> list[Subset]:
-    """Return a cluster's subset, then those that replace it while it is empty.
-
-    The list is empty if no route of the policy has this cluster.
-    """
+def share_in_policy(cluster: str, policy: Policy) -> tuple[Route, int] | None:
+    """Return a cluster's route and share; None if the policy has no such cluster."""
     position = by_position(cluster)
     for route, names in usable_routes(service_in(cluster), policy, is_stable=False):
         if position in names and cluster in (position, *_stable_names(names, route)):
-            subsets = subsets_of(route)
-            return [subsets.pop(names.index(position)), *subsets]
-    return []
+            return route, names.index(position)
+    return None
 
 
-def subsets_in_name(cluster: str) -> list[Subset]:
-    """Return the subsets of a stable name; for any other name, all instances."""
-    if cluster == by_position(cluster):
-        return [_ALL]
-    subsets = []
-    for word in cluster.rpartition("/")[2].split(","):
-        # A word that a client has made up stands for no instance.
-        with suppress(ValueError, msgspec.DecodeError, RecursionError):
-            subsets.append(_subset(word))
-    return subsets
+def share_in_name(cluster: str) -> tuple[Route, int]:
+    """Rebuild the route and share of a stable name; other names mean all instances."""
+    position = by_position(cluster)
+    if cluster == position:
+        return Route(), 0
+    own, *others = map(_subset, cluster.rpartition("/")[2].split(","))
+    share = min(int(position.partition("/")[2].partition(".")[2] or 0), len(others))
+    split = [Share(subset, 0) for subset in others]
+    split.insert(share, Share(own, 100))
+    return Route(split=tuple(split)), share
 
 
 def _stable_names(positions: list[str], route: Route) -> list[str]:
@@ -129,5 +131,7 @@ def _word(subset: Subset) -> str:
 
 def _subset(word: str) -> Subset:
     if word.startswith("="):
-        return msgspec.json.decode(urlsafe_b64decode(word[1:]), type=Subset)
+        # A word that a client has made up is read as a version.
+        with suppress(ValueError, msgspec.DecodeError, RecursionError):
+            return msgspec.json.decode(urlsafe_b64decode(word[1:]), type=Subset)
     return _ALL if word == "*" else Subset(version=unquote(word))

@@ -197,3 +197,40 @@ async def test_policy_fails_over_to_a_remote_service_except_for_the_leader() -> 
         (shop,) = document(await envoy.ask("endpoints", "shop"))["resources"]
         assert [each["priority"] for each in shop["endpoints"]] == [0, 1]
         assert THERE in str(shop["endpoints"][1])
+
+
+async def set_policy(xds: Any, **policy: object) -> None:
+    answer = await xds.api.request("PUT", "/services/shop/policy", body=policy)
+    assert answer.status == 200, answer.body
+
+
+@pytest.mark.parametrize("by_link", [False, True], ids=["policy", "link"])
+async def test_our_release_divides_the_calls_of_a_failover(by_link: bool) -> None:
+    async with serving() as xds:
+        west = await Link(xds.api).report(failover=["*"] if by_link else [])
+        await west.put(THERE, 91, version="v1")
+        await west.put(THERE, 93, version="v3")
+        shares = (({"version": "v2"}, 95), ({"version": "v3"}, 5), ({}, 0))
+        routes = [{"split": [{"subset": one, "pct": pct} for one, pct in shares]}]
+        await set_policy(xds, routes=routes, failover=[] if by_link else ["shop@west"])
+        # No policy has the last cluster.
+        expected = {"shop/0.0": [91], "shop/0.1": [93], "shop/7.1/v4,v2,v3,*": [91]}
+        stream = xds.stream()
+        await stream.ask(ResourceType.ENDPOINTS, *expected)
+        assert ports_of(await stream.take()) == expected
+
+
+async def test_held_back_version_is_sent_only_without_any_other() -> None:
+    async with serving() as xds:
+        west = await Link(xds.api).report()
+        old = await west.put(THERE, 91, version="v1")
+        await west.put(THERE, 92, version="v2")
+        await set_policy(xds, failover=["shop@west"])
+        stream = xds.stream()
+        await stream.ask(ResourceType.ENDPOINTS, "shop")
+        assert ports_of(await stream.take()) == {"shop": [91, 92]}
+
+        await west.put(THERE, 92, version="v2", held_back=True)
+        assert ports_of(await stream.take()) == {"shop": [91]}
+        await west.remove(old)
+        assert ports_of(await stream.take()) == {"shop": [92]}

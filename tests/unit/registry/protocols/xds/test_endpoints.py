@@ -9,7 +9,12 @@ from registry.model import BreakerState, ServiceName, Status
 from registry.protocols import host_addresses
 from registry.protocols.xds.resources import Client, ResourceType
 from tests.support.until import until
-from tests.unit.registry.protocols.xds.bed import Bed, addresses_in, running_bed
+from tests.unit.registry.protocols.xds.bed import (
+    Bed,
+    address_of,
+    addresses_in,
+    running_bed,
+)
 
 SPLIT = {
     "split": [
@@ -24,6 +29,18 @@ async def weights(bed: Bed, client: Client) -> list[tuple[int, list[int]]]:
     key = "load_balancing_weight"
     groups = (await bed.get(ResourceType.ENDPOINTS, "shop", client))["endpoints"]
     return [(g[key], [each[key] for each in g["lb_endpoints"]]) for g in groups]
+
+
+async def pcts(bed: Bed, zone: str = "") -> dict[int, float]:
+    """Return the share of shop's calls that gRPC sends to each port."""
+    document = await bed.get(ResourceType.ENDPOINTS, "shop", Client.GRPC, zone)
+    found = {
+        address_of(each)[1]: group["load_balancing_weight"] / len(group["lb_endpoints"])
+        for group in document["endpoints"]
+        if group["priority"] == 0
+        for each in group["lb_endpoints"]
+    }
+    return {port: round(100 * w / sum(found.values()), 3) for port, w in found.items()}
 
 
 async def test_only_listed_instances_are_endpoints() -> None:
@@ -44,6 +61,8 @@ async def test_breakers_empty_no_list_unless_an_operator_opened_them() -> None:
         for port, state in ((1, BreakerState.OPEN), (2, BreakerState.FORCED_OPEN)):
             bed.driver.set_breaker((ServiceName("shop"), "10.0.0.1", port), state)
         assert await bed.ports("shop") == [[3]]
+        bed.set_policy("shop", balancing={"panic_pct": 50})
+        assert await bed.ports("shop") == [[1, 3]]
 
         bed.driver.deregister("shop-3")
         assert await bed.ports("shop") == [[1]]
@@ -80,6 +99,7 @@ async def test_the_callers_zone_comes_first_while_it_is_strong_enough() -> None:
 
         bed.add("shop", 3, zone="a", initial_status=Status.UNHEALTHY)
         assert await bed.ports("shop", zone="a") == [[1, 2]]
+        assert await pcts(bed, zone="a") == {1: 70, 2: 30}
         bed.set_policy("shop", balancing={"spill_factor": 2})
         assert await bed.ports("shop", zone="a") == [[1], [2]]
         bed.set_policy("shop", balancing={"zone": "require"})
@@ -98,6 +118,44 @@ async def test_failover_leaves_no_gap_and_no_address_twice() -> None:
 
         bed.add("spare", 3)
         assert await bed.ports("shop") == [[1], [2, 3]]
+
+
+async def test_failover_service_divides_calls_by_its_own_split() -> None:
+    async with running_bed() as bed:
+        bed.set_policy("shop", failover=["spare"])
+        for port, version in enumerate(("v1", "v1", "v2", "v3"), 1):
+            bed.add("spare", port, version=version)
+        assert await bed.ports("shop") == [[1, 2, 3, 4]]
+
+        bed.set_policy("spare", routes=[SPLIT])
+        await until(lambda: any("shop" in (each or ()) for each in bed.told))
+        assert await pcts(bed) == {1: 45, 2: 45, 3: 10}
+        overlapping = [{"subset": {}, "pct": 90}, SPLIT["split"][1]]
+        bed.set_policy("spare", routes=[{"split": overlapping}])
+        assert await pcts(bed) == {1: 22.5, 2: 22.5, 3: 32.5, 4: 22.5}
+
+
+async def test_backups_have_no_canary_and_no_instance_that_is_cut_off() -> None:
+    async with running_bed() as bed:
+        bed.set_policy("shop", failover=["spare"], breaker={"min_healthy": 0})
+        bed.set_policy("spare", routes=[SPLIT])
+        bed.add("shop", 9)
+        for port in (1, 2):
+            bed.add("spare", port, version=f"v{port}")
+        assert await bed.ports("shop") == [[9], [1]]
+
+        bed.driver.set_breaker((ServiceName("shop"), "10.0.0.1", 9), BreakerState.OPEN)
+        assert await bed.ports("shop") == [[1, 2]]
+
+
+async def test_failover_service_sees_the_headers_of_our_route() -> None:
+    async with running_bed() as bed:
+        beta = {"match": {"header.x-beta": "1"}, "subset": {"version": "v2"}}
+        bed.set_policy("shop", routes=[beta], failover=["spare"])
+        bed.set_policy("spare", routes=[beta, {"subset": {"version": "v1"}}])
+        for port in (1, 2):
+            bed.add("spare", port, version=f"v{port}")
+        assert (await bed.ports("shop"), await bed.ports("shop/0")) == ([[1]], [[2]])
 
 
 async def test_an_empty_share_of_a_split_gets_the_instances_of_another() -> None:
