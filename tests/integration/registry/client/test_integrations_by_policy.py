@@ -69,7 +69,7 @@ async def test_options_and_the_key_header_reach_the_pick(library: str) -> None:
 
 @each_library
 async def test_retries_reach_the_other_share_and_the_failover(library: str) -> None:
-    split = [{"subset": {"version": v}, "pct": p} for v, p in (("1", 95), ("2", 5))]
+    split = [{"subset": {"version": v}, "pct": 50} for v in "12"]  # Without a canary.
     policy = {"routes": [{"split": split}], "retry": {"attempts": 3}}
     async with (
         service(busy) as old,
