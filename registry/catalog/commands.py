@@ -50,6 +50,7 @@ BRINGS = {
     " Consul's keys, sessions and transactions; locks and elections;"
     " links to other datacenters",
     13: "Consul's sessions can end with their machine;"
+    " a failover also replaces cut-off instances, and avoids vacated addresses;"
     " a lead ends when its id registers at another address",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
@@ -72,6 +73,7 @@ RELEASES = 12
 KEYS = 12
 ELECTIONS = 12
 LINKS = 12
+VACATED_ADDRESSES = 13
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 

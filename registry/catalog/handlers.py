@@ -12,6 +12,7 @@ it is unknown.
 """
 
 from collections.abc import Iterator
+from functools import partial
 from hashlib import sha256
 from itertools import islice
 
@@ -378,6 +379,7 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
         state.remove(service_id, when, cause)
         state.tombstones.remember(gone_of(lease, status, cause, when))
     elif gone is not None:
+        state.vacate(key_of(registration), when, cause)
         state.tombstones.gone.forget(service_id)
         state.tombstones.ended.remember(
             replace(gone, at_ms=when.at_ms, position=position, cause=cause)
@@ -719,8 +721,8 @@ def _cause_of_expiry(lease: Lease, after_s: float) -> str:
 
 def forget(state: State, position: int, command: Forget) -> Outcome:
     """Remove ended registrations, and drains without an instance, that are older than
-    ``before``: oldest first, a bounded number. Callers, outages, claims on names and
-    the histories of removed policies end likewise.
+    ``before``: oldest first, a bounded number. Callers, outages, claims on names,
+    vacated addresses and the histories of removed policies end likewise.
     """
     # Not counted: after an upgrade, replicas may remember different ended ones.
     state.tombstones.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
@@ -739,7 +741,21 @@ def forget(state: State, position: int, command: Forget) -> Outcome:
         del state.drains.entries[key]
         state.changes.addresses.append(key)
         left -= 1
+    state.vacated_addresses.forget_before(
+        command.before, FORGOTTEN_AT_ONCE, position, partial(_stays_vacated, state)
+    )
     return Outcome(Code.OK, FORGOTTEN_AT_ONCE - left)
+
+
+def _stays_vacated(state: State, key: Key) -> bool:
+    """True while an address is drained, or its service depends on a failover."""
+    name, service = key[0], state.services.get(key[0])
+    if key in state.drains.entries:
+        return True
+    if service is not None and service.has_available:
+        return False
+    policy = state.policies.in_force(name)
+    return bool(policy.failover or state.failovers.remote_spellings(name))
 
 
 # Drains
@@ -789,6 +805,7 @@ def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
     if record is not None and command.drained_at not in (0, record.position):
         return Code.STALE_GENERATION
     state.drains.entries.pop(key, None)
+    state.vacated_addresses.follow_undrain(key)
     for service_id in in_maintenance:
         del state.drains.maintenance[service_id]
     state.refresh(key, when, command.cause)

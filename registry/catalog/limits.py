@@ -139,6 +139,8 @@ MAX_CALLERS = 500
 MAX_UNKNOWN_DEPENDENCIES = 1_000
 
 MAX_DRAINS = 10_000
+# Addresses that failovers avoid although their instances have gone.
+MAX_VACATED = 50_000
 MAX_POLICIES = 10_000
 # The former policies of all services together.
 MAX_PAST_POLICY_BYTES = 32 * 1024**2
@@ -170,6 +172,7 @@ class Limits:
     ended_bytes: int = MAX_ENDED_BYTES
     cleared: int = MAX_CLEARED
     drains: int = MAX_DRAINS
+    vacated: int = MAX_VACATED
     bodies: int = MAX_BODIES
     policies: int = MAX_POLICIES
     past_policy_bytes: int = MAX_PAST_POLICY_BYTES

@@ -70,8 +70,8 @@ class Listener(ABC):
     """Follows the catalog on every replica, also while the log is replayed at a start.
 
         within an entry      renewed, suspected, opined, heard, counted
-        after an entry       policy_changed, changed, instances_changed,
-                             outputs_changed, applied
+        after an entry       policy_changed, vacated_changed, changed,
+                             instances_changed, outputs_changed, applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
@@ -92,6 +92,13 @@ class Listener(ABC):
 
     def policy_changed(self, name: ServiceName) -> None:
         """The policy of this service was set or removed. It may have no instances."""
+        return
+
+    def vacated_changed(self, name: ServiceName) -> None:
+        """``Catalog.vacated`` has changed for a service whose policy has a failover.
+
+        ``changed`` then gets the addresses.
+        """
         return
 
     def changed(self, keys: list[Key]) -> None:
@@ -257,6 +264,8 @@ class CatalogMachine:
                 for listener in self.listeners:
                     listener.policy_changed(name)
             changes.policies = []
+        if state.vacated_addresses.changed:
+            self._announce_vacated()
         if keys := changes.addresses:
             if self._panicking or state.breakers:
                 for key in self._changed_by_panic(keys):
@@ -279,6 +288,15 @@ class CatalogMachine:
             listener.applied(index, events)
         if self._replaced:
             self.free_some()
+
+    def _announce_vacated(self) -> None:
+        state, changed = self._state, self._state.vacated_addresses.changed
+        keys = [key for key in changed if state.policies.in_force(key[0]).failover]
+        changed.clear()
+        state.changes.addresses += keys
+        for name in {key[0]: None for key in keys}:
+            for listener in self.listeners:
+                listener.vacated_changed(name)
 
     def free_some(self) -> bool:
         """Free a part of the replaced states. Return True if more is left."""

@@ -279,8 +279,13 @@ class Service(msgspec.Struct, gc=False):
 
     @property
     def lists_any(self) -> bool:
-        """True if a caller without a filter gets an instance."""
+        """True if a caller without a filter gets an instance, even with no failover."""
         return self.healthy > self.cut_off or self.ejected > 0
+
+    @property
+    def has_available(self) -> bool:
+        """True if an instance is healthy, and not cut off."""
+        return self.healthy > self.cut_off
 
     def every(self) -> Iterator[Instance]:
         """Yield all instances, also those that do not represent their address."""

@@ -92,6 +92,10 @@ class SchemaRules:
         self.index_follows_bars: Final = schema >= 13
         # A lead ends when its registration moves to another address.
         self.lead_stays_at_address: Final = schema >= 13
+        # A link's failover also begins when all healthy instances are cut off.
+        self.panic_fails_over: Final = schema >= 13
+        # The addresses of lost or drained instances are kept, and failovers avoid them.
+        self.vacated_addresses: Final = schema >= 13
         # Every replica tells links which instances are held back.
         self.exports_held_back: Final = schema >= 13
 

@@ -15,6 +15,7 @@ garbage collector can ignore all of it (``gc=False``).
 from msgspec.structs import replace
 
 from registry.catalog import event_log
+from registry.catalog.causes.cause_kinds import LOSSES, kind_of
 from registry.catalog.causes.cause_texts import (
     ALL_EXPIRED,
     DISPLACED,
@@ -383,6 +384,7 @@ class State(Stores):
         shown = self.instances.pop(service, slot)
         if key in (drains := self.drains.entries) and key not in self.slots:
             drains[key] = replace(drains[key], left_at=when.position)
+        self.vacate(key, when, cause)
         service.index = when.index
         was_last = (
             not service.shown and self.rules.service_states and not is_remote(key[0])
@@ -399,6 +401,16 @@ class State(Stores):
             self._close_service(service, when.index)
             following.suspend_election(self, service.name, when)
         self.changes.announce(slot)
+
+    def vacate(self, key: Key, when: When, cause: str) -> None:
+        """Record whether failovers must avoid an address, if it has no instance now."""
+        if key in self.slots or is_remote(key[0]) or not self.rules.vacated_addresses:
+            return
+        is_lost = kind_of(cause) in LOSSES
+        if is_lost or key in self.drains.entries:
+            self.vacated_addresses.add(key, when.position, is_lost=is_lost)
+        else:
+            self.vacated_addresses.drop(key)
 
     def _close_service(self, service: Service, index: int) -> None:
         del self.services[service.name]

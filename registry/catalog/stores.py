@@ -9,6 +9,7 @@ from typing import Any
 from registry.catalog.event_log import EventLog
 from registry.catalog.expiring import ExpiringMap
 from registry.catalog.failovers.failovers import Failovers
+from registry.catalog.failovers.vacated import VacatedAddresses
 from registry.catalog.indexes import BreakerRecords
 from registry.catalog.instances.drains import Drains
 from registry.catalog.instances.elections import Elections
@@ -56,6 +57,7 @@ class Stores:
         self.callers = Callers(limits)
         self.setbacks = Setbacks(limits.setbacks, self.history.own)
         self.expectations = Expectations(limits.expectations)
+        self.vacated_addresses = VacatedAddresses(limits.vacated)
 
     def stores(self) -> list[Store]:
         """Return the stores, in the order in which they were made."""

@@ -20,6 +20,8 @@ callers include them: ``service``, ``counts``, ``names``, ``shown``, ``instance_
 
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.expiring import Retention
 from registry.catalog.instances.elections import Election
@@ -56,7 +58,10 @@ from registry.names.remote_names import is_remote
 
 
 def is_panic(service: Service) -> bool:
-    """True if all healthy instances are cut off, not all of them by an operator."""
+    """True if all healthy instances are cut off, not all of them by an operator.
+
+    Lists go by ``Catalog.is_panic``, as stand-ins may replace these instances.
+    """
     return 0 < service.cut_off == service.healthy and service.ejected > 0
 
 
@@ -146,7 +151,8 @@ class Catalog(Stores):
         if view is None or name not in self.failovers.entries:
             return view
         crowds = {key: view.crowds[key] for key in service.crowds}
-        return view_of(view.name, view.index, tuple(service.shown.values()), crowds)
+        own = view_of(view.name, view.index, tuple(service.shown.values()), crowds)
+        return replace(own, listed=(), is_panic=False)
 
     def _empty(self, name: str) -> Service | None:
         """Return what holds the index and view of a service with only stand-ins."""
@@ -172,7 +178,7 @@ class Catalog(Stores):
 
     def vacated(self, name: str) -> frozenset[tuple[str, int]]:
         """Return the addresses that a service has left, and that must get no call."""
-        return frozenset(key[1:] for key in self.drains.entries if key[0] == name)
+        return self.vacated_addresses.of(name)
 
     def view_number(self, name: str) -> int:
         """Return a number that only the service's present view has; 0: none is built.
@@ -199,6 +205,10 @@ class Catalog(Stores):
 
     def is_panic(self, name: str) -> bool:
         """True if a service lists instances that are cut off, as it has no others."""
+        return name not in self.failovers.entries and self.is_all_cut_off(name)
+
+    def is_all_cut_off(self, name: str) -> bool:
+        """True if a service is in panic, or would be without its stand-ins."""
         service = self.instances.service(name)
         return service is not None and is_panic(service)
 
@@ -236,12 +246,15 @@ class Catalog(Stores):
         return self.instances.get(instance_key(lease.registration))
 
     def lists(self, name: str, service_id: str) -> bool:
-        """True if a service lists this registration, which is ours and lives."""
+        """True if a service lists this registration, which is ours and lives.
+
+        A failover makes no difference, as no stand-in could take over a lead.
+        """
         lease, instance = self.lease(service_id), self.instance(service_id)
         if lease is None or instance is None or lease.expired or is_remote(name):
             return False
         is_own = lease.registration.name == name
-        return is_own and is_listed(instance, is_panic=self.is_panic(name))
+        return is_own and is_listed(instance, is_panic=self.is_all_cut_off(name))
 
     def barred(self, name: str) -> int:
         """Return how many registrations of a service are barred from a name."""
@@ -388,5 +401,6 @@ class Catalog(Stores):
         oldest = [one.idle_since for key, one in drains.items() if key not in slots]
         oldest += [self.tombstones.gone.oldest(), self.tombstones.ended.oldest()]
         oldest += [self.outages.oldest(), self.callers.oldest()]
+        oldest += [self.vacated_addresses.oldest()]
         oldest += [self.claims.oldest(), self.policies.history.oldest()]
         return min(filter(None, oldest), default=0)

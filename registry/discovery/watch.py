@@ -78,6 +78,9 @@ class Watch(Listener):
     def policy_changed(self, name: ServiceName) -> None:
         self.changed([(name, "", 0)])
 
+    def vacated_changed(self, name: ServiceName) -> None:
+        self.policy_changed(name)  # The event of the policy has these addresses.
+
     def changed(self, keys: list[Key]) -> None:
         """Remember the changes, and wake the watchers. This runs for every write."""
         index = self._catalog.index

@@ -40,14 +40,22 @@ def _leader_moves(name):
     )
 
 
+def _crash(name):
+    return (
+        register_command(name, name, host="10.0.13.3", port=80, at_ms=AT_MS),
+        commands.Deregister(schema=11, service_id=name, crashed="kill", at_ms=AT_MS),
+    )
+
+
 EARLY_MOVE = _leader_moves("moved-early")
 # That leader moves away and back.
-BEFORE = (_open("early"), *EARLY_MOVE, EARLY_MOVE[0])
+BEFORE = (_open("early"), *EARLY_MOVE, EARLY_MOVE[0], *_crash("crashed-early"))
 AFTER = (
     _open("of-node"),
     _open("shared", ends_with_node=False),
     key_commands.RenewSession(session_id="of-node"),
     *_leader_moves("moved"),
+    *_crash("crashed"),
 )
 EVERY = (*BEFORE, *AFTER)
 FINALIZED = FIRST_INDEX + len(BEFORE)
@@ -122,6 +130,13 @@ def test_only_a_move_after_the_upgrade_has_ended_a_lead():
     assert early.end is None
     assert (moved.end, moved.address) == ("not_listed", "10.0.13.1:80")
     assert "leader:moved" in machine.locks.store.delays
+
+
+def test_only_a_crash_after_the_upgrade_has_vacated_an_address():
+    catalog = _restored(SNAPSHOT).catalog
+
+    assert not catalog.vacated("crashed-early")
+    assert catalog.vacated("crashed") == {("10.0.13.3", 80)}
 
 
 if __name__ == "__main__":

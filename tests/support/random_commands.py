@@ -31,6 +31,7 @@ LIMITS = Limits(
     ended=5,
     cleared=3,
     drains=3,
+    vacated=3,
     bodies=3,
     past_policy_bytes=8_000,
     history=30,

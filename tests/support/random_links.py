@@ -10,7 +10,7 @@ from registry.catalog import commands
 from registry.catalog.commands import AnyCommand, Fence, needing
 from registry.catalog.indexes import STANDS_FOR
 from registry.catalog.machine import CatalogMachine
-from registry.model import Check, Copy, Status
+from registry.model import BreakerState, Check, Copy, Status
 from tests.support.random_commands import HOSTS, LIMITS, MACHINES, RandomCommands
 
 LINK_LIMITS = dataclasses.replace(
@@ -71,6 +71,7 @@ class WithLinks(RandomCommands):
             self._end_remote_copies: 3,
             self._end_link: 0.7,
             self._end_own: 14,
+            self._move_own_breaker: 6,
             self._meddle: 3,
         }
         self._kinds |= self.of_links
@@ -148,7 +149,21 @@ class WithLinks(RandomCommands):
 
     def _end_own(self) -> AnyCommand:
         own = [i for i in self._machine.state.leases if "@" not in i]
-        return commands.Deregister(service_id=self._pick(own or ["none"]), at_ms=0)
+        service_id, crashed = self._pick(own or ["none"]), self._pick(("", "", "kill"))
+        return commands.Deregister(service_id=service_id, crashed=crashed, at_ms=0)
+
+    def _move_own_breaker(self) -> AnyCommand:
+        catalog = self._machine.catalog
+        if not (keys := catalog.instances.own_keys()):
+            return self._put_copy()
+        key = self._pick(keys)
+        shown = self._machine.state.services[key[0]].shown[key]
+        # No limit on ejections refuses a half-open breaker.
+        state = BreakerState.CLOSED if shown.is_cut_off else BreakerState.HALF_OPEN
+        return commands.SetBreaker(
+            key=key, generation=shown.registration.generation, epoch=shown.epoch,
+            state=state, cause="errors", limit_ms=10_000, at_ms=0,
+        )  # fmt: skip
 
     def _meddle(self) -> AnyCommand:
         """Try to change a copy, as if it were ours."""

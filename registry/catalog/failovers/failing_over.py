@@ -3,7 +3,7 @@
 The rules are in ``failovers``.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from registry.catalog import event_log
 from registry.catalog.causes import cause_texts
@@ -14,29 +14,29 @@ from registry.catalog.failovers.failovers import (
     Failover,
     StoredFailover,
     copies_at,
-    free_addresses,
 )
 from registry.catalog.instances.name_claims import barred_by
-from registry.catalog.records import When
+from registry.catalog.records import Service, When
 from registry.catalog.state import State
 from registry.model import ServiceId, ServiceName, Status
 from registry.names.remote_names import plain_name, remote_name
 
 # The lengths of a state's lists of changes before a command.
-Marks = tuple[int, int, int]
+Marks = tuple[int, int, int, int]
 
 
 def marks_of(state: State) -> Marks:
     """Return what ``follow`` needs to tell the changes of the next command."""
-    changes = state.changes
-    return len(changes.addresses), len(changes.separate), len(changes.policies)
+    changes, vacated = state.changes, len(state.vacated_addresses.changed)
+    return len(changes.addresses), len(changes.separate), len(changes.policies), vacated
 
 
 def follow(state: State, marks: Marks, when: When) -> None:
     """Make the failovers fit what a command has changed."""
     failovers, changes = state.failovers, state.changes
     changed: dict[ServiceName, list[InstanceKey]] = {}
-    for key in (*changes.addresses[marks[0] :], *changes.separate[marks[1] :]):
+    addresses, separate = changes.addresses[marks[0] :], changes.separate[marks[1] :]
+    for key in (*addresses, *separate, *state.vacated_addresses.changed[marks[3] :]):
         changed.setdefault(plain_name(key[0]), []).append(key)
     policies = changes.policies[marks[2] :]
     if not (changed or policies or failovers.is_relinked):
@@ -79,7 +79,7 @@ def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
     own, source = state.services.get(name), state.services.get(failover.source)
     if source is None:
         raise ValueError("a snapshot holds a failover without its copies")
-    failover.addresses.update(free_addresses(source, own))
+    failover.addresses.update(_free_addresses(state, source))
     if own is None:
         state.instances.names.add(name)
     return failover
@@ -88,7 +88,9 @@ def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
 def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> str:
     """Return where a service must fail over to; empty: nowhere."""
     own, failovers = state.services.get(name), state.failovers
-    if (own is not None and own.lists_any) or _has_listing_spelling(state, name):
+    if own and (own.has_available if state.rules.panic_fails_over else own.lists_any):
+        return ""
+    if _has_listing_spelling(state, name):
         return ""
     for there in failovers.datacenters_for(name):
         if now is not None and there == now.datacenter:
@@ -97,7 +99,7 @@ def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> st
             continue
         source = state.services.get(remote_name(name, there))
         if source and source.healthy and source.name not in failovers.barren:
-            if any(free_addresses(source, own)):
+            if any(_free_addresses(state, source)):
                 return there
             failovers.barren.add(source.name)
     return ""
@@ -109,7 +111,7 @@ def _has_listing_spelling(state: State, name: ServiceName) -> bool:
     return any(
         not barred_by(one.registration)
         for service in services
-        if service is not None and service.lists_any
+        if service is not None and service.lists_any and service.name != name
         for one in service.every()
     )
 
@@ -121,7 +123,19 @@ def _is_free(state: State, source_name: ServiceName, here: Key) -> bool:
         source.shown.get((source_name, here[1], here[2])) if source else None
     )
     is_healthy = representative is not None and representative.status is Status.HEALTHY
-    return is_healthy and here not in state.slots
+    return is_healthy and not _is_ours(state, here)
+
+
+def _free_addresses(state: State, source: Service) -> Iterator[Key]:
+    """Yield the addresses at which a remote service has a stand-in."""
+    name = plain_name(source.name)
+    for (_, host, port), copy in source.shown.items():
+        if copy.status is Status.HEALTHY and not _is_ours(state, (name, host, port)):
+            yield name, host, port
+
+
+def _is_ours(state: State, key: Key) -> bool:
+    return key in state.slots or key in state.vacated_addresses.entries
 
 
 def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) -> None:

@@ -7,18 +7,20 @@ name. These *stand-ins* are derived, and never stored.
 1. A service is failed over exactly while it lists no instance of its own, no other
    spelling of its name does, and a link with a failover for it has a stand-in. A
    spelling whose instances are all barred from the name does not count.
+   Since schema 13, stand-ins also replace the instances that it would list in panic.
+   A panic from before the upgrade ends with the service's next change.
 2. The first such link counts, in the operator's order. But its datacenter may be gone,
    so a link moves back if it had been silent for ``GONE_S`` at another link's last
    report. It comes last if it has ended, or has had no source for ``TAKE_OVER_S``.
-3. No stand-in has the address of one of the service's own instances. A call to that
-   address would reach the instance that has failed here, or is drained.
+3. No stand-in has the address of one of the service's own instances, or since schema
+   13 a ``vacated`` one. A call to that address would arrive here, and not in the west.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
 5. A change of the stand-ins raises the service's index, and listeners get their keys.
 6. Stand-ins are barred from the names of other services here: see ``name_claims``.
    A cluster without tokens bars nothing. There, the link's report names no client.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -147,14 +149,6 @@ def copies_at(source: Service, key: Key) -> list[Instance]:
     if (crowd := source.crowds.get(there)) is not None:
         return [instance for _, instance in crowd.members.values()]
     return [source.shown[there]] if there in source.shown else []
-
-
-def free_addresses(source: Service, own: Service | None) -> Iterator[Key]:
-    """Yield the addresses at which a remote service has a stand-in; see rule 3."""
-    name, taken = plain_name(source.name), own.shown if own else {}
-    for (_, host, port), copy in source.shown.items():
-        if copy.status is Status.HEALTHY and (name, host, port) not in taken:
-            yield name, host, port
 
 
 class Failovers(Store):

@@ -18,14 +18,15 @@ from registry.catalog.state import State
 from registry.catalog.store import Section
 from registry.model import Drain, ServiceId, ServiceName
 
-# What readers see of a slot depends on all sections in front of "slots".
+# What readers see of a slot depends on all sections in front of "slots", and the
+# stand-ins of "failovers" also on "vacated".
 _RELEASED_ORDER = (
     "services", "drains", "breakers", "results", "bodies", "elections", "maintenances",
     "leases", "slots", "gone", "ended", "history", "policies", "notices", "syncs",
     "outages", "pulses", "dependencies", "left_claims", "later_claims", "losses",
     "failures", "crashes", "relapses", "looks", "left_expectations", "expectations",
     "contacts", "reservations", "waiting_copies", "policy_history", "remote_history",
-    "failovers",
+    "vacated", "failovers",
 )  # fmt: skip
 
 

@@ -68,6 +68,7 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     policy: Policy | None = None
     # For how many milliseconds each instance in slow start has been available.
     starting: dict[str, float] = {}
+    vacated: frozenset[tuple[str, int]] = frozenset()
 
 
 class Listing(msgspec.Struct, frozen=True):

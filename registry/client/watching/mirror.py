@@ -40,6 +40,8 @@ Address = tuple[str, int]
 Service = dict[Address, Entry]
 # The kind, the common fields, and the instance or policy, if the event has one.
 ParsedEvent = tuple[str, "_Head", Entry | PolicyEvent | None]
+# A policy, when instances began their slow start, and the vacated addresses.
+_KeptPolicy = tuple[Policy, dict[str, float], frozenset[Address]]
 
 
 class _Head(msgspec.Struct):
@@ -68,8 +70,7 @@ class Mirror:
         self._held_until_s: float | None = None
         self._block: list[Event] = []
         self._block_bytes = 0
-        # Each policy, with the times at which instances began their slow start.
-        self._policies: dict[str, tuple[Policy, dict[str, float]]] = {}
+        self._policies: dict[str, _KeptPolicy] = {}
         self._is_first_block = False
 
     @property
@@ -86,8 +87,8 @@ class Mirror:
         """Return what picks by the service's policy need; None if it has no policy."""
         if name not in self._policies:
             return None
-        policy, since_s = self._policies[name]
-        return Routing(policy, self.entries(name), dict(since_s))
+        policy, since_s, vacated = self._policies[name]
+        return Routing(policy, self.entries(name), dict(since_s), vacated)
 
     def entries(self, name: str) -> list[Entry]:
         """Return all addresses of a service, sorted, so that changes keep the order."""
@@ -216,7 +217,7 @@ class Mirror:
             return
         now_s = time.monotonic()
         since_s = {key: now_s - ms / 1000 for key, ms in event.starting.items()}
-        self._policies[name] = event.policy, since_s
+        self._policies[name] = event.policy, since_s, event.vacated
 
     def _reset(self, new_cluster_s: float | None) -> set[str]:
         if new_cluster_s is not None:
@@ -231,7 +232,7 @@ class Mirror:
         service = self._services[head.service_name]
         before = service.pop(address, None)
         if head.service_name in self._policies:
-            _, since_s = self._policies[head.service_name]
+            _, since_s, _ = self._policies[head.service_name]
             key = f"{head.host}:{head.port}"
             if not (entry and entry.is_available):
                 since_s.pop(key, None)

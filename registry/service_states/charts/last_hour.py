@@ -20,7 +20,7 @@ from registry.canaries.versions import Versions
 from registry.catalog.commands import Key, NoteVersions, ServiceCounts
 from registry.catalog.machine import Listener
 from registry.catalog.outages.setbacks import began_ms
-from registry.catalog.views import is_listed, is_panic
+from registry.catalog.views import is_listed
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
@@ -205,7 +205,7 @@ class LastHour(Listener):
             return found
         # An instance that registers again has a new time, also with the same version.
         is_known = any(v.first_ms for v in self._services.get(name, {}).values())
-        panics = is_panic(service)
+        panics = self._catalog.is_panic(name)
         async for part in self._lane.slices(list(service.shown.values())):
             for one in part:
                 registration = one.registration

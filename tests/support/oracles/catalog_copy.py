@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.machine import CatalogMachine, Listener
 from registry.catalog.records import instance_key
-from registry.catalog.views import is_listed, is_panic
+from registry.catalog.views import is_listed
 from registry.model import CheckState, Instance, ServiceName
 from tests.support.oracles.catalog_invariants import all_slots
 from tests.support.oracles.naive_failovers import stand_ins
@@ -105,11 +105,8 @@ class CatalogCopy(Listener):
         return slot, self._seen(instance)
 
     def _seen(self, instance: Instance) -> object:
-        service = self._machine.state.services.get(instance.registration.name)
-        return (
-            announced(instance),
-            service is not None and is_listed(instance, is_panic=is_panic(service)),
-        )
+        is_panic = self._machine.catalog.is_panic(instance.registration.name)
+        return announced(instance), is_listed(instance, is_panic=is_panic)
 
 
 def announced(instance: Instance) -> object:

@@ -346,6 +346,8 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         self._say("deregistered", former.registration, crash or "by request")
         cause, position = crash or "deregistered", self._now.position
         self._gone.dig_up(service_id)
+        if gone:
+            self._vacate(address_of(gone.registration), cause)
         gone = gone or self._drop(entry, cause)
         self._bury(
             self._ended,
@@ -598,6 +600,8 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         if drain and command.drained_at not in (0, drain.position):
             return Code.STALE_GENERATION
         self._drains.pop(key, None)
+        if key in self.vacated and not self.vacated[key][1]:
+            del self.vacated[key]
         for entry in resumed:
             entry.maintenance = None
         self._look_at(key, command.cause)
@@ -631,4 +635,15 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
             if is_old and count < FORGOTTEN_AT_ONCE:
                 del self._drains[key]
                 count += 1
+        for key, (position, is_lost) in list(self.vacated.items()):
+            if position < before:
+                del self.vacated[key]
+                if key in self._drains or self._depends_on_failover(key[0]):
+                    self.vacated[key] = self._now.position, is_lost
         return count
+
+    def _depends_on_failover(self, name: str) -> bool:
+        record = self._policy_of(name)
+        has_copy = any(n.lower().startswith(f"{name.lower()}@") for n in self.names())
+        has_failover = has_copy or bool(record and record.policy.failover)
+        return has_failover and all(one.is_cut_off for one in self._healthy(name))

@@ -31,6 +31,13 @@ def _lists_any(state: State, name: str) -> bool:
     )
 
 
+def _stays_at_home(state: State, name: str) -> bool:
+    if state.rules.schema < 13:
+        return _lists_any(state, name)
+    healthy = [i for i in _instances(state, name) if i.status is Status.HEALTHY]
+    return not all(one.is_cut_off for one in healthy)
+
+
 def _is_barred(state: State, name: str) -> bool:
     return all(
         any((bar.name, bar.tag) == (name, "") for bar in one.registration.bars)
@@ -62,6 +69,8 @@ def _bars(state: State, name: str, copy: Registration) -> tuple[Bar, ...]:
 def stand_ins(state: State, name: str, datacenter: str) -> dict[Key, list[Instance]]:
     """Return what a service lists, by address, if it is failed over to a datacenter."""
     own = {(i.registration.host, i.registration.port) for i in _instances(state, name)}
+    # The naive catalog checks these records.
+    own |= {key[1:] for key in state.vacated_addresses.entries if key[0] == name}
     found: dict[Key, list[Instance]] = {}
     for copy in _instances(state, f"{name}@{datacenter}"):
         r = copy.registration
@@ -89,7 +98,7 @@ def failovers(state: State) -> dict[str, str]:
         for datacenter, one in records.items()
     )
     listing = {name for name in state.services if _lists_any(state, name)}
-    spelled = {name.lower() for name in listing if not _is_barred(state, name)}
+    spelled = {name for name in listing if not _is_barred(state, name)}
     found: dict[str, str] = {}
     for *_, datacenter in links:
         patterns = records[datacenter].report.failover
@@ -97,8 +106,8 @@ def failovers(state: State) -> dict[str, str]:
             name, _, there = source.partition("@")
             if (
                 there == datacenter
-                and name not in listing
-                and name.lower() not in spelled
+                and not _stays_at_home(state, name)
+                and name.lower() not in map(str.lower, spelled - {name})
                 and any(fnmatchcase(name, pattern) for pattern in patterns)
                 and stand_ins(state, name, datacenter)
             ):

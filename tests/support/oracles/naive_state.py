@@ -32,6 +32,13 @@ from tests.support.oracles.naive_memory import (
     respelled,
 )
 
+LOSSES = (
+    "lease_expired",
+    "crashed",
+    "replaced",
+    "deregistered: failing for",
+    "deregistered: unhealthy for",
+)
 ALL_EXPIRED = "lease_expired: only expired registrations are left"
 
 # What happened, to a registration or instance of which service.
@@ -62,6 +69,8 @@ class NaiveState(ABC):
         self._gone = Graves(most=limits.gone, max_bytes=limits.gone_bytes)
         self._ended = Graves(most=limits.ended, max_bytes=limits.ended_bytes)
         self._drains: dict[Address, Drain] = {}
+        # Each with its position, and whether its instance was lost.
+        self.vacated: dict[Address, tuple[int, bool]] = {}
         self._breakers: dict[Address, Breaker] = {}
         self._policies: list[tuple[str, PolicyRecord]] = []
         # The changes of all services, oldest first.
@@ -243,6 +252,15 @@ class NaiveState(ABC):
             self._addresses.remove(address)
             self._note_leaving(address, self._now.position)
             self._breakers.pop(address, None)
+            self._vacate(address, cause)
+
+    def _vacate(self, address: Address, cause: str) -> None:
+        if self.schema < 13 or "@" in address[0] or self._at(address):
+            return
+        self.vacated.pop(address, None)
+        if (is_lost := cause.startswith(LOSSES)) or address in self._drains:
+            self.vacated[address] = self._now.position, is_lost
+        self.vacated = dict(list(self.vacated.items())[-self._limits.vacated :])
 
     def _note_leaving(self, address: Address, position: int) -> None:
         if address in self._drains:

@@ -123,6 +123,8 @@ class Pair:
                 _same(view.healthy, [i for i in instances if i.status == "healthy"])
                 _same(view.listed, listed(instances))
             _same(catalog.history.of(name), naive.history(name))
+            vacated = {key[1:] for key in naive.vacated if key[0] == name}
+            assert catalog.vacated(name) == vacated
             assert catalog.service_index(name) == naive.index_of(name), name
         for entry in naive.entries():
             self._compare_entry(entry)
@@ -138,6 +140,7 @@ class Pair:
         waiting = catalog.copies.waiting.values()
         _same([(w.registration, w.size_bytes) for w in waiting], naive.waiting.values())
         _same(catalog.drains.all(), naive.drains())
+        _same(state.vacated_addresses.entries.items(), naive.vacated.items())
         _same(state.tombstones.gone.entries.values(), naive.gone())
         _same(state.tombstones.ended.entries.values(), naive.ended())
         _same(state.policies.entries.items(), naive.policies())

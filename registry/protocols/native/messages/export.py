@@ -67,7 +67,8 @@ def cursor_text(cursor: Cursor) -> str:
 def address(catalog: Catalog, key: Key) -> bytes:
     """Render our own instances at an address."""
     name, host, port = key
-    is_panic = catalog.is_panic(name)
+    # If this depended on our failover, two datacenters could switch each other forever.
+    is_panic = catalog.is_all_cut_off(name)
     split = ordinary_split(catalog.policies.in_force(name).routes)
     found = (_instance(i, split, is_panic=is_panic) for i in catalog.instances_at(key))
     return msgspec.json.encode(

@@ -209,11 +209,12 @@ class Feed:
 
         async def pieces() -> AsyncIterator[bytes]:
             yield reset_event(reason)
-            async for event in self._policies.events(policies, skips_defaults=True):
-                yield event
             for name in sorted(names):
                 for piece in await self._source.whole(name):
                     yield piece
+            # Last, so that they have the addresses that were vacated meanwhile.
+            async for event in self._policies.events(policies, skips_defaults=True):
+                yield event
 
         return self._discovery.index, pieces()
 

@@ -104,13 +104,15 @@ def _lasting(fields: dict[str, object]) -> dict[str, object]:
 
 
 def policy_event(
-    name: str, policy: Policy | None, starting: Mapping[str, int]
+    name: str,
+    policy: Policy | None,
+    starting: Mapping[str, int],
+    vacated: Sequence[tuple[str, int]] = (),
 ) -> bytes:
     """Return the event for a policy. ``starting``: ages in milliseconds, by address."""
     document = msgspec.to_builtins(policy)
-    return _event(
-        "policy", {"service_name": name, "policy": document, "starting": starting}
-    )
+    fields = {"service_name": name, "policy": document, "starting": starting}
+    return _event("policy", fields | {"vacated": vacated} if vacated else fields)
 
 
 def data_of(events: bytes) -> bytes:

@@ -20,6 +20,8 @@ MAX_CACHED_BYTES = 32 * 1024 * 1024
 ENTRY_BYTES = 500
 # How long an event with the ages of starting instances is used for further clients.
 AGES_VALID_S = 0.25
+# Room for 10,000 IPv4 addresses in one event. Clients refuse events above 1 MiB.
+MAX_VACATED_BYTES = 256 * 1024
 
 # Returns when an instance became available; see ``SlowStart``.
 SinceOf = Callable[[Key], float | None]
@@ -36,8 +38,8 @@ class PolicySource:
         self._since_s = since_s
         self._lane = context.pacer.lane("policies for streams")
         self._ages_lane = context.pacer.lane("ages of starting instances")
-        # By service: its policy and index, until when the event is valid, the event.
-        self._kept: Cache[str, tuple[tuple[Policy, int], float, bytes]] = Cache(
+        # By service: what the event was made from, until when it is valid, the event.
+        self._kept: Cache[str, tuple[tuple[Policy, object], float, bytes]] = Cache(
             MAX_CACHED_BYTES, overhead=ENTRY_BYTES
         )
         self._rendering = asyncio.Lock()
@@ -72,14 +74,15 @@ class PolicySource:
         async with self._rendering:
             has_ages = policy.balancing.slow_start_ms > 0
             index = self._catalog.service_index(name) if has_ages else 0
+            stamp = index, self._vacated(name, policy)
             if (kept := self._kept.get(name)) is not None:
                 (former, at), until_s, event = kept
                 # By identity, as Python takes the metadata 1 and true for equal.
-                if former is policy and at == index and self._clock.now_s() < until_s:
+                if former is policy and at == stamp and self._clock.now_s() < until_s:
                     return event
             event = await self.render(name, policy)
             until_s = self._clock.now_s() + AGES_VALID_S if has_ages else inf
-            self._kept.put(name, ((policy, index), until_s, event), len(event))
+            self._kept.put(name, ((policy, stamp), until_s, event), len(event))
             return event
 
     async def render(self, name: str, policy: Policy) -> bytes:
@@ -93,4 +96,13 @@ class PolicySource:
                     age_ms = round((self._clock.now_s() - since_s) * 1000)
                     if age_ms < window_ms:
                         starting[address_of(key)] = age_ms
-        return policy_event(name, for_callers(policy), starting)
+        vacated, size_bytes = [], 0
+        async for address in self._ages_lane.paced(self._vacated(name, policy)):
+            size_bytes += len(address[0]) + len('["",65535],')
+            if size_bytes > MAX_VACATED_BYTES:
+                break
+            vacated.append(address)
+        return policy_event(name, for_callers(policy), starting, vacated)
+
+    def _vacated(self, name: str, policy: Policy) -> frozenset[tuple[str, int]]:
+        return self._catalog.vacated(name) if policy.failover else frozenset()

@@ -101,7 +101,33 @@ def test_a_link_fails_over_only_the_services_that_it_names(east):
     assert list(east.catalog.failovers.entries) == ["db"]
 
 
-def test_panic_is_no_reason_to_fail_over_but_a_forced_breaker_is(east):
+def test_stand_ins_replace_cut_off_instances_whose_leader_keeps_its_lead(east):
+    east.register("own")
+    east.set_breaker(KEY, BreakerState.HALF_OPEN)
+    assert (east.listed(), east.catalog.is_panic("web")) == (["own"], True)
+
+    east.put("a@west")
+    assert (east.listed(), east.catalog.is_panic("web")) == (["a@west"], False)
+    assert not east.catalog.own_service("web").listed
+    assert is_intact(east.catalog, Tie("own", listed_in="web"))
+
+    east.set_breaker(KEY, BreakerState.CLOSED)
+    assert east.listed() == ["own"]
+
+
+def test_a_panic_from_before_the_upgrade_fails_over_at_its_next_change(east):
+    east.machine.agreed(12)
+    east.register("own")
+    east.put("a@west")
+    east.set_breaker(KEY, BreakerState.HALF_OPEN)
+    east.machine.agreed(13)
+
+    east.set_breaker(KEY, BreakerState.OPEN)
+    assert east.listed() == ["a@west"]
+
+
+def test_under_schema_12_a_forced_breaker_fails_over_but_panic_does_not(east):
+    east.machine.agreed(12)
     east.register("own")
     east.put("a@west")
     east.set_breaker(KEY, BreakerState.FORCED_OPEN)
@@ -164,6 +190,66 @@ def test_no_stand_in_has_the_address_of_an_own_instance(east):
 
     east.deregister("own")
     assert east.listed() == ["a@west"]
+
+
+@pytest.fixture
+def twins(east):
+    east.register("own")
+    east.put("a@west", "web-1")
+    return east
+
+
+@pytest.mark.parametrize(("schema", "listed"), [(12, ["a@west", "b@west"]), (13, [])])
+def test_no_stand_in_has_the_address_of_a_lost_instance(twins, schema, listed):
+    twins.machine.agreed(schema)
+    twins.register("second", host="web-2")
+    twins.put("b@west", "web-2")
+    twins.expire("own")
+    twins.apply(commands.Deregister(service_id="second", crashed="kill", at_ms=0))
+    assert (twins.listed(), twins.catalog.state_of("web")) == (listed, "down")
+
+    twins.put("c@west")
+    list(twins.machine.restore(iter(twins.snapshot())))
+    assert twins.listed() == [*listed, "c@west"]
+    assert twins.catalog.vacated("web") is twins.catalog.vacated("web")
+
+
+@pytest.mark.parametrize(("end", "freed"), [("deregister", ["a@west"]), ("expire", [])])
+def test_a_drain_keeps_stand_ins_out_after_its_instance_has_left(twins, end, freed):
+    twins.drain()
+    getattr(twins, end)("own")
+    assert twins.listed() == []
+
+    twins.undrain()
+    assert twins.listed() == freed
+
+
+def test_deregistering_an_expired_instance_frees_its_address(twins):
+    twins.expire("own")
+    twins.deregister("own")
+
+    assert twins.listed() == ["a@west"]
+
+
+def test_a_vacated_address_is_forgotten_only_after_the_outage(twins):
+    twins.expire("own")
+    twins.forget(before=twins.position + 1)
+    assert twins.listed() == []
+    assert twins.catalog.oldest_gone() == twins.position
+
+    twins.register("new", host="web-2")
+    twins.forget(before=twins.position)
+    assert not twins.catalog.vacated("web")
+
+
+def test_the_oldest_vacated_address_makes_room():
+    east = Linked(replace(LIMITS, vacated=1))
+    for name in ("web", "db"):
+        east.register(name, name)
+        east.put(f"{name}@west", "web-1", name)
+        east.expire(name)
+
+    assert (east.listed("web"), east.listed("db")) == (["web@west"], [])
 
 
 def test_a_stand_in_never_leads(east):

@@ -1,0 +1,95 @@
+"""The addresses at which a service was lost, or has left during a drain. Pure.
+
+Another datacenter may use the same private address, but a call to it would arrive here.
+So no failover uses it. Tombstones cannot tell these addresses: they go by id, and end
+after a day even if the outage goes on.
+
+1. The last instance that has ended at an address decides. A record stays while a new
+   instance is there, so registrations do no work for this store.
+2. The end of a drain frees its address, unless the instance was also lost.
+3. A record ends after a day, but gets another day while a failover depends on it.
+4. A full store drops its oldest record.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+
+from registry.catalog.commands import VACATED_ADDRESSES, Key
+from registry.catalog.store import Section, Store, free
+
+Address = tuple[str, int]
+# The position at which its day began, and whether the instance was lost.
+_Record = tuple[int, bool]
+_NONE = frozenset[Address]()
+
+
+class VacatedAddresses(Store):
+    """``entries`` is in the order of positions. The rest is derived (I8)."""
+
+    def __init__(self, max_count: int) -> None:
+        self._max_count = max_count
+        self.entries: OrderedDict[Key, _Record] = OrderedDict()
+        # The addresses that the present log entry has added or freed.
+        self.changed: list[Key] = []
+        self._by_service: dict[str, set[Address]] = {}
+        self._frozen: dict[str, frozenset[Address]] = {}
+
+    def of(self, name: str) -> frozenset[Address]:
+        """Return the addresses of a service: the same object until they change."""
+        if name in self._by_service and name not in self._frozen:
+            self._frozen[name] = frozenset(self._by_service[name])
+        return self._frozen.get(name, _NONE)
+
+    def add(self, key: Key, position: int, *, is_lost: bool) -> None:
+        """Add or renew a record."""
+        if self.entries.pop(key, None) is None:
+            self._note_change(key)
+        self._load(key, (position, is_lost))
+        if len(self.entries) > self._max_count:
+            self.drop(next(iter(self.entries)))
+
+    def drop(self, key: Key) -> None:
+        """Remove a record, if there is one."""
+        if self.entries.pop(key, None) is not None:
+            self._note_change(key)
+            self._by_service[key[0]].remove(key[1:])
+            if not self._by_service[key[0]]:
+                del self._by_service[key[0]]
+
+    def follow_undrain(self, key: Key) -> None:
+        """See rule 2."""
+        _, is_lost = self.entries.get(key, (0, False))
+        if not is_lost:
+            self.drop(key)
+
+    def oldest(self) -> int:
+        """Return the position that ``forget_before`` looks at first; 0: none."""
+        return next((position for position, _ in self.entries.values()), 0)
+
+    def forget_before(
+        self, before: int, count: int, position: int, is_needed: Callable[[Key], bool]
+    ) -> None:
+        """End up to ``count`` old records, or renew them at ``position``."""
+        for _ in range(count):
+            if not 0 < self.oldest() < min(before, position):
+                return
+            key, (_, is_lost) = next(iter(self.entries.items()))
+            if is_needed(key):
+                self.add(key, position, is_lost=is_lost)
+            else:
+                self.drop(key)
+
+    def _note_change(self, key: Key) -> None:
+        self.changed.append(key)
+        self._frozen.pop(key[0], None)
+
+    def _load(self, key: Key, record: _Record) -> None:
+        self.entries[key] = record
+        self._by_service.setdefault(key[0], set()).add(key[1:])
+
+    def sections(self) -> Iterator[Section]:
+        item, items = tuple[Key, _Record], self.entries.items
+        yield Section("vacated", item, VACATED_ADDRESSES, items, self._load)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.entries, self._by_service, self._frozen)
